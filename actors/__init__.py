@@ -1,6 +1,6 @@
-"""The actor model: components, the hosts that run them, and the four seams.
+"""The actor model: components, the hosts that run them, and their access to the outside world.
 
-This package starts, finds, supervises, kills and inspects components, and gives them access to
-time, randomness, the network and the disk. It knows nothing about Raft or Kubernetes. Only
-`actors.hosts` imports Ray.
+This package starts, finds, supervises, kills and inspects components. It gives them access to time,
+randomness, the network and the disk through four replaceable interfaces, called seams. The package
+is independent of Raft and Kubernetes. Only `actors.hosts` imports Ray.
 """

@@ -1,4 +1,6 @@
-"""Saves the specs of actors that were added to a running cluster, for the next supervisor."""
+"""Saves the specs of actors added to a running cluster, so that they survive a supervisor
+restart.
+"""
 
 from __future__ import annotations
 

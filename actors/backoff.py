@@ -1,4 +1,4 @@
-"""Exponential back-off. Pure."""
+"""Computes delays for exponential back-off. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -7,7 +7,10 @@ _DOUBLINGS_MAX = 60
 
 
 def exponential_s(failures: int, first_s: float, limit_s: float) -> float:
-    """Return the delay after consecutive failures: `first_s`, then doubling up to `limit_s`."""
+    """Return the delay after `failures` consecutive failures.
+
+    The delay starts at `first_s` and doubles with each failure, up to `limit_s`.
+    """
     return min(first_s * 2.0 ** min(failures - 1, _DOUBLINGS_MAX), limit_s)
 
 

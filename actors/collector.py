@@ -14,7 +14,7 @@ LOOKS_AT_ALL = 3300
 
 
 def calm() -> None:
-    """Raise the collection thresholds, especially that of the oldest generation.
+    """Raise the garbage collector's thresholds, especially for the oldest generation.
 
     A store or a cache holds millions of objects without cycles. With Python's default thresholds, a
     store member spends a third of its CPU time scanning them, and each full collection pauses the
@@ -25,7 +25,9 @@ def calm() -> None:
 
 @contextlib.contextmanager
 def paused() -> Iterator[None]:
-    """Skip collections while a large temporary structure is built and freed again."""
+    """Disable garbage collection in a `with` block, such as one that builds a large temporary
+    object.
+    """
     was_enabled = gc.isenabled()
     gc.disable()
     try:

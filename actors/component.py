@@ -27,7 +27,10 @@ class Health:
 
 
 class Component(Protocol):
-    """A plain async class. A host creates it, starts it once, probes it, and stops it once."""
+    """The interface of a long-running part of raykube, such as an API server or a kubelet.
+
+    A host creates the component, starts it once, probes its health periodically, and stops it once.
+    """
 
     @property
     def address(self) -> str | None:
@@ -35,7 +38,10 @@ class Component(Protocol):
         ...
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Return once the component serves or campaigns. If this raises, the host retries."""
+        """Start the component, and return once it is serving or has joined its leader election.
+
+        If this raises an exception, the host retries.
+        """
         ...
 
     async def stop(self) -> None:
@@ -57,12 +63,11 @@ class ComponentSpec:
 
 @dataclass(frozen=True)
 class ActorSpec:
-    """Describes one process: its name in the cluster, its components and its placement.
+    """Describes an actor process: its name in the cluster, its components and its placement.
 
     `kind` is a category such as `store`, `api-server` or `node`. `host` is the `Machine.pin` of the
-    host that must run the actor, or "" for any host. `files` are pairs of an absolute path and
-    content. They are written before the components start, which delivers keys to hosts that have no
-    copy.
+    host that must run the actor, or "" for any host. `files` contains (absolute path, content)
+    pairs. The files are written before the components start, which is how keys reach other hosts.
     """
 
     name: str

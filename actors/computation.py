@@ -1,6 +1,7 @@
 """Threads for CPU-bound work that can be interrupted.
 
-The work must not use a seam. A simulation can then run it inline and stay deterministic.
+The work must not use the clock, randomness, network or disk, so that a simulation can run it inline
+and stay deterministic.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class Interrupted(BaseException):
 class Computation(Generic[T]):
     """A function call that another thread can interrupt between any two bytecode instructions.
 
-    The function must therefore publish changes to shared state, such as caches, in one step.
+    The function must therefore update shared state, such as caches, atomically.
     """
 
     def __init__(self, work: Callable[[], T]) -> None:

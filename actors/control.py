@@ -1,7 +1,7 @@
 """The supervisor's control socket, with one JSON request and one JSON response per connection.
 
-With this socket, commands such as `kill` and `down` need no Ray driver, which takes 1.4 s to start
-and requires a local raylet. Only the owner of the cluster's directory can connect.
+The socket lets commands such as `kill` and `down` work without a Ray driver, which takes 1.4 s to
+start and requires a local raylet. Only the owner of the cluster's directory can connect.
 
 The verbs are `picture`, `status`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
 `configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
@@ -53,7 +53,10 @@ async def serve(folder: str, handler: Handler) -> asyncio.Server:
 
 
 def is_served(folder: str) -> bool:
-    """Return whether a supervisor listens. This needs no response, so it works on a busy host."""
+    """Return whether a supervisor is listening on the control socket.
+
+    The check does not wait for a response, so it also works on an overloaded host.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         try:
             connection.connect(socket_path(folder))
@@ -63,7 +66,10 @@ def is_served(folder: str) -> bool:
 
 
 def _connect(connection: socket.socket, path: str, timeout_s: float) -> None:
-    """Connect, retrying while the backlog is full: a Unix socket with a timeout does not wait."""
+    """Connect to a Unix socket, retrying while its backlog is full.
+
+    A socket with a timeout fails immediately in that case instead of waiting.
+    """
     end_s = time.monotonic() + timeout_s
     while True:
         try:

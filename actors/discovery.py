@@ -13,7 +13,7 @@ FILE_NAME = "endpoints.json"
 
 
 def publish(folder: str, picture: dict[str, Any]) -> None:
-    """Replace the file atomically. `picture` maps actor names to JSON-like descriptions."""
+    """Atomically write `endpoints.json`. `picture` maps each actor's name to its state."""
     target = Path(folder) / FILE_NAME
     temporary = target.with_suffix(f".{os.getpid()}")
     temporary.write_text(json.dumps(picture, sort_keys=True))
@@ -30,7 +30,7 @@ def read(folder: str) -> dict[str, Any]:
 
 
 def age_s(folder: str) -> float | None:
-    """Return the time since the file was written, or None if it does not exist."""
+    """Return the age of `endpoints.json` in seconds, or None if the file does not exist."""
     try:
         return max(0.0, time.time() - (Path(folder) / FILE_NAME).stat().st_mtime)
     except FileNotFoundError:
@@ -38,5 +38,5 @@ def age_s(folder: str) -> float | None:
 
 
 def has_restarted(entry: Mapping[str, Any], before: int | None) -> bool:
-    """Return whether a component is ready in a process other than `before`."""
+    """Return whether a component is ready and has a PID other than `before`."""
     return bool(entry.get("ready")) and entry.get("pid") not in (None, before)

@@ -6,7 +6,7 @@ class ActorError(Exception):
 
 
 class ComponentFailed(ActorError):
-    """A component raised while starting or was reported unhealthy for too long."""
+    """A component raised an exception while starting, or was unhealthy for too long."""
 
 
 class Unreachable(ActorError):
@@ -22,8 +22,8 @@ class HostUnavailable(ActorError):
 
 
 class MachineAway(HostUnavailable):
-    """The host that an actor is pinned to is currently not in the Ray cluster."""
+    """The host that an actor is pinned to is not currently in the Ray cluster."""
 
 
 class JoinRefused(HostUnavailable):
-    """A Ray cluster runs, but this process lacks its token or has another version."""
+    """The Ray cluster rejected this process because of a missing token or a version mismatch."""

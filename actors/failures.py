@@ -1,7 +1,6 @@
-"""Counts unexpected exceptions of background work, and reports them in a component's health.
+"""Counts unexpected exceptions in background tasks, and reports them in a component's health.
 
-The module is pure except for one context variable, through which tasks find their component's
-record.
+Tasks find their component's `Failures` object through a context variable.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ ABOUT_METRIC = "Unexpected exceptions of background work."
 
 @dataclass(frozen=True)
 class Trouble:
-    """The last failure of one piece of work, reported until `until_s`."""
+    """The most recent failure of a background task, which is reported until `until_s`."""
 
     text: str
     in_a_row: int
@@ -41,7 +40,7 @@ def steady_s(ran_s: float) -> float:
 
 
 class Failures:
-    """The failures of the components in one process. Times come from the clock seam."""
+    """Records the background task failures of the components in one process."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
@@ -49,7 +48,10 @@ class Failures:
         self._troubles: dict[str, Trouble] = {}
 
     def add(self, kind: str, about: str, error: BaseException, now_s: float) -> None:
-        """Record a failure of work that `Tasks` does not retry. It is reported for a minute."""
+        """Record the failure of a task that is not retried.
+
+        Health reports include it for one minute.
+        """
         self.counts[kind] += 1
         self._tell(f"{kind} {about}".rstrip(), Trouble(said(error), 0, now_s + 60.0))
 
@@ -66,7 +68,7 @@ class Failures:
         return wait_s
 
     def health(self, now_s: float) -> Health:
-        """Report recent failures. The result is not ready if a loop keeps failing."""
+        """Return a health report of recent failures, which is not ready if a loop keeps failing."""
         troubles = {n: each for n, each in self._troubles.items() if now_s < each.until_s}
         detail = "; ".join(f"{name} failed: {each.text}" for name, each in [*troubles.items()][-3:])
         return Health(all(each.in_a_row < PATIENCE for each in troubles.values()), detail)
@@ -78,7 +80,10 @@ class Failures:
 
     @contextlib.contextmanager
     def collected(self) -> Iterator[None]:
-        """Collect the failures of all `Tasks` that are created in this context or by its tasks."""
+        """Record in this object the failures of all `Tasks` created in the `with` block.
+
+        This includes `Tasks` that are created later by tasks started in the block.
+        """
         token = _CURRENT.set(self)
         try:
             yield
@@ -104,5 +109,5 @@ _CURRENT: ContextVar[Failures] = ContextVar("failures of the component")
 
 
 def of_component() -> Failures:
-    """Return the current component's record, or a new record outside any component."""
+    """Return the current component's `Failures`, or a new instance outside of any component."""
     return _CURRENT.get(None) or Failures()

@@ -1,8 +1,9 @@
-"""Fencing: decides whether a supervisor may act, so that two never act at once.
+"""Fencing, which prevents two supervisors from managing a cluster at the same time.
 
-Two arbiters are involved. Ray's head decides inside one Ray cluster: a supervisor acts only while
-the head has recently confirmed its host, and a successor waits for that lease to expire. A term
-decides between Ray clusters, for example after an old head has returned. See decision 029.
+Within one Ray cluster, a supervisor holds a lease: it acts only while Ray's head has recently
+confirmed that its host is alive, and a successor waits for the lease to expire. Across Ray
+clusters, for example after an old head has returned, the supervisor with the higher term wins. See
+decision 029 in docs/decisions.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ TERM_CHECK_S = 5.0
 
 
 class Term(NamedTuple):
-    """Orders the supervisors of a cluster. The host's pin breaks ties."""
+    """The generation number of a cluster's supervisor.
+
+    The host's pin breaks ties between numbers.
+    """
 
     number: int = 0
     host: str = ""
@@ -41,7 +45,7 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True)
 class Knowledge:
-    """What a supervisor has learned from the two arbiters."""
+    """A supervisor's latest information about its lease with Ray's head and about other terms."""
 
     confirmed_s: float | None = None
     """When the last query was sent to which the head responded that this host is alive."""
@@ -60,10 +64,10 @@ def decide(own: Term, known: Knowledge, now_s: float) -> Verdict:
 
 
 class Fence:
-    """Keeps a supervisor's knowledge current.
+    """Periodically checks whether this supervisor may still act.
 
-    `is_alive` asks Ray's head about this host, and returns None if the head does not respond.
-    `newest_term` publishes the own term and returns the highest one that it finds.
+    `is_alive` asks Ray's head whether this host is alive, and returns None if the head does not
+    respond. `newest_term` publishes this supervisor's term and returns the highest known term.
     """
 
     def __init__(
@@ -91,7 +95,7 @@ class Fence:
         return decide(self._own, self._known, self._clock.now())
 
     async def until(self, *verdicts: Verdict) -> Verdict:
-        """Wait for one of these verdicts, and return it."""
+        """Wait until the current verdict is one of `verdicts`, and return it."""
         while (verdict := self.verdict) not in verdicts:
             await self._changed.wait()
         return verdict

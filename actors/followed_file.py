@@ -23,19 +23,22 @@ Use = Callable[[bytes], Awaitable[None]]
 
 @dataclass(frozen=True)
 class Reloads:
-    """The number of successful or of failed reloads, and the wall time of the last one."""
+    """A count of either successful or failed reloads, and the time of the most recent one."""
 
     count: int
     last_s: float
 
 
 class FollowedFile:
-    """Polls a file in `run`. The caller must already have applied the initial content."""
+    """Polls a file and applies its content when it changes.
+
+    The caller must apply the initial content, and then call `run`.
+    """
 
     def __init__(
         self, path: str, clock: Clock, use: Use, interval_s: float = INTERVAL_S, subject: str = ""
     ) -> None:
-        """`subject` names what the file configures, for the reload metrics."""
+        """Read the file's initial content. `subject` labels the file in the reload metrics."""
         self._path, self._clock, self._use = Path(path), clock, use
         self._interval_s, self.subject = interval_s, subject
         self._known = self._path.read_bytes()

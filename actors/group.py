@@ -49,7 +49,9 @@ class ComponentGroup:
             raise error
 
     def faults(self) -> dict[str, Any]:
-        """Return the components' own faults by name: see `actors.injection`."""
+        """Return the component-specific faults that can be injected, by name (see
+        `actors.injection`).
+        """
         found: dict[str, Any] = {}
         for component in self._running:
             found |= getattr(component, "faults", dict)()
@@ -91,7 +93,7 @@ KEPT = ".kept"
 def write_files(files: Sequence[tuple[str, bytes]]) -> None:
     """Write certificates and keys atomically, readable only by their owner.
 
-    A file that has a marker with the suffix KEPT has been renewed, and is not overwritten.
+    A file is not overwritten if a marker file with the suffix KEPT shows that it has been renewed.
     """
     for path, content in files:
         if os.path.exists(path) and os.path.exists(path + KEPT):

@@ -1,4 +1,4 @@
-"""Writes a process's log to a file of limited size, with one rotated predecessor."""
+"""Writes a process's log to a size-limited file, and keeps one rotated backup."""
 
 from __future__ import annotations
 

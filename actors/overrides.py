@@ -1,4 +1,4 @@
-"""Saves settings that were changed in a running cluster, for the next supervisor."""
+"""Saves settings changed in a running cluster, so that they survive a supervisor restart."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def read(folder: str) -> dict[str, dict[str, Any]]:
 
 
 def add(folder: str, actor: str, settings: Mapping[str, Any]) -> None:
-    """Durably add changed settings of an actor."""
+    """Durably record changes to an actor's settings."""
     kept = read(folder)
     kept[actor] = {**kept.get(actor, {}), **settings}
     files.replace_json(Path(folder) / FILE_NAME, kept)

@@ -1,4 +1,4 @@
-"""Identifies the hosts of a Ray cluster, and places actors on them. Pure."""
+"""Identifies the hosts of a Ray cluster, and assigns actors to them. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -31,14 +31,19 @@ class Machine:
 
     @classmethod
     def pinned(cls, pin: str) -> Machine:
-        """Return a host with only the field that `pin` specifies."""
+        """Build a Machine from a host selector, setting only the field that the selector
+        specifies.
+        """
         key, _, value = pin.partition("=")
         known = {"address": "", "host": "", "ray.io/node-id": ""} | {key: value}
         return cls(known["address"], known["host"], known["ray.io/node-id"], {})
 
 
 def same(one: Machine, other: Machine) -> bool:
-    """Compare hosts by label or address, because a host gets a new node ID each time it joins."""
+    """Return whether two Machines are the same host.
+
+    Labels and addresses are compared too, because a host gets a new node ID each time it joins.
+    """
     if one.host and other.host:
         return one.host == other.host
     return one.node_id == other.node_id or (one.address != "" and one.address == other.address)

@@ -1,6 +1,7 @@
 """Allocates ports on hosts that several clusters share.
 
-Each cluster records its ports in its directory on that host, and so keeps them while it is stopped.
+Each cluster records its ports in its directory on the host, so they stay reserved while the cluster
+is stopped.
 """
 
 from __future__ import annotations
@@ -39,7 +40,10 @@ def reserve(folder: str, address: str, usual: Mapping[str, int]) -> dict[str, in
 
 
 def _note(folder: str, address: str) -> Path:
-    """Return the path of the record. It includes the address because hosts may share a home."""
+    """Return the path of the file that records a cluster's ports.
+
+    The file name includes the address, because hosts may share a home directory.
+    """
     return Path(folder, f"ports-{address}.json")
 
 

@@ -1,4 +1,4 @@
-"""Resource usage of the current process, also as Prometheus' standard metrics."""
+"""Measures the current process's resource usage, and exports the standard Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _process() -> Mapping[str, float]:
 
 
 def _started_s() -> float:
-    """Return the start as Unix time. The kernel counts it from the boot."""
+    """Return the process's start time as a Unix time. The kernel reports it relative to boot."""
     with open("/proc/self/stat", encoding="utf-8") as file:
         ticks = int(file.read().rpartition(")")[2].split()[19])
     with open("/proc/stat", encoding="utf-8") as file:

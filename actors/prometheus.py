@@ -1,6 +1,7 @@
-"""Writes metrics in Prometheus' text format, version 0.0.4. Pure.
+"""Writes metrics in the Prometheus text format, version 0.0.4.
 
 Components keep their own counters, and format them only when they are scraped.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ def header(name: str, kind: str, help_text: str = "") -> list[str]:
 
 
 def sample(name: str, labels: Labels, value: Value) -> str:
-    """Return the line of one sample."""
+    """Format one sample as a line of text."""
     pairs = ",".join(f'{key}="{_escape(str(text))}"' for key, text in labels.items())
     series = f"{name}{{{pairs}}}" if pairs else name
     return f"{series} {int(value) if isinstance(value, bool) else value}"
@@ -53,7 +54,10 @@ def page(lines: Iterable[str]) -> str:
 
 
 class Histogram:
-    """Counts durations. `bounds_s` are the upper bounds of the buckets, in ascending order."""
+    """A histogram of durations.
+
+    `bounds_s` holds the upper bounds of the buckets in ascending order.
+    """
 
     __slots__ = ("_bounds_s", "_counts", "_sum_s")
 

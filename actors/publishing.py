@@ -1,4 +1,4 @@
-"""Publishes the supervisor's reports: state changes at once, and counters once a second."""
+"""Publishes the supervisor's status: state changes immediately, and counters once a second."""
 
 from __future__ import annotations
 

@@ -26,10 +26,11 @@ FORGOTTEN_S = 60.0
 
 @dataclass(frozen=True)
 class Repair:
-    """A command for actors of `kinds` that have failed with one of `errors` for `after_s`.
+    """A repair command, and the conditions under which it runs.
 
-    `arguments` are passed to Python. In them, `{name}` is replaced by the actor's name and
-    `{machine}` by its host.
+    It runs when an actor whose kind is in `kinds` has been failing with one of `errors` for
+    `after_s` seconds. `arguments` are passed to the Python interpreter, with `{name}` replaced by
+    the actor's name and `{machine}` by its host.
     """
 
     kinds: Sequence[str]
@@ -50,7 +51,7 @@ class Repair:
 
 
 class Repairs:
-    """Starts repairs when they are due. A command never runs twice at the same time."""
+    """Starts repair commands when they are due. The same command never runs twice concurrently."""
 
     def __init__(self, known: Sequence[Repair], clock: Clock) -> None:
         self._known, self._clock = known, clock
@@ -60,7 +61,7 @@ class Repairs:
         self._next_s: dict[tuple[str, ...], float] = {}
 
     def ended(self, spec: ActorSpec, error: str) -> None:
-        """Report that an actor does not run, or is not ready."""
+        """Record that an actor has exited or is not ready, and start any repair that is due."""
         for repair in self._known:
             if repair.fits(spec.kind, error):
                 self._due(repair, repair.command(spec))
@@ -87,7 +88,9 @@ class Repairs:
         try:
             output, _ = await program.communicate()
             said = output.decode(errors="replace").strip()
-            log.warning("repair ended with %s: %s\n%s", program.returncode, " ".join(command), said)
+            log.warning(
+                "repair exited with code %s: %s\n%s", program.returncode, " ".join(command), said
+            )
         finally:
             if program.returncode is None:
                 program.kill()

@@ -1,4 +1,4 @@
-"""Copies of the small files in a cluster's directory, from which another host can take over."""
+"""Replicas of the small files in a cluster's directory, which let another host take over."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ TERM = "term.json"
 
 
 class Version(NamedTuple):
-    """Orders the copies of one cluster. `cluster` distinguishes clusters that share a name."""
+    """The version of a cluster directory, for finding the newest copy.
+
+    `cluster` is an ID that distinguishes clusters with the same name.
+    """
 
     term: Term
     changed_ns: int
@@ -33,7 +36,10 @@ class Replica(NamedTuple):
 
 
 def read_term(folder: str) -> tuple[Term, str]:
-    """Return the directory's term and the cluster's id. Older directories have term 0 and no id."""
+    """Return the supervisor term and the cluster ID that are recorded in a directory.
+
+    A directory from an older release has term 0 and an empty ID.
+    """
     try:
         saved = json.loads(Path(folder, TERM).read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -60,7 +66,10 @@ def version(folder: str, names: Iterable[str]) -> Version:
 
 
 def read(folder: str, names: Iterable[str]) -> Replica:
-    """Read those of the files that exist. A write during the call leads to a newer version."""
+    """Read the named files into a replica, skipping files that do not exist.
+
+    The version is read first, so a concurrent write shows up later as a newer version.
+    """
     names = list(names)
     found, contents = version(folder, names), {}
     for name in names:
@@ -70,7 +79,7 @@ def read(folder: str, names: Iterable[str]) -> Replica:
 
 
 def write(folder: str, replica: Replica) -> None:
-    """Write the files in their order, for their owner only, and keep their version."""
+    """Write a replica's files in order, readable only by their owner, and preserve its version."""
     for name, content in replica.contents.items():
         path = Path(folder, name)
         path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -84,7 +93,9 @@ def path(folder: str) -> str:
 
 
 def keep(folder: str, replica: Replica) -> None:
-    """Replace this host's replica in one step: a crash leaves the old or the new one complete."""
+    """Replace this host's replica atomically, so that a crash leaves either the old or the new
+    one.
+    """
     link = Path(path(folder))
     old = link.resolve() if link.is_symlink() else None
     new = Path(tempfile.mkdtemp(prefix=f".{DIRECTORY}-", dir=folder))

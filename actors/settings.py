@@ -33,7 +33,7 @@ def read(kind: type[T], config: Mapping[str, Any]) -> T:
 
 
 def _fields(kind: Any) -> tuple[Mapping[str, Any], tuple[str, ...]]:
-    """Return the type of each field, and the names of the fields without a default."""
+    """Return the type of each field, and the names of the required fields."""
     fields = dataclasses.fields(kind)
     needed = [f.name for f in fields if f.default is f.default_factory is dataclasses.MISSING]
     return get_type_hints(kind, include_extras=True), tuple(needed)

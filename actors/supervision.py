@@ -1,7 +1,8 @@
-"""Decides when to restart an actor, and when to kill one that does not respond. Pure.
+"""Decides when to restart an actor, and when to kill an unresponsive one.
 
-Crash loops back off exponentially, whereas Ray would restart a crashing actor 1.6 times a second
-forever. An actor that responds to no probe is killed, because Ray never notices a paused actor.
+Restarts use exponential back-off, whereas Ray would restart a crashing actor 1.6 times a second
+forever. An actor that stops responding to probes is killed, because Ray does not detect a paused
+actor. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -22,10 +23,11 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True)
 class Policy:
-    """The timeouts and back-off of supervision.
+    """The timeouts and back-off for supervising actors.
 
-    `start_timeout_s` limits a start, and `silence_max_s` the time without a response to probes.
-    Time that the actor spends waiting for a CPU counts towards neither.
+    `start_timeout_s` limits the startup time, and `silence_max_s` limits the time without a
+    response to probes. Time that the actor spends waiting for a CPU does not count towards either
+    limit.
     """
 
     first_delay_s: float = 0.1
@@ -74,7 +76,9 @@ class SupervisionState:
         return max(backoff_s, self.held_until - now)
 
     def missed(self, error: str) -> float:
-        """Record that the actor's host is missing, without back-off. Return the retry delay."""
+        """Record that the actor's host is missing, and return a fixed delay before the next
+        attempt.
+        """
         self.phase = Phase.AWAY
         self.last_error = error
         return self.policy.look_for_machine_s

@@ -1,8 +1,8 @@
 """The supervisor keeps every actor of a cluster running.
 
-It starts all actors at once, since components wait for one another themselves. It then probes each
-actor's health, restarts actors with back-off, and publishes their states and addresses. The
-decisions are made in `actors.supervision`.
+It starts all actors concurrently, because each component waits for its own dependencies. It then
+probes each actor's health, restarts actors with back-off, and publishes their states and addresses.
+The decision logic is in `actors.supervision`.
 """
 
 from __future__ import annotations
@@ -95,7 +95,9 @@ Ended = Callable[[ActorSpec, str], None]
 
 
 class Supervisor:
-    """Runs `specs` on `host` until `stop`, and calls `publish` when their state has changed."""
+    """Keeps the actors in `specs` running on `host`, and calls `publish` when their state
+    changes.
+    """
 
     def __init__(
         self,
@@ -109,11 +111,11 @@ class Supervisor:
         policy: Policy | None = None,
         permitted: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
-        """`ended` is called with an actor that does not run, and the cause, before each restart.
-        `unready` is called in the same way after each probe of an actor that is not ready.
+        """Create a supervisor.
 
-        `permitted` is awaited before an actor is started or killed for its health: see
-        `actors.fencing`.
+        `ended` is called with an actor and its exit cause before each restart. `unready` is called
+        in the same way after each probe that finds an actor not ready. `permitted` is awaited
+        before an actor is started, or is killed for failing its probes (see `actors.fencing`).
         """
         self._permitted = permitted
         self._host = host
@@ -131,7 +133,7 @@ class Supervisor:
             self._look_after(charge)
 
     async def stop(self) -> None:
-        """Stop every actor, each before the actors that it depends on."""
+        """Stop all actors in reverse dependency order."""
         self._stopping = True
         await self._tasks.stop()
         for wave in stop_waves([charge.spec for charge in self._charges.values()]):
@@ -157,7 +159,7 @@ class Supervisor:
         return pid
 
     async def release(self, name: str) -> None:
-        """Immediately start an actor that is held down or in back-off."""
+        """Start an actor immediately if it is waiting because of `hold_s` or back-off."""
         charge = self._charge(name)
         if charge.state.phase is not Phase.WAITING:
             raise NotFound(f"{name} is not held down ({charge.state.phase})")
@@ -183,7 +185,9 @@ class Supervisor:
         return evidence
 
     async def _publish_faults(self, charge: _Charge, handle: ActorHandle) -> None:
-        """Publish a new fault without waiting for the next probe, which it may delay."""
+        """Publish a newly injected fault immediately, because the fault may delay the next
+        probe.
+        """
         with contextlib.suppress(ActorError, TimeoutError):
             async with asyncio.timeout(self._policy.probe_timeout_s):
                 facts = (await handle.health()).facts
@@ -205,13 +209,15 @@ class Supervisor:
                 await charge.handle.kill()
 
     def add(self, spec: ActorSpec) -> None:
-        """Start another actor, unless one of that name exists."""
+        """Start an additional actor, unless an actor with the same name exists."""
         if spec.name not in self._charges:
             charge = self._charges[spec.name] = _Charge(spec, SupervisionState(self._policy))
             self._look_after(charge)
 
     async def replace(self, spec: ActorSpec) -> None:
-        """Replace the actor of that name, possibly on another host."""
+        """Replace the actor that has the same name as `spec`, possibly moving it to another
+        host.
+        """
         await self.remove(spec.name)
         self.add(spec)
 
@@ -353,7 +359,7 @@ STOP_ORDER = (
 
 
 def stop_waves(specs: list[ActorSpec]) -> list[list[str]]:
-    """Group actors that can stop together. Kinds outside `STOP_ORDER` stop first."""
+    """Group actors into batches that stop together. Kinds not in `STOP_ORDER` stop first."""
     rank = {kind: position for position, kind in enumerate(STOP_ORDER)}
     waves: dict[int, list[str]] = {}
     for spec in specs:

@@ -1,7 +1,8 @@
-"""Linux system calls that some builds of Python omit. Standard library only.
+"""Wrappers for Linux system calls that some Python builds omit.
 
 Python from conda, which Ray's container images use, is compiled against kernel headers that predate
-these calls. Each function raises OSError like its counterpart in `os` or `signal`.
+these calls. Each function raises OSError like its counterpart in `os` or `signal`. This module uses
+only the standard library.
 """
 
 from __future__ import annotations

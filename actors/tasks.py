@@ -1,9 +1,9 @@
-"""Owns background tasks, so that no task fails silently or outlives its owner.
+"""Manages background tasks, so that no task fails silently or outlives its owner.
 
-A component, or a part of one, has a `Tasks` and stops it. A loop is restarted after an unexpected
-exception, and other work runs once. In both cases the failure is logged with its object, counted,
-and reported in the component's health (`actors.failures`). Tasks that a function starts and awaits
-itself need no owner: use `alongside`, `asyncio.gather` or `asyncio.TaskGroup`.
+Each owner, usually a component, creates a `Tasks` object and stops it on shutdown. A loop is
+restarted after an unexpected exception, while other tasks run only once. In both cases the failure
+is logged, counted, and reported in the component's health (see `actors.failures`). For tasks that a
+function starts and awaits itself, use `alongside`, `asyncio.gather` or `asyncio.TaskGroup` instead.
 """
 
 from __future__ import annotations
@@ -23,8 +23,9 @@ Expected = type[Exception] | tuple[type[Exception], ...]
 class Tasks:
     """A group of background tasks.
 
-    `kind` labels a task in metrics, so it must have few values. `about` names the task's object in
-    logs. Code that may be simulated must pass the clock of its seams.
+    A task's `kind` is a metric label, so it must have low cardinality. `about` identifies the
+    object that the task works on, for logs. Code that may run in a simulation must pass its
+    injected clock.
     """
 
     def __init__(self, clock: Clock | None = None) -> None:
@@ -49,7 +50,11 @@ class Tasks:
         about: str = "",
         expected: Expected = (),
     ) -> asyncio.Task[T]:
-        """Run `work` once. `expected` exceptions are left to the caller that awaits the task."""
+        """Run `work` once in the background, and return its task.
+
+        Exceptions of the `expected` types are not reported, because the caller handles them when it
+        awaits the task.
+        """
         task = asyncio.create_task(work, name=f"{kind} {about}" if about else kind)
         # Ordered, so that simulations replay.
         self._running[task] = kind, about, expected
@@ -62,7 +67,10 @@ class Tasks:
         self.failures.add(kind, about, error, self._clock.now())
 
     async def stop(self) -> None:
-        """Cancel all tasks and wait for them. One of the tasks may call this."""
+        """Cancel all tasks and wait for them to finish.
+
+        This is safe to call from one of the tasks.
+        """
         while tasks := [task for task in self._running if task is not asyncio.current_task()]:
             await end(*tasks)
 
@@ -87,14 +95,19 @@ class Tasks:
 
 
 def _report(kind: str, about: str, error: BaseException) -> None:
-    """Pass a failure to the loop's handler, which logs it. In a simulation it is a violation."""
+    """Pass a failure to the event loop's exception handler.
+
+    The handler logs the failure or, in a simulation, records it as a violation.
+    """
     message = f"{kind} {about}".rstrip() + " failed"
     context = {"message": message, "exception": error}
     asyncio.get_running_loop().call_exception_handler(context)
 
 
 def _is_cancelled(error: BaseException) -> bool:
-    """Return whether the current task was cancelled, and not only a future that it awaited."""
+    """Return whether the current task itself was cancelled, rather than a future that it
+    awaited.
+    """
     task = asyncio.current_task()
     return isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling() > 0
 
@@ -107,10 +120,11 @@ def _tell_unseen(task: asyncio.Future[Any]) -> None:
 
 
 async def wait_for(work: Awaitable[T], timeout_s: float | None) -> T:
-    """Await `work`, or cancel it and raise TimeoutError. Use this instead of `asyncio.wait_for`.
+    """Await `work`, or cancel it and raise TimeoutError after `timeout_s`.
 
-    On Python 3.11 that function discards a cancellation that arrives as the work completes. The
-    cancelled task then keeps running, and `end` never returns.
+    Use this instead of `asyncio.wait_for`, which on Python 3.11 discards a cancellation that
+    arrives just as the work completes. The cancelled task would then keep running, and `end` would
+    never return.
     """
     async with asyncio.timeout(timeout_s):
         return await work
@@ -126,10 +140,9 @@ async def end(*tasks: asyncio.Future[Any]) -> None:
 
 @contextlib.asynccontextmanager
 async def alongside(*works: Awaitable[Any]) -> AsyncIterator[list[asyncio.Future[Any]]]:
-    """Run `works` concurrently with the body, and cancel and await them when the body exits.
+    """Run `works` concurrently with the `with` block, and cancel and await them when it exits.
 
-    The body should retrieve their exceptions. Those that it does not retrieve are reported, except
-    for OSError.
+    Any exception that the block has not retrieved from the tasks is reported, except for OSError.
     """
     tasks: list[asyncio.Future[Any]] = [asyncio.ensure_future(work) for work in works]
     try:

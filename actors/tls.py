@@ -22,10 +22,11 @@ def client_context(files: Mapping[str, str]) -> ssl.SSLContext:
 
 
 def public_context(authorities: str) -> ssl.SSLContext:
-    """Return a context for third-party servers. `authorities` is PEM, or "" for the host's CAs.
+    """Return a client context for third-party servers.
 
-    As in Go, an intermediate CA is trusted on its own. Strict X.509 checks are off, because with
-    them Python 3.13 rejects CAs whose extensions are not marked as critical.
+    `authorities` holds CA certificates in PEM format, or is "" to use the host's CAs. As in Go, an
+    intermediate CA is trusted without its root. Strict X.509 checks are disabled, because they make
+    Python 3.13 reject CAs whose extensions are not marked as critical.
     """
     context = ssl.create_default_context(cadata=authorities or None)
     context.minimum_version = ssl.TLSVersion.TLSv1_2

@@ -1,7 +1,8 @@
 """NFS mounts with timeouts.
 
-An unreachable server blocks any process that accesses its files indefinitely. This module therefore
-accesses them only from subprocesses, which can be killed. Errors are raised as OSError.
+If a server is unreachable, any process that accesses its files blocks indefinitely. This module
+therefore accesses NFS files only from subprocesses, which can be killed. Errors are raised as
+OSError.
 """
 
 from __future__ import annotations
@@ -20,7 +21,11 @@ _DEATH_S = 1.0
 
 
 async def mount(server: str, path: str, target: str, options: Sequence[str] = ()) -> None:
-    """Try once to mount an export. The caller retries, instead of mount.nfs for two minutes."""
+    """Make a single attempt to mount an NFS export.
+
+    The caller is responsible for retries. By default, mount.nfs would keep retrying for two
+    minutes.
+    """
     host = f"[{server}]" if ":" in server else server
     given = ",".join(["retry=0", *options])
     await run("mount", "-t", "nfs", "-o", given, f"{host}:{path}", target, timeout_s=MOUNT_S)
@@ -64,7 +69,10 @@ async def run(*command: str, timeout_s: float) -> str:
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:
-    """Kill a process group. A process stuck in the kernel exits when the server returns."""
+    """Kill a subprocess's process group.
+
+    A process that is blocked in the kernel exits only when the NFS server becomes reachable again.
+    """
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

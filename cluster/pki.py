@@ -1,6 +1,6 @@
-"""The cluster CA, which issues one certificate with an ECDSA P-256 key per identity.
+"""The cluster CA, which issues a certificate with an ECDSA P-256 key for each identity.
 
-The subject is the identity, as kube-apiserver reads it: CN is the user and each O is a group.
+The subject follows kube-apiserver's convention: CN is the user, and each O is a group.
 """
 
 from __future__ import annotations
@@ -94,8 +94,8 @@ class Authority:
     ) -> bytes:
         """Sign a request and return the PEM certificate, copying only the subject and the SANs.
 
-        `usages` uses the names of the CertificateSigningRequest API. The certificate expires no
-        later than the CA's.
+        `usages` contains key usage names from the CertificateSigningRequest API. The certificate
+        expires no later than the CA certificate.
         """
         now = datetime.datetime.now(datetime.UTC)
         ends = min(now + life, self._certificate.not_valid_after_utc)

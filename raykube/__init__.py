@@ -1,6 +1,7 @@
-"""raykube for programs: `up` starts a cluster, `connect` finds one, and both return a `Cluster`.
+"""The Python API of raykube. `up` starts a cluster, and `connect` attaches to a running one.
 
-Names outside this package may move between releases. The names here are imported on first use.
+Both return a `Cluster`. Only the names in this package are stable between releases. They are
+imported lazily, on first use.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The `raykube` command, also as `python -m raykube`."""
+"""The entry point of the `raykube` command and of `python -m raykube`."""
 
 from __future__ import annotations
 

@@ -28,9 +28,9 @@ def up(
 ) -> Cluster:
     """Start a cluster as `raykube up` does, and wait until it is ready. Raises CommandFailed.
 
-    `options` are further options of that command. The cluster outlives this process. It runs on
-    the Ray cluster of this driver, task or job; without one, or with `ray_address=""`, on a
-    private Ray head.
+    `options` are passed to that command. The cluster outlives this process, and runs on the Ray
+    cluster of the calling driver, task or job. Outside of Ray, or with `ray_address=""`, it runs on
+    a private Ray head.
     """
     commands = _commands(name, ray_address)
     counts = {"nodes": nodes, "members": members}
@@ -40,7 +40,10 @@ def up(
 
 
 def connect(name: str = "default", *, ray_address: str | None = None) -> Cluster:
-    """Return a running cluster of this host or of the Ray cluster. Raises CommandFailed."""
+    """Return a handle to a cluster that is running on this host or in the Ray cluster.
+
+    Raises CommandFailed.
+    """
     commands = _commands(name, ray_address)
     try:
         commands.run("status")
@@ -51,9 +54,9 @@ def connect(name: str = "default", *, ray_address: str | None = None) -> Cluster
 
 
 def runtime_env() -> dict[str, Any]:
-    """Return a `runtime_env` with which a task or actor imports raykube on any host.
+    """Return a `runtime_env` that lets a Ray task or actor import raykube on any host.
 
-    Call it after `ray.init`, shortly before the task or actor is submitted.
+    Call this after `ray.init`, shortly before the task or actor is submitted.
     """
     if not _is_in_ray():
         raise RuntimeError("raykube.runtime_env() needs a connection to Ray: call ray.init() first")

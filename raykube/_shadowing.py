@@ -1,4 +1,4 @@
-"""Detects modules of the user, such as `cluster.py`, that hide raykube's top-level packages."""
+"""Detects user modules, such as `cluster.py`, that shadow raykube's top-level packages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _PACKAGES = ("actors", "raftstore", "cluster")
 
 
 def shadows() -> dict[str, str]:
-    """Return the path of each foreign module that has the name of one of raykube's packages."""
+    """Return the path of each module that shadows one of raykube's packages, by package name."""
     found = {}
     for name in _PACKAGES:
         if name in sys.modules:
@@ -29,7 +29,9 @@ def shadows() -> dict[str, str]:
 
 
 def check() -> None:
-    """Raise an ImportError that names the user's file. The user's process keeps its sys.path."""
+    """Raise ImportError if a user's file shadows one of raykube's packages. sys.path is not
+    changed.
+    """
     for name, path in shadows().items():
         raise ImportError(
             f"{path} hides raykube's package {name!r}: rename it, or move it into a package",
@@ -39,7 +41,10 @@ def check() -> None:
 
 
 def prefer_own() -> None:
-    """Let raykube's packages win in this process and its children. Only for raykube's processes."""
+    """Give raykube's packages import precedence in this process and its children.
+
+    Call this only in raykube's own processes, never in a user's program.
+    """
     if shadows():
         sys.path.insert(0, ROOT)
         paths = [ROOT, *filter(None, [os.environ.get("PYTHONPATH")])]

@@ -1,1 +1,4 @@
-"""Hosts run components: `ray` gives each actor a process, and `local` runs all in this process."""
+"""The hosts that run components.
+
+`ray` runs each actor in its own process, and `local` runs all actors in the current process.
+"""

@@ -36,7 +36,7 @@ class CpuWait:
         return sum(map(of_process, self._pids))
 
     def since_last_s(self) -> float:
-        """Return the wait that has accumulated since the last call."""
+        """Return the CPU wait time in seconds that has accumulated since the last call."""
         total_s = self._total_s()
         added_s, self._last_s = max(0.0, total_s - self._last_s), total_s
         return added_s

@@ -1,6 +1,7 @@
-"""The local host runs every actor in this process, for tests and debugging.
+"""A host that runs every actor in the current process, for tests and debugging.
 
-A kill is as abrupt as one process allows: the components' `stop` only releases sockets and files.
+A real kill is impossible within one process, so killing an actor calls its components' `stop`
+methods, which only release sockets and files.
 """
 
 from __future__ import annotations

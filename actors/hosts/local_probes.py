@@ -1,7 +1,8 @@
 """Health probes over a Unix socket, between a supervisor and the actors on its own host.
 
-A Ray call takes several times as much CPU time, and wakes six threads on each side. The socket is
-only a shortcut: after any problem the supervisor uses Ray calls again, which report the cause.
+A probe through Ray takes several times as much CPU time, and wakes six threads on each side. The
+socket is only an optimization: after any error the supervisor falls back to Ray calls, which report
+the cause.
 """
 
 from __future__ import annotations
@@ -27,19 +28,25 @@ _REPORT_SIZE_MAX = 16 * 1024 * 1024
 
 
 def _address(pid: int) -> str:
-    """Return an abstract address. Any process can use one, so both sides check their peer."""
+    """Return the abstract socket address for a PID.
+
+    Any process can use an abstract address, so both sides must check their peer's credentials.
+    """
     return f"\0raykube-probe-{pid}"
 
 
 def _peer(writer: asyncio.StreamWriter) -> tuple[int, int]:
-    """Return the pid and the user of the other side."""
+    """Return the PID and user ID of the socket's peer."""
     data = writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
     pid, user, _group = struct.unpack("iII", data)
     return pid, user
 
 
 class ProbeServer:
-    """The actor's side. It responds on the event loop, so a blocked loop fails the probe."""
+    """Serves health probes in an actor.
+
+    It runs on the event loop, so a blocked loop fails the probe.
+    """
 
     def __init__(
         self, health: Callable[[], Awaitable[Health]], on_connection: Callable[[], None]
@@ -59,7 +66,7 @@ class ProbeServer:
             self._server.close()
 
     def wait_while_connected(self, timeout_s: float) -> None:
-        """Block the calling thread until the supervisor disconnects, at most for `timeout_s`."""
+        """Block the calling thread until the supervisor disconnects, or for at most `timeout_s`."""
         if (descriptor := self._connected) is not None:
             poller = select.poll()
             poller.register(descriptor, select.POLLRDHUP)
@@ -81,7 +88,7 @@ class ProbeServer:
 
 
 class ProbeClient:
-    """The supervisor's side."""
+    """Sends the supervisor's health probes to one local actor."""
 
     def __init__(self, pid: int) -> None:
         self._pid = pid
@@ -104,7 +111,10 @@ class ProbeClient:
                 self.pause()  # After a timeout, a late response must not reach the next probe.
 
     def pause(self) -> None:
-        """Disconnect, which makes the actor receive Ray calls without a delay."""
+        """Disconnect for PAUSE_S.
+
+        While the socket is connected, Ray calls to the actor are delayed.
+        """
         self._paused_until_s = time.monotonic() + PAUSE_S
         if self._stream is not None:
             self._stream[1].close()

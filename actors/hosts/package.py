@@ -1,7 +1,7 @@
 """Packs raykube and its dependencies into one zip file, for hosts that only have Ray.
 
-The dependencies are copied as they are installed here, so a host needs no package index. Their
-compiled modules fit because Ray requires the same version of Python on all hosts.
+The dependencies are copied from the local installation, so a host needs no package index. Their
+compiled modules are compatible because Ray requires the same Python version on all hosts.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ DIGEST_FILE = "raykube-package"
 
 @functools.cache
 def digest() -> str:
-    """Identify the package by raykube's code and the versions of its dependencies."""
+    """Return a hash of raykube's code and the versions of its dependencies."""
     if (ROOT / DIGEST_FILE).exists():
         return (ROOT / DIGEST_FILE).read_text(encoding="utf-8")
     total = hashlib.sha256()

@@ -1,8 +1,8 @@
-"""Raises the CPU priority of the control plane, if root runs it.
+"""Raises the CPU priority of the control plane when it runs as root.
 
-The control plane uses little CPU, but delays are expensive: a late leader loses its leadership.
-Linux divides CPU time between sessions (autogroups) first, and then between a session's processes.
-Pods have their own sessions, so they do not benefit.
+The control plane uses little CPU but is sensitive to delays, because a leader that responds late
+loses its leadership. Linux divides CPU time first between sessions (autogroups), and then between
+the processes of a session. Pods have their own sessions, so their priority is not raised.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ KINDS = ("store", "aux-store", "api-server", "controller-manager", "scheduler")
 
 
 def raise_own(kind: str) -> None:
-    """Raise this process's priority if its kind qualifies. Do nothing without the permission."""
+    """Raise this process's CPU priority if `kind` is in KINDS. Permission errors are ignored."""
     try:
         if kind in KINDS:
             os.setpriority(os.PRIO_PROCESS, 0, NICE)

@@ -1,8 +1,8 @@
-"""The Ray host: each actor is a detached, named Ray actor with its own process.
+"""The Ray host, which runs each actor as a detached, named Ray actor in its own process.
 
-Ray places, starts, finds and kills processes. All other traffic uses raykube's own connections. Ray
-restarts only the supervisor, because its restarts have no back-off and a constructor that raises is
-never retried.
+Ray places, starts, finds and kills the processes. All other traffic uses raykube's own connections.
+Ray's automatic restart is used only for the supervisor, because it has no back-off and never
+retries a constructor that raises an exception.
 """
 
 from __future__ import annotations
@@ -82,7 +82,10 @@ class ActorShell:
         return os.getpid()
 
     async def start(self) -> dict[str, Any]:
-        """Start the components once. A restarted supervisor calls this again."""
+        """Start the components.
+
+        This is idempotent, because a restarted supervisor calls it again.
+        """
         if self._starting is None:
             self._starting = Tasks().run("start", self._start(), self._spec.name)
         return await asyncio.shield(self._starting)
@@ -102,7 +105,7 @@ class ActorShell:
         ray_process.when_idle(partial(self._probes.wait_while_connected, _DISPATCH_DELAY_MAX_S))
 
     async def ended(self) -> None:
-        """Block while the actor runs. The supervisor detects a crash by this call's failure."""
+        """Block until the actor stops. The supervisor detects a crash when this call fails."""
         await self._end.wait()
 
     async def health(self) -> Health:
@@ -118,7 +121,7 @@ class ActorShell:
 
 
 class RayActor:
-    """The supervisor's handle on one shell. It converts Ray's errors to ActorError."""
+    """The supervisor's handle to one `ActorShell`. It converts Ray's errors to ActorError."""
 
     def __init__(self, handle: Any, place: Place) -> None:
         self._handle = handle
@@ -152,7 +155,10 @@ class RayActor:
             self._probes.pause()
 
     def starved_s(self) -> float:
-        """Return the CPU wait since the last call; an estimate if the actor is remote."""
+        """Return how long the actor has waited for a CPU since the last call.
+
+        For an actor on another host, the result is an estimate.
+        """
         if self._waits is not None:
             return self._waits.since_last_s()
         now_s, asked_s = time.monotonic(), self._asked_s
@@ -170,10 +176,10 @@ class RayActor:
             await self.kill()
 
     async def kill(self) -> None:
-        """Send SIGKILL on the process's host, and then remove the actor from Ray.
+        """Kill the actor's process with SIGKILL, and then remove the actor from Ray.
 
-        Without its head, Ray cannot act on other hosts and would block, so only a local process is
-        killed then.
+        If Ray's head is down, only a local process is killed, because calls to other hosts would
+        block.
         """
         if self._place.is_here:
             ray_process.end_here(self._place)
@@ -192,7 +198,9 @@ class RayActor:
         return evidence
 
     async def _kill_elsewhere(self) -> None:
-        """Kill the process by a task on its host: a paused process would ignore Ray."""
+        """Kill a remote process from a Ray task on its host, because a paused process ignores
+        Ray.
+        """
         with contextlib.suppress(RayError, HostUnavailable, TimeoutError):
             async with asyncio.timeout(_KILL_TIMEOUT_S):
                 there = await asyncio.to_thread(ray_cluster.on, self._place.pin)
@@ -224,7 +232,11 @@ class RayHost:
         self._tasks = Tasks()
 
     async def spawn(self, spec: ActorSpec) -> RayActor:
-        """Create the actor. Raises MachineAway, because Ray would wait silently for a lost host."""
+        """Create the actor.
+
+        Raises MachineAway if its host is missing, because Ray would otherwise wait for the host
+        silently.
+        """
         await _look_for(spec.host)
         there = await asyncio.to_thread(ray_cluster.on, spec.host)
         handle = self._shell.options(
@@ -261,7 +273,7 @@ async def _look_for(pin: str) -> None:
 
 @dataclass(frozen=True)
 class Plan:
-    """The input of a supervisor. Ray passes it again when it restarts the supervisor."""
+    """The arguments of a supervisor, which Ray passes again when it restarts the supervisor."""
 
     name: str
     folder: str
@@ -274,7 +286,10 @@ class Plan:
 
 
 class SupervisorShell:
-    """The supervisor's Ray actor. After Ray restarts it, it finds the other actors by name."""
+    """The Ray actor that runs the supervisor.
+
+    After a restart, it finds the other actors by name.
+    """
 
     def __init__(self, plan: Plan) -> None:
         ray_process.end_with_raylet()
@@ -347,14 +362,19 @@ class SupervisorShell:
         return {SUPERVISOR: own, **self._supervisor.picture()}
 
     def _publish(self, _picture: dict[str, Any]) -> None:
-        """Supervision must go on when the disk is full, or when `down` has removed the files."""
+        """Write the state of all actors to `endpoints.json`, and only log any error.
+
+        Supervision must continue if the disk is full or `raykube down` has removed the directory.
+        """
         try:
             discovery.publish(self._plan.folder, self._status())
         except OSError as error:
             log.warning("failed to write %s: %s", discovery.FILE_NAME, error)
 
     async def place(self) -> tuple[Place, str]:
-        """Return the supervisor's process and the cluster's directory on its host."""
+        """Return the supervisor's process identity and the path of the cluster directory on its
+        host.
+        """
         return ray_process.own_place(self), self._plan.folder
 
     async def ask(self, request: dict[str, Any]) -> Any:
@@ -427,7 +447,10 @@ class SupervisorShell:
 
 
 async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:
-    """Send a control request from one of the cluster's actors. Raises ActorError."""
+    """Send a control request to the supervisor from one of the cluster's actors.
+
+    Raises ActorError.
+    """
     try:
         handle = await asyncio.to_thread(ray.get_actor, SUPERVISOR, namespace(cluster))
     except ValueError as error:
@@ -452,7 +475,7 @@ def namespace(cluster: str) -> str:
 
 
 def connect(address: str, cluster: str, node_address: str | None = None) -> None:
-    """Join the Ray cluster at `address` (`auto` = the one running here) as a driver."""
+    """Connect to the Ray cluster at `address` as a driver. `auto` selects the local Ray cluster."""
     terminated = signal.getsignal(signal.SIGTERM)
     logging.getLogger("ray._private.worker").addFilter(_is_relevant)
     try:
@@ -480,7 +503,11 @@ def connect(address: str, cluster: str, node_address: str | None = None) -> None
 
 
 def _is_relevant(record: logging.LogRecord) -> bool:
-    """Commands join Ray from a thread to limit the time, and do not want Ray's signal handler."""
+    """Filter out Ray's warning that it could not install a SIGTERM handler.
+
+    Commands connect to Ray from a thread in order to enforce a timeout, and do not need the
+    handler.
+    """
     return not str(record.msg).startswith("SIGTERM handler is not set")
 
 
@@ -571,7 +598,7 @@ def _generate_by_name(function: str, arguments: Sequence[Any]) -> Iterator[Any]:
 
 
 def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | None:
-    """Return the host and directory of a cluster's supervisor, or None if it has none in Ray.
+    """Return the host and directory of a cluster's supervisor, or None if Ray has no such actor.
 
     Raises HostUnavailable if the supervisor does not respond.
     """
@@ -597,7 +624,10 @@ def end_namespace(cluster: str) -> None:
 
 
 def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
-    """Create the supervisor, which creates everything else, and wait until it runs."""
+    """Create the supervisor actor and wait until it is running.
+
+    It then creates the other actors.
+    """
     handle = (
         ray.remote(SupervisorShell)
         .options(
@@ -618,7 +648,10 @@ def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
 
 
 def relieve(plan: Plan, host: str, timeout_s: float) -> None:
-    """Replace the supervisor by one with this plan and the installed code. Actors keep running."""
+    """Replace the supervisor with a new one that uses this plan and the installed code.
+
+    The other actors keep running.
+    """
     deadline_s = time.monotonic() + timeout_s
     end_supervisor(plan.name, timeout_s)
     launch(plan, host, deadline_s - time.monotonic())

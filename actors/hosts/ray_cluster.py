@@ -24,16 +24,17 @@ _ONE_OF_MANY = 0.0001
 
 
 def on(pin: str) -> dict[str, Any]:
-    """Return the options that run raykube's code on a host: see `Machine.pin`.
+    """Return the Ray options that run raykube's code on the host that `pin` selects.
 
-    Blocks, for a long time if raykube must be shipped to a new host. Raises HostUnavailable.
+    See `Machine.pin`. This call blocks, possibly for a long time if raykube must be shipped to a
+    new host. Raises HostUnavailable.
     """
     place = placement(pin)
     return place | ray_shipping.options(pin) if place else {}
 
 
 def placement(pin: str) -> dict[str, Any]:
-    """Return only the options that select the host. Makes no call to Ray."""
+    """Return the Ray options that schedule an actor or task on a host, without calling Ray."""
     key, _, value = pin.partition("=")
     if key == "address":  # Ray gives each host a resource that is named after its address.
         return {"resources": {f"node:{value}": _ONE_OF_MANY}}
@@ -58,10 +59,11 @@ async def has_head() -> bool:
 
 
 def check(address: str) -> None:
-    """Fail quickly where `ray.init` would retry for minutes or hide the cause.
+    """Check that a Ray cluster can be joined. `ray.init` would retry for minutes or hide the
+    cause.
 
-    Raises HostUnavailable if the head is down, ConnectionError if `auto` finds no Ray cluster, and
-    Ray's own errors for a wrong token or version, which `refusal` explains.
+    Raises HostUnavailable if the head is down, and ConnectionError if `auto` finds no Ray cluster.
+    A wrong token or version raises Ray's own errors, which `refusal` can explain.
     """
     found = _resolved(address)
     if "://" in found or ":" not in found:
@@ -79,7 +81,10 @@ def check(address: str) -> None:
 
 @contextlib.contextmanager
 def _without_output() -> Iterator[None]:
-    """Discard what Ray's C++ code logs about tokens before `ray.init` sets up its log files."""
+    """Discard standard output and standard error during the `with` block.
+
+    Ray's C++ code logs token messages there before `ray.init` has set up its log files.
+    """
     saved = {descriptor: os.dup(descriptor) for descriptor in (1, 2)}
     try:
         with open(os.devnull, "wb") as null:
@@ -93,9 +98,10 @@ def _without_output() -> Iterator[None]:
 
 
 def mute_raylets() -> None:
-    """Keep the raylets' warnings out of a command's standard output, which may be JSON.
+    """Keep raylet warnings out of a command's standard output, which may be JSON.
 
-    Ray prints them in every driver, even with `log_to_driver=False`. Its log files have them too.
+    Ray prints the warnings in every driver, even with `log_to_driver=False`. They still appear in
+    Ray's log files.
     """
     if (worker := sys.modules.get("ray._private.worker")) is not None:
         worker.__dict__["print_to_stdstream"] = lambda *_, **__: None
@@ -131,7 +137,7 @@ def _check_token_and_version(address: str) -> None:
 
 
 def refusal(address: str, error: BaseException) -> str:
-    """Explain an error of joining if its cause is the token or a version. Otherwise return ""."""
+    """Explain a connection error that was caused by a wrong token or version, or return ""."""
     cause: BaseException | None = error
     while cause is not None:
         if type(cause).__name__ == "AuthenticationError":
@@ -145,7 +151,7 @@ def refusal(address: str, error: BaseException) -> str:
             there, here = (f"Ray {each[0]} with Python {each[1]}" for each in versions)
             return (
                 f"the Ray cluster at {address} runs {there}, but this process has {here}: use an "
-                "environment with the cluster's versions, or restart Ray with these"
+                "environment with the cluster's versions, or restart Ray from this environment"
             )
         cause = cause.__cause__
     return ""

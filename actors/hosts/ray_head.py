@@ -61,10 +61,10 @@ SETTINGS = {
 
 @dataclass(frozen=True)
 class RayHead:
-    """Identifies a head that we started.
+    """Identifies a Ray head that raykube has started.
 
-    `session_id` is a POSIX session. `temp_folder` is the directory that contains all of Ray's
-    files; `end` removes it.
+    `session_id` is its POSIX session ID. `temp_folder` is the directory that contains all of Ray's
+    files, and is removed by `end`.
     """
 
     folder: str
@@ -79,12 +79,15 @@ def client_environment(folder: str) -> dict[str, str]:
 
 
 def token_environment(directory: str) -> dict[str, str]:
-    """Return the variables that make Ray authenticate with the token of `write_token`."""
+    """Return the environment variables that make Ray use the token written by `write_token`."""
     return {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN_PATH": str(Path(directory, TOKEN_FILE))}
 
 
 def disk_storage_environment(directory: str) -> dict[str, str]:
-    """Return the variables that make a head keep its data there, or none if Ray is too old."""
+    """Return the environment variables that make a Ray head store its state in `directory`.
+
+    The result is empty if the installed version of Ray does not support this.
+    """
     if not ray_version.has_disk_storage(ray_version.installed()):
         return {}
     return {"RAY_gcs_storage": "rocksdb", "RAY_gcs_storage_path": directory}
@@ -99,10 +102,10 @@ def write_token(directory: str) -> None:
 def start(
     folder: str, address: str, *, preload: Sequence[str] = (), timeout_s: float = 600.0
 ) -> RayHead:
-    """Start a head at `address` (host:port), or raise HostUnavailable with Ray's output.
+    """Start a Ray head at `address` (host:port), or raise HostUnavailable with Ray's output.
 
-    Ray listens on all interfaces, so no other head on this host may use the port, and a token
-    protects it. `preload` names the modules that every worker needs.
+    Ray listens on all interfaces, so the port must be unique on this host, and the head is
+    protected by a token. `preload` lists the modules that every worker needs.
     """
     # Ray makes its own directory world-writable, so only a private parent keeps other users out.
     # The path is short because Ray appends up to 65 bytes and a socket path is limited to 107.
@@ -186,7 +189,7 @@ def hold_files(folder: str) -> None:
 
 
 def end(head: RayHead, *, timeout_s: float = 10.0) -> None:
-    """Kill every process of the head's session, wait until they are gone, remove its files."""
+    """Kill all processes of a Ray head, wait for them to exit, and remove its files."""
     deadline = time.monotonic() + timeout_s
     while pids := processes(head):
         for pid in pids:
@@ -200,7 +203,10 @@ def end(head: RayHead, *, timeout_s: float = 10.0) -> None:
 
 
 def processes(head: RayHead) -> list[int]:
-    """Return the pids in the head's session that have its marker. Session IDs can be reused."""
+    """Return the PIDs of a Ray head's processes.
+
+    Session IDs can be reused, so a process must also have the head's marker variable.
+    """
     marker = f"{MARKER}={head.folder}".encode()
     found = []
     for name in os.listdir("/proc"):

@@ -1,12 +1,12 @@
-"""A lean Ray head with only the GCS and a raylet, for private clusters.
+"""A minimal Ray head with only the GCS and a raylet, for private clusters.
 
 `ray start` calls `apply` through RAY_START_HOOK. The head omits the dashboard and the raylet's two
-agents (runtime environments, job submission, metrics). Their imports dominate a head's startup time
-and memory: 5.4 s and 500 MB become 1.5 s and 160 MB. Workers are forked from a process that has
-already imported everything (`ray_worker`).
+agents (runtime environments, job submission, metrics). This reduces its startup time from 5.4 s to
+1.5 s, and its memory from 500 MB to 160 MB. Workers are forked from a process that has already
+imported all modules (see `ray_worker`).
 
-Ray has no option for either change, so this module uses private names. It does nothing on Ray
-versions that `ray_version` does not list, and `RAYKUBE_RAY=full` turns it off.
+Ray has no option for either change, so this module uses Ray's private APIs. It does nothing on Ray
+versions that `ray_version` does not list, and `RAYKUBE_RAY=full` disables it.
 """
 
 from __future__ import annotations
@@ -50,7 +50,10 @@ def apply(ray_params: Any, _head: bool) -> None:
 
 
 def lean_command(command: list[str]) -> list[str]:
-    """Give a raylet stubs as agents, and workers without `site`. Other commands are unchanged."""
+    """Rewrite a raylet's command to use stub agents and to start workers without `site`.
+
+    Other commands are returned unchanged.
+    """
     return [_stubbed(argument) for argument in command]
 
 

@@ -1,4 +1,4 @@
-"""Identifies worker processes across a Ray cluster, kills them, and keeps them idle."""
+"""Identifies and kills worker processes across a Ray cluster, and reduces their idle CPU usage."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _is_finalizing = sys.is_finalizing
 
 @dataclass(frozen=True)
 class Place:
-    """Identifies a process. A pid alone is ambiguous across hosts and over time."""
+    """Identifies a process by host, PID and start time, because a PID alone is ambiguous."""
 
     node_id: str
     pid: int
@@ -33,7 +33,7 @@ class Place:
 
     @property
     def pin(self) -> str:
-        """Select the process's host: see `Machine.pin`."""
+        """Return the selector for the process's host (see `Machine.pin`)."""
         return f"ray.io/node-id={self.node_id}"
 
 
@@ -61,7 +61,8 @@ def end_here(place: Place) -> None:
 def end_with_raylet() -> None:
     """Make this process exit as soon as its raylet exits.
 
-    Ray takes several seconds for that, in which another actor of the same name could start.
+    Ray itself takes several seconds to stop the process, during which another actor with the same
+    name could start.
     """
     try:
         raylet = syscalls.pidfd_open(int(os.environ["RAY_RAYLET_PID"]))
@@ -78,8 +79,9 @@ def end_with_raylet() -> None:
 def when_idle(wait: Callable[[], None]) -> None:
     """Make a worker's main thread call `wait` whenever it has no Ray call to dispatch.
 
-    That thread checks for signals every 10 ms, which takes 0.4 % of a core and the GIL. Ray has no
-    setting for the interval. Each check begins with `sys.is_finalizing`, so `wait` runs there.
+    The thread normally checks for signals every 10 ms, which uses 0.4 % of a core and takes the
+    GIL. Ray has no setting for the interval. Each check first calls `sys.is_finalizing`, so that
+    function is wrapped to call `wait`.
     """
     if not ray_version.is_known(ray.__version__):
         return

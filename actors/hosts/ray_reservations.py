@@ -1,8 +1,8 @@
 """Reserves resources in Ray with placement groups, for processes that Ray does not run.
 
 A reservation is a detached placement group with one bundle, so it outlives the process that made
-it. Group names start with the cluster and the node: that is how a restarted kubelet, `raykube stop`
-and `raykube down` find them. Amounts use Ray's names and units.
+it. Each group's name starts with the names of the cluster and the node, so that a restarted
+kubelet, `raykube stop` and `raykube down` can find it. Amounts use Ray's resource names and units.
 """
 
 from __future__ import annotations
@@ -36,15 +36,18 @@ _WORKER_S = 60.0
 class _Calls:
     """Runs Ray's blocking calls in threads, with a timeout.
 
-    Without its head Ray blocks for minutes, and a call cannot be cancelled. No new call starts
-    while an abandoned one is running, so threads do not pile up and calls keep their order.
+    If the head is down, a Ray call blocks for minutes and cannot be cancelled. No new call starts
+    while a timed-out call is still running, so threads do not accumulate and calls stay in order.
     """
 
     def __init__(self) -> None:
         self._abandoned: asyncio.Future[Any] | None = None
 
     async def run(self, call: Callable[[], T], timeout_s: float = _CALL_S) -> T:
-        """Raises HostUnavailable; the call may still take effect."""
+        """Run `call` in a thread.
+
+        Raises HostUnavailable on failure, but the call may still take effect.
+        """
         if self._abandoned is not None and not self._abandoned.done():
             raise HostUnavailable("Ray's head does not respond")
         running = asyncio.get_running_loop().run_in_executor(None, call)
@@ -79,11 +82,13 @@ class HostReservations:
         return dict(next(node for node in nodes if node["NodeID"] == self._node_id)["Resources"])
 
     async def available(self) -> Bundle | None:
-        """Return what neither tasks, actors nor groups hold; None if Ray does not report it."""
+        """Return the host's free Ray resources, or None if Ray does not report them."""
         return (await self._calls.run(available_by_host)).get(self._node_id)
 
     async def groups(self) -> dict[str, Bundle]:
-        """Return this node's placed groups by ID, and remove the groups that hold nothing here."""
+        """Return this node's placement groups by ID, and remove any that have no bundle on this
+        host.
+        """
         return await self._calls.run(self._groups)
 
     def _groups(self) -> dict[str, Bundle]:
@@ -96,7 +101,9 @@ class HostReservations:
         return placed
 
     async def reserve(self, bundle: Bundle) -> str | None:
-        """Return the ID of a new group, or None if the host does not have the resources free."""
+        """Reserve resources and return the placement group's ID, or None if they are not
+        available.
+        """
         return await self._calls.run(lambda: self._reserve(bundle))
 
     def _reserve(self, bundle: Bundle) -> str | None:
@@ -118,7 +125,10 @@ class HostReservations:
         await self._calls.run(lambda: _remove(group))
 
     async def gpu_of(self, group: str) -> str:
-        """Return the ID of a group's GPU, as in CUDA_VISIBLE_DEVICES. Only tasks can ask for it."""
+        """Return the ID of a placement group's GPU, as it appears in CUDA_VISIBLE_DEVICES.
+
+        Ray reveals the ID only to tasks, so this runs a task in the group.
+        """
 
         def ask() -> str:
             inside = PlacementGroupSchedulingStrategy(_handle(group), 0)
@@ -132,8 +142,9 @@ class HostReservations:
 def _gpu_id() -> tuple[str, object]:
     """Return the ID of this task's GPU, and a reference to an object that this worker owns.
 
-    Ray stops the idle workers of a finished job, such as the one that ran `raykube up`, unless they
-    own an object. While the caller keeps the reference, the next GPU pod needs no new process.
+    Ray stops the idle workers of a finished job, such as `raykube up`, unless they own an object.
+    Holding the reference keeps the worker alive, so the next GPU pod does not have to start a
+    process.
     """
     return str(ray.get_gpu_ids()[0]), ray.put(None)
 
@@ -142,10 +153,11 @@ _GPU_TASK = ray.remote(num_cpus=0, num_gpus=1, max_calls=0)(_gpu_id)  # 0: Ray r
 
 
 class Demand:
-    """Asks Ray's autoscaler for new hosts, with placement groups that no present host may take.
+    """Requests new hosts from Ray's autoscaler, using placement groups that exclude existing
+    hosts.
 
-    Unlike `request_resources`, each group counts separately and on top of what is in use, and the
-    user's own request stays in place. Ray removes the groups when the calling actor exits.
+    Unlike with `request_resources`, each group counts in addition to the resources in use, and the
+    user's own request is not overwritten. Ray removes the groups when the calling actor exits.
     """
 
     def __init__(self) -> None:
@@ -153,7 +165,10 @@ class Demand:
         self._calls = _Calls()
 
     async def set(self, shapes: Collection[Shape], present: Collection[str]) -> None:
-        """Replace the demand. `present`: the IDs of Ray's live nodes."""
+        """Replace the requested resources with `shapes`.
+
+        `present` lists the IDs of Ray's live nodes.
+        """
         if shapes or self._groups:
             await self._calls.run(lambda: self._set(shapes, present))
 
@@ -187,10 +202,10 @@ class Demand:
 
 
 def available_by_host() -> dict[str, Bundle]:
-    """Return the free resources by Ray's node ID.
+    """Return the free resources by Ray node ID.
 
-    Ray's public API has only the sum over all hosts. This function is a developer API; on a version
-    without it the result is empty, and a full host is noticed only when a reservation fails.
+    Ray's public API reports only the total for all hosts, so this uses a developer API. If that API
+    is missing, the result is empty, and a full host is noticed only when a reservation fails.
     """
     try:
         from ray._private.state import available_resources_per_node

@@ -1,7 +1,7 @@
 """Ships raykube, through Ray's `runtime_env`, to hosts that do not have this version installed.
 
-Ray deletes a package when no detached actor uses it any more, and loses it with its head. So each
-process that places an actor or a task uploads the package again if it is missing.
+Ray deletes a package once no detached actor uses it, and also loses packages when its head is lost.
+Each process that starts an actor or a task therefore uploads the package if it is missing.
 """
 
 from __future__ import annotations
@@ -70,7 +70,11 @@ def _needs_package(host: Machine) -> bool:
 
 
 def _inspector() -> Callable[[], dict[str, str]]:
-    """Return a nested function, which Ray pickles by value: the host may not have this module."""
+    """Return a function that inspects a host's installation of raykube.
+
+    The function is nested so that Ray pickles it by value, because the host may not have this
+    module.
+    """
     packages, digest_file = package.PACKAGES, package.DIGEST_FILE
 
     def inspect() -> dict[str, str]:
@@ -95,7 +99,7 @@ def _inspector() -> Callable[[], dict[str, str]]:
 
 
 def _check_package(host: Machine, found: dict[str, str]) -> None:
-    """Unpack the package on a host and try it. Raises HostUnavailable."""
+    """Check that the package can be unpacked and imported on a host. Raises HostUnavailable."""
     modules = _COMPILED
 
     def load() -> None:
@@ -131,7 +135,10 @@ def _run(host: Machine, function: Callable[[], Any], timeout_s: float, **more: A
 
 
 def runtime_env() -> dict[str, Any]:
-    """Upload the package if Ray does not have it. Raises HostUnavailable."""
+    """Return a `runtime_env` with raykube's package, uploading it if needed.
+
+    Raises HostUnavailable.
+    """
     # Ray's public API uploads packages only in `ray.init`, before the hosts are known.
     try:
         from ray._private.runtime_env.packaging import (

@@ -1,7 +1,7 @@
 """A faster `ray start`, which also starts the first zygote (see `ray_worker`).
 
-Ray's command line imports its commands for jobs, state and Serve, which takes a third of its CPU
-time. It tolerates import errors there, so this program blocks those imports.
+Ray's CLI spends a third of its CPU time importing the subcommands for jobs, state and Serve. The
+CLI tolerates errors in those imports, so this program blocks them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The Ray calls that a takeover needs. All of them expect a host that does not respond."""
+"""The Ray calls needed to replace a lost supervisor. All of them tolerate unresponsive hosts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from actors.placement import Machine
 
 
 async def is_own_host_alive() -> bool | None:
-    """Ask Ray's head about this host. Return None if the head does not respond."""
+    """Ask Ray's head whether this host is alive. Return None if the head does not respond."""
     if not await ray_cluster.has_head():
         return None
     own = ray.get_runtime_context().get_node_id()
@@ -26,14 +26,15 @@ async def is_own_host_alive() -> bool | None:
 
 
 class _Mutex:
-    """An actor that exists only for its name."""
+    """An empty actor whose unique name serves as a cluster-wide lock."""
 
 
 @contextlib.contextmanager
 def exclusive(name: str, namespace: str, own: Machine) -> Iterator[None]:
-    """Hold a name in the Ray cluster. Ray releases it if this process or its host dies.
+    """Hold a named lock across the Ray cluster. Ray releases it if this process or its host
+    dies.
 
-    Raises ActorError if another process holds the name.
+    Raises ActorError if another process holds the lock.
     """
     options = {"name": name, "namespace": namespace, "num_cpus": 0, **ray_cluster.on(own.pin)}
     try:
@@ -50,7 +51,7 @@ def exclusive(name: str, namespace: str, own: Machine) -> Iterator[None]:
 def ask_reachable(
     machines: Sequence[Machine], timeout_s: float, function: str, *arguments: Any
 ) -> list[tuple[Machine, Any]]:
-    """Call `module:function` on all hosts at once. Omit those that fail or do not respond."""
+    """Call `module:function` on all hosts concurrently, omitting hosts that fail or time out."""
     calls = {}
     for machine in machines:
         with contextlib.suppress(HostUnavailable):
@@ -71,6 +72,6 @@ def _call(function: str, arguments: Sequence[Any]) -> Any:
 
 
 def by_name(function: str) -> Any:
-    """Import `module:function`."""
+    """Import and return the function named by the string `module:function`."""
     module, _, name = function.partition(":")
     return getattr(importlib.import_module(module), name)

@@ -43,6 +43,6 @@ def has_disk_storage(version: str) -> bool:
 
 
 def _release(version: str) -> Release | None:
-    """Return the major and minor number. Nightly builds and release candidates have none."""
+    """Return the major and minor version, or None for a nightly build or release candidate."""
     match = re.fullmatch(r"(\d+)\.(\d+)\.\d+", version)
     return (int(match[1]), int(match[2])) if match else None

@@ -2,14 +2,14 @@
 
 A Ray worker spends nearly a second of CPU time importing Ray and raykube. This program asks the
 zygote (`ray_zygote`), which has already imported both, to fork the worker, and then exits. The
-worker registers under its own pid as usual. If the zygote fails, this process execs an ordinary
+worker registers under its own PID as usual. If the zygote fails, this process execs an ordinary
 worker.
 
-A head starts its first zygote concurrently (`start_early`), so that the imports are done when the
-raylet needs workers. For later jobs, the first worker starts a zygote.
+The first zygote starts at the same time as the head (`start_early`), so that its imports have
+finished when the raylet needs workers. For later jobs, the first worker starts a zygote.
 
-This program runs for every actor, with `python -S`. It avoids `site`, `json`, `socket` and
-`contextlib`, whose imports would take four times as long as the rest.
+This program runs once for every actor, with `python -S`. It avoids importing `site`, `json`,
+`socket` and `contextlib`, which would take four times as long as the rest of the program.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ def worker_script() -> str:
 
 
 def launch(arguments: list[str]) -> None:
-    """Ask the zygote to fork a worker with these arguments, or exec one."""
+    """Ask the zygote to fork a worker with these arguments, or fall back to exec."""
     path = _socket_path(arguments)
     if path is None or not _is_forked(path, arguments):
         os.execv(sys.executable, [sys.executable, worker_script(), *arguments])
 
 
 def _socket_path(arguments: list[str]) -> str | None:
-    """Return the zygote's socket, which is specific to the raylet and the job."""
+    """Return the path of the zygote's socket, which is specific to the raylet and the job."""
     folder, job = _temp_folder(arguments), os.environ.get("RAY_JOB_ID")
     if not folder or not job:
         return None
@@ -84,7 +84,7 @@ def _is_forked(path: str, arguments: list[str]) -> bool:
 
 
 def _ask(connection: _socket.socket, arguments: list[str]) -> bool:
-    """Send the request as one line of JSON, together with the standard streams."""
+    """Send a fork request as one line of JSON, and pass the standard streams along with it."""
     listed, directory = ",".join(map(quoted, arguments)), quoted(os.getcwd())
     variables = ",".join(f"{quoted(name)}:{quoted(value)}" for name, value in os.environ.items())
     body = f'{{"arguments":[{listed}],"environment":{{{variables}}},"folder":{directory}}}\n'

@@ -1,12 +1,12 @@
-"""The process from which Ray workers are forked: see `ray_worker`.
+"""The process from which Ray workers are forked (see `ray_worker`).
 
-It imports raykube's modules at once. It imports Ray at the first request, because Ray reads the
-raylet's pid and the job from the environment at import time. Requests wait in the socket's backlog
-meanwhile.
+The zygote imports raykube's modules at startup. It imports Ray only at the first request, because
+Ray reads the raylet's PID and the job ID from the environment at import time. Until then, requests
+wait in the socket's backlog.
 
 Forking is safe because the zygote only imports Ray and never runs it, and it refuses to fork if a
-thread exists after the imports. Actors must never fork, since the child would keep their raylet
-socket.
+thread exists after the imports. Actors must never fork, because the child would keep the actor's
+raylet socket open.
 """
 
 from __future__ import annotations

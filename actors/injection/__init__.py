@@ -1,6 +1,6 @@
 """Faults that can be injected into a running component, each for a limited time.
 
-A component offers faults of its own through a method `faults() -> Mapping[str, Fault]`.
+A component can define additional faults with a method `faults() -> Mapping[str, Fault]`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Evidence = dict[str, float]
 
 @dataclass
 class Injection:
-    """One request to inject a fault, and the effects that were observed since."""
+    """A request to inject a fault, together with the effects that have been observed so far."""
 
     fault: str
     settings: Mapping[str, Any] = field(default_factory=dict)
@@ -37,7 +37,10 @@ class Injection:
 
 @dataclass(frozen=True)
 class Fault:
-    """Both functions may be coroutine functions, and raise ActorError with the cause."""
+    """An injectable fault, defined by the functions `begin` and `check`.
+
+    Both may be coroutine functions, and both raise ActorError on failure.
+    """
 
     begin: Callable[[Injection], Undo | Awaitable[Undo]]
     """Starts the fault and returns its undo function. If it raises, nothing is left."""

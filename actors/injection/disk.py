@@ -34,7 +34,7 @@ class DiskFault:
 
 
 class DiskFaults:
-    """Overrides the methods of all `SystemFile` objects in this process."""
+    """Injects disk faults by patching the methods of all `SystemFile` objects in this process."""
 
     def __init__(self) -> None:
         self._faults: list[DiskFault] = []
@@ -94,7 +94,10 @@ class DiskFaults:
 
 
 def _torn(offset: int, data: bytes) -> tuple[int, bytes] | None:
-    """Return the part of a write before or after a sector boundary; None if it crosses none."""
+    """Simulate a torn write by returning only the data before or after a sector boundary.
+
+    Returns None if the write does not cross a sector boundary.
+    """
     first = SECTOR_BYTES - offset % SECTOR_BYTES
     borders = range(first, len(data), SECTOR_BYTES)
     if not borders:

@@ -1,7 +1,7 @@
-"""Unplugs or switches off the emulated host that this process runs on.
+"""Disconnects or powers off the emulated host that this process runs on.
 
-The component is unreachable or dead meanwhile, so this module is also the detached program that
-injects the fault and ends it.
+The component is unreachable or dead during the fault, so this module also runs as a detached
+program that injects and removes the fault.
 """
 
 from __future__ import annotations
@@ -43,7 +43,10 @@ def faults() -> dict[str, Fault]:
 
 
 def _wiring() -> Wiring:
-    """Raises ActorError unless this process is in the PID namespace of an emulated host."""
+    """Return the network details of the emulated host that this process runs on.
+
+    Raises ActorError unless this process is in the PID namespace of an emulated host.
+    """
     with contextlib.suppress(KeyError, ValueError, TypeError, OSError):
         found = Wiring(*json.loads(os.environ[VARIABLE]))
         is_own_proc = os.readlink("/proc/self") == str(os.getpid())

@@ -9,7 +9,10 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Impairment:
-    """Applies to both directions. Each lane, such as one direction, has the full bandwidth."""
+    """The delay, loss and bandwidth limit that apply to both directions of a link.
+
+    Traffic is queued per lane, for example per direction, and each lane has the full bandwidth.
+    """
 
     cut: bool = False
     delay_s: float = 0.0

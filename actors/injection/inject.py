@@ -1,8 +1,8 @@
 """Injects faults into a running component, collects their evidence and removes them.
 
-This code runs in the component's own process. Every fault expires there, so nothing stays
-broken when the caller has died. A fault shadows single methods of the seams: production code has no
-hooks and pays nothing.
+This code runs in the component's own process. Faults also expire there, so they are removed even if
+the caller dies. A fault temporarily overrides individual methods of the seams, so production code
+needs no hooks and has no overhead.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ def inject_from_thread(actor: Any, injection: Injection) -> dict[str, Evidence]:
 async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> dict[str, Evidence]:
     """Inject a fault into the components that use these seams and this event loop.
 
-    Returns evidence by id for `EVIDENCE` and `HEAL`. Raises ActorError if the fault is unknown or
-    cannot work here.
+    For `EVIDENCE` and `HEAL` requests, returns the observed effects by injection ID. Raises
+    ActorError if the fault is unknown or cannot be injected here.
     """
     if injection.fault == HEAL:
         for number, (running, _) in [*_active.items()]:
@@ -79,7 +79,7 @@ async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> 
 
 
 def active() -> list[dict[str, Any]]:
-    """Describe the faults that are in force in this process, for its health report."""
+    """Describe the active faults in this process, for its health report."""
     return [
         {"fault": injection.fault} | (_links(injection) if injection.fault == "links" else {})
         for injection, _ in itertools.islice(_active.values(), REPORTED_MAX)

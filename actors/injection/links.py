@@ -30,7 +30,7 @@ RETRANSMISSION_S = 0.2
 
 
 class Relay(asyncio.Protocol):
-    """The protocol of the real transport, and the transport of the real protocol."""
+    """Sits between a real transport and its protocol, and forwards calls in both directions."""
 
     _transport: asyncio.Transport
 
@@ -75,7 +75,10 @@ class Relay(asyncio.Protocol):
 
 @dataclass(frozen=True, eq=False)
 class LinkRule(Impairment):
-    """Impairs the links to some addresses, which share the bandwidth. A resent segment arrives."""
+    """Impairs the links to a set of addresses, which share one bandwidth limit.
+
+    A retransmitted segment is never lost again.
+    """
 
     to: frozenset[Address]
     observed: Evidence
@@ -88,7 +91,7 @@ class LinkRule(Impairment):
 
 
 class LinkFaults:
-    """The rules in force for one process's network."""
+    """The active link impairment rules of one process."""
 
     def __init__(self, connect: Callable[..., Any]) -> None:
         self._connect = connect
@@ -154,7 +157,7 @@ class LinkFaults:
 
 
 class Lane:
-    """One direction of a link, which delays data but keeps its order."""
+    """One direction of a link, which delays data but preserves its order."""
 
     def __init__(self, deliver: Callable[[bytes], None]) -> None:
         self._deliver = deliver
@@ -203,7 +206,7 @@ class SlowLink(Relay):
         return queued_s + sum(rule.late_s(self._faults.randomness) for rule in rules)
 
     def mend(self) -> None:
-        """Deliver all delayed data at once if no rule applies to this address any more."""
+        """Deliver all delayed data immediately if no rule applies to this address any more."""
         if not self._faults.rules(self._address):
             self._in.flush()
             self._out.flush()
@@ -235,7 +238,7 @@ class SlowLink(Relay):
 
 
 def end_connections(addresses: frozenset[Address]) -> int:
-    """Shut down this process's connections to these addresses, and return their number."""
+    """Shut down this process's connections to these addresses, and return how many were closed."""
     closed = 0
     for name in os.listdir("/proc/self/fd"):
         with contextlib.suppress(OSError):

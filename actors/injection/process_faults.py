@@ -1,4 +1,4 @@
-"""The faults that every component offers: they act on its process, its seams or its host."""
+"""The faults that every component supports, which affect its process, its seams or its host."""
 
 from __future__ import annotations
 
@@ -41,7 +41,10 @@ def faults(seams: Seams) -> dict[str, Fault]:
 
 
 def _links(seams: Seams, injection: Injection) -> Undo:
-    """Settings: `to` (addresses) and the fields of `LinkRule`."""
+    """Impair the links to the addresses in the setting `to`.
+
+    Other settings are `LinkRule` fields.
+    """
     values = dict(injection.settings)
     addresses = frozenset(_address(text) for text in values.pop("to"))
     return LinkFaults.of(seams.network).add(LinkRule(addresses, injection.observed, **values))
@@ -53,12 +56,14 @@ def _address(text: str) -> tuple[str, int]:
 
 
 def _disk(injection: Injection) -> Undo:
-    """Settings: the fields of `DiskFault`."""
+    """Inject a disk fault. The settings are the fields of `DiskFault`."""
     return DiskFaults.of_process().add(DiskFault(injection.observed, **injection.settings))
 
 
 def _clock(seams: Seams, injection: Injection) -> Undo:
-    """Settings: `ahead_s`, the offset of the wall clock, and `drift`, its relative rate error."""
+    """Skew the wall clock by the settings `ahead_s` (an offset) and `drift` (a relative rate
+    error).
+    """
     ahead_s, drift = float(injection.settings["ahead_s"]), float(injection.settings.get("drift", 0))
     clock, begun_s = seams.clock, time.monotonic()
 
@@ -78,7 +83,10 @@ def _clock(seams: Seams, injection: Injection) -> Undo:
 
 
 def _pause(injection: Injection) -> Undo:
-    """Have a detached process send SIGSTOP and later SIGCONT. To end it early, call `resume`."""
+    """Pause this process, using a detached process that sends SIGSTOP and later SIGCONT.
+
+    To end the pause early, call `resume`.
+    """
     steps = f"sleep {REPLY_S}; kill -STOP $0; sleep $1; kill -CONT $0"
     script = f"trap 'kill -CONT $0; exit' TERM; {steps}"
     arguments = [str(os.getpid()), str(injection.for_s)]
@@ -112,7 +120,7 @@ def _pause(injection: Injection) -> Undo:
 
 
 def resume(pid: int) -> bool:
-    """Continue a paused component on this host, and return whether it was paused."""
+    """Resume a paused component on this host, and return whether it was paused."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             name, _, fields = file.read().rpartition(b")")
@@ -125,7 +133,7 @@ def resume(pid: int) -> bool:
 
 
 def _cpu(injection: Injection) -> Undo:
-    """Settings: the number of `processes` that each keep a core of the host busy."""
+    """Load the host's CPU with busy loops. The setting `processes` gives their number."""
     script = 'i=0; while [ $i -lt "$0" ]; do while :; do :; done & i=$((i+1)); done; wait'
     group = _beside(["sh", "-c", script, str(int(injection.settings["processes"]))], injection)
 
@@ -137,7 +145,9 @@ def _cpu(injection: Injection) -> Undo:
 
 
 def _memory(injection: Injection) -> Undo:
-    """Settings: the `bytes` that a process on the component's host allocates."""
+    """Start a process on the host that allocates as much memory as the setting `bytes`
+    specifies.
+    """
     script = "import sys, time; held = b'x' * int(sys.argv[1]); time.sleep(1e6)"
     size = str(int(injection.settings["bytes"]))
     group = _beside([sys.executable, "-c", script, size], injection)
@@ -157,7 +167,9 @@ def _record_peak(
 
 
 def _descriptors(injection: Injection) -> Undo:
-    """Keep the process from opening more files and connections than it has now."""
+    """Lower the file descriptor limit, so that the process cannot open more files or
+    connections.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     os.close(lowest_free := os.dup(0))
     resource.setrlimit(resource.RLIMIT_NOFILE, (lowest_free, hard))
@@ -190,18 +202,23 @@ def _ray_head(injection: Injection) -> Undo:
 
 
 def _nothing() -> None:
-    """The fault is ended by a detached process."""
+    """Do nothing. This is the undo function of faults that a detached process removes."""
 
 
 def _beside(command: list[str], injection: Injection) -> ProcessGroup:
-    """Run a command until the fault ends, without the priority of the control plane."""
+    """Run a command for the duration of a fault, without the control plane's raised CPU
+    priority.
+    """
     own = os.getpriority(os.PRIO_PROCESS, 0)
     limit = ["timeout", "--kill-after=1", str(injection.for_s + REPLY_S)]
     return _detach(["nice", "-n", str(max(0, -own)), *limit, *command])
 
 
 def _detach(command: list[str]) -> ProcessGroup:
-    """Start a command that outlives this process. It must lead a group, as `timeout` does."""
+    """Start a command that outlives this process.
+
+    The command must create its own process group, as `timeout` does.
+    """
     shell = ["sh", "-c", '"$@" >/dev/null 2>&1 & echo $!', "sh", *command]
     started = subprocess.run(shell, check=True, start_new_session=True, stdout=subprocess.PIPE)
     return ProcessGroup(int(started.stdout))
@@ -218,7 +235,7 @@ class ProcessGroup:
             self._handle = None
 
     def members(self) -> Iterator[list[str]]:
-        """Yield the fields of /proc/PID/stat for each process of the group but its leader."""
+        """Yield the /proc/PID/stat fields of each process in the group, except the group leader."""
         for name in filter(str.isdigit, os.listdir("/proc")):
             with contextlib.suppress(OSError), open(f"/proc/{name}/stat", "rb") as file:
                 fields = file.read().rpartition(b")")[2].decode().split()

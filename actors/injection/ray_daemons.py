@@ -1,7 +1,7 @@
 """Kills Ray's own processes on this host, and restarts them after a given time.
 
-All components of a host exit with its raylet, so this module is also the detached program that does
-the work. That program stays in Ray's session, so `raykube down` stops it too.
+All components on a host exit with its raylet, so this module also runs as a detached program that
+does the work. The program stays in Ray's session, so `raykube down` stops it too.
 """
 
 from __future__ import annotations
@@ -122,14 +122,14 @@ def kill(daemon: Daemon, for_s: float, end_file: str) -> None:
 
 
 def detach(module: str, *arguments: str) -> None:
-    """Run a module in a process that is not a child, because Ray kills its workers' children."""
+    """Run a module in a detached process, because Ray kills the child processes of its workers."""
     python = [sys.executable, "-P", "-m", module, *arguments]
     shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *python]
     subprocess.run(shell, check=True, process_group=0)
 
 
 def wait(for_s: float, end_file: str) -> None:
-    """Sleep for the time of a fault, or until `end_file` exists."""
+    """Sleep for `for_s` seconds, or until `end_file` exists."""
     end_s = time.monotonic() + for_s
     while time.monotonic() < end_s and not os.path.exists(end_file):
         time.sleep(0.1)

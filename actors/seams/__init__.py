@@ -1,7 +1,7 @@
-"""The four seams through which nondeterminism enters: clock, randomness, network, disk.
+"""The seams: replaceable interfaces to the clock, randomness, the network and the disk.
 
-A component reads time, random numbers, sockets and files only through the `Seams` that it is
-started with, so one fault vocabulary serves simulated, local and distributed runs.
+A component accesses these sources of nondeterminism only through the `Seams` that it is started
+with. The same faults can therefore be injected in simulated, local and distributed runs.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from actors.seams.randomness import Randomness, system_randomness
 
 @dataclass(frozen=True)
 class Seams:
-    """A component's only access to the outside world."""
+    """The clock, random generator, network and disk through which a component does all its I/O."""
 
     clock: Clock
     randomness: Randomness

@@ -1,4 +1,4 @@
-"""The clock seam: monotonic time for durations, and wall time for timestamps."""
+"""The clock interface, with monotonic time for durations and wall time for timestamps."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class TimerHandle(Protocol):
 
 
 class Clock(Protocol):
-    """All values are seconds. `now` is monotonic, and `wall` may jump."""
+    """A source of time in seconds. `now` is monotonic, and `wall` may jump."""
 
     def now(self) -> float: ...
 

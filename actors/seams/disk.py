@@ -1,4 +1,4 @@
-"""The disk seam: the file operations that a durable log needs."""
+"""The disk interface, with the file operations that a durable log needs."""
 
 from __future__ import annotations
 
@@ -9,14 +9,16 @@ from typing import Protocol
 
 
 class File(Protocol):
-    """An open file. Writes are durable only after `sync` returned."""
+    """An open file. Writes are durable only after `sync` has returned."""
 
     def read_at(self, offset: int, size_bytes: int) -> bytes: ...
 
     def write_at(self, offset: int, data: bytes) -> None: ...
 
     def allocate(self, size_bytes: int) -> None:
-        """Reserve zero-filled space up to `size_bytes`, so that later writes need no metadata."""
+        """Preallocate zero-filled space up to `size_bytes`, so that later writes change no
+        metadata.
+        """
         ...
 
     def truncate(self, size_bytes: int) -> None: ...

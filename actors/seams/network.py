@@ -1,4 +1,4 @@
-"""The network seam: asyncio transports and protocols, so that links can be real or simulated."""
+"""The network interface, based on asyncio transports and protocols so that it can be simulated."""
 
 from __future__ import annotations
 
@@ -18,11 +18,13 @@ class Listener(Protocol):
     def port(self) -> int: ...
 
     async def close(self) -> None:
-        """Stop accepting; connections that are open stay open."""
+        """Stop accepting connections. Existing connections stay open."""
         ...
 
     def steer(self, *, to_one: bool) -> None:
-        """Send all connections to one of this port's listeners, or distribute them."""
+        """Choose whether new connections go to one listener or to all listeners that share the
+        port.
+        """
         ...
 
 
@@ -36,7 +38,10 @@ class Network(Protocol):
         tls: ssl.SSLContext | None = None,
         reuse_port: bool = False,
     ) -> Listener:
-        """Accept TCP on `host:port` (0 = any free port). Raises OSError if it is taken."""
+        """Listen for TCP connections.
+
+        Port 0 selects a free port. Raises OSError if the port is in use.
+        """
         ...
 
     async def connect(

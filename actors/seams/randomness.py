@@ -1,4 +1,4 @@
-"""The randomness seam: one generator per component, so a seed replays its choices."""
+"""The source of randomness. Each component has its own generator, so a seed reproduces its run."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Randomness = random.Random
 
 
 def system_randomness() -> Randomness:
-    """Return the operating system's generator, which also suits keys, tokens and UIDs."""
+    """Return the operating system's random generator, which is safe for keys, tokens and UIDs."""
     return random.SystemRandom()
 
 

@@ -1,6 +1,7 @@
-"""The four seams in virtual time, for running whole clusters in one process from a seed.
+"""A simulated clock, network and disk, for running whole clusters deterministically in one
+process.
 
-This package has the virtual event loop, and the clock, network and disk with their fault models.
-Workloads, checkers and the choice of faults belong to its users. Production code never imports this
+This package also provides the virtual-time event loop and the fault models. Workloads, checkers and
+fault schedules are defined by the simulations that use it. Production code never imports this
 package.
 """

@@ -39,7 +39,10 @@ class MachineClock:
 
 
 class SimulatedClock:
-    """The clock seam of one process. Its timers wait while it is paused, and stop when it dies."""
+    """The clock of one simulated process.
+
+    Timers are deferred while the process is paused, and dropped when it dies.
+    """
 
     def __init__(
         self, loop: VirtualLoop, machine: MachineClock, process: Process, trace: Trace

@@ -1,7 +1,7 @@
-"""An in-memory disk that can lose data, tear writes, fail and fill up. Faults are seeded. Pure.
+"""An in-memory disk that can lose data, tear writes, fail and fill up, all driven by a seed.
 
-A write is durable only after `sync`, and a directory entry only after `sync_folder`. A power loss
-keeps an arbitrary subset of the remaining sectors.
+A write is durable only after `sync`, and a directory entry only after `sync_folder`. After a power
+loss, an arbitrary subset of the unsynced sectors survives. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class _Inode:
 
 
 class MemoryFile:
-    """A handle; see `actors.seams.disk.File`."""
+    """An open file on a `MemoryDisk`. It implements `actors.seams.disk.File`."""
 
     def __init__(self, disk: MemoryDisk, inode: _Inode) -> None:
         self._disk, self._inode = disk, inode
@@ -89,7 +89,10 @@ class MemoryFile:
 
 
 class MemoryDisk:
-    """See `actors.seams.disk.Disk`. `full` and `failing_syncs` are faults; `crash` another."""
+    """An in-memory implementation of `actors.seams.disk.Disk`.
+
+    To inject faults, set `full` or `failing_syncs`, or call `crash`.
+    """
 
     def __init__(self, randomness: Randomness) -> None:
         self._randomness = randomness
@@ -131,7 +134,10 @@ class MemoryDisk:
         self._rename([(path, None)])
 
     def sync_folder(self, path: str) -> None:
-        """Make all earlier changes of names durable, in any directory, as a journal does."""
+        """Make all earlier creations, renames and removals durable in every directory.
+
+        This matches the behaviour of a journaling file system.
+        """
         self._apply_names(self._changes)
         self._changes = []
 
@@ -168,7 +174,11 @@ class MemoryDisk:
     # ---- faults
 
     def crash(self) -> None:
-        """Lose power: keep a prefix of the unsynced name changes, and any of the writes."""
+        """Simulate a power loss.
+
+        A random prefix of the unsynced directory changes and a random subset of the unsynced writes
+        survive.
+        """
         kept = self._randomness.randint(0, len(self._changes))
         if kept and self._changes[kept - 1][1] is None and kept < len(self._changes):
             kept += 1  # A rename consists of two changes, which must stay together.
@@ -178,10 +188,11 @@ class MemoryDisk:
             self._lose(inode)
 
     def flip_bit(self, suffix: str, newest: bool = False) -> str | None:
-        """Flip a durable bit in a file whose name has the suffix, and return the file's path.
+        """Flip one bit on disk in a file whose name ends with `suffix`, and return the file's
+        path.
 
-        With `newest`, the bit is at the end of the last such file. The host must be off, because
-        unsynced data is discarded too.
+        With `newest`, the bit is at the end of the last matching file. The host must be off,
+        because unsynced data is discarded too.
         """
         files = [(p, i) for p, i in sorted(self._names.items()) if p.endswith(suffix)]
         files = [(p, i) for p, i in files if any(i.durable.data)]

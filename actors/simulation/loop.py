@@ -31,7 +31,10 @@ class _Call(list[Any]):
 
 
 class _Timer(float):
-    """The time at which a call is due. As a float, it is compared without Python code."""
+    """A timer, represented by its due time.
+
+    It is a float so that comparisons run no Python code.
+    """
 
     __slots__ = ("call", "loop")
     call: _Call
@@ -51,9 +54,10 @@ class _Timer(float):
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
-    """Runs ready callbacks first in, first out, and timers in order of their time.
+    """An event loop that runs ready callbacks in FIFO order, and timers in order of due time.
 
-    The order is that of asyncio's own loop, whose handles would take a sixth of the CPU time.
+    The order is the same as in asyncio's own loop. That loop is not used because its handles would
+    take a sixth of the CPU time.
     """
 
     _ready: deque[_Call]
@@ -121,7 +125,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
                     self.call_exception_handler({"message": message, "exception": error})
 
     def _drop_cancelled_timers(self) -> None:
-        """Remove cancelled timers from the head of the heap, or all if they are the majority."""
+        """Remove cancelled timers from the top of the heap, or from the whole heap if most are
+        cancelled.
+        """
         timers = self._scheduled
         if MIN_TIMERS_TO_SWEEP < len(timers) < 2 * self.cancelled_timers:
             timers[:] = [timer for timer in timers if timer.call[0] is not None]
@@ -135,7 +141,10 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Do nothing: this loop never blocks, so it needs no wake-up."""
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:  # type: ignore[override]
-        """Run CPU-bound work inline, in no virtual time. Refuse all other threads."""
+        """Run CPU-bound work inline, without advancing virtual time.
+
+        Raises RuntimeError for any executor other than `ComputeThreads`.
+        """
         if not isinstance(executor, ComputeThreads):
             raise RuntimeError("threads are not deterministic")
         future = self.create_future()

@@ -15,7 +15,7 @@ from actors.simulation.process import Process
 
 
 class Machine:
-    """Runs one process at a time, which can be paused, killed or lose power."""
+    """A simulated host that runs one process at a time. The process can be paused or killed."""
 
     def __init__(self, name: str, fabric: Fabric, seed: str) -> None:
         self.name, self.fabric = name, fabric
@@ -67,7 +67,7 @@ class Machine:
 
 
 class _ProcessDisk:
-    """The disk seam of one process."""
+    """One process's view of its host's simulated disk."""
 
     def __init__(self, machine: Machine, process: Process) -> None:
         self._machine, self._process = machine, process

@@ -26,7 +26,10 @@ SYN_RETRIES = 6
 
 
 class Fabric:
-    """All links. `cut` holds directed pairs of hosts; call `heal` after changing it."""
+    """The simulated network between all hosts.
+
+    `cut` holds the (source, target) pairs that are partitioned. Call `heal` after changing it.
+    """
 
     def __init__(self, loop: VirtualLoop, randomness: Randomness, trace: Trace) -> None:
         self.loop, self.randomness, self.trace = loop, randomness, trace
@@ -59,7 +62,7 @@ class Fabric:
             pipe.arm()
 
     def reset_some(self, source: str, target: str, share: float) -> None:
-        """Reset a share of the connections between two hosts."""
+        """Reset a random fraction of the connections between two hosts."""
         for end in list(self.ends):
             route = end.process.host, end.peer.process.host
             if route == (source, target) and self.randomness.random() < share:
@@ -67,9 +70,10 @@ class Fabric:
                 end.peer.lose(ConnectionResetError("reset"))
 
     def break_senders(self, source: str, target: str, late_s: float) -> None:
-        """Break the source's connections. Data in flight arrives late, followed by a reset.
+        """Break the connections from `source` to `target`.
 
-        Data of an old connection can therefore arrive after data of its replacement.
+        Data in flight arrives late and is followed by a reset, so it can arrive after data that is
+        sent on a new connection.
         """
         for end in list(self.ends):
             if (end.process.host, end.peer.process.host) == (source, target):
@@ -132,7 +136,7 @@ class _Pipe:
             self._answered_by_nobody(target.process.host)
         elif target.is_lost:
             self.clear()
-            self._source.lose(ConnectionResetError("the other side has given this connection up"))
+            self._source.lose(ConnectionResetError("the peer has closed the connection"))
         elif not target.process.paused and not target.reading_paused:
             self._deliver(target)
             self.arm()
@@ -140,7 +144,7 @@ class _Pipe:
     def _answered_by_nobody(self, host: str) -> None:
         if host in self._fabric.running:
             self.clear()
-            self._source.lose(ConnectionResetError("the other side is not known any more"))
+            self._source.lose(ConnectionResetError("the peer no longer knows the connection"))
         else:
             self.arm(PROBE_S)
 
@@ -161,7 +165,7 @@ class _Pipe:
 
 
 class End(asyncio.Transport):
-    """One end of a connection, as its protocol sees it."""
+    """One end of a simulated connection, which acts as the asyncio transport."""
 
     peer: End
 
@@ -261,7 +265,7 @@ class _Listener:
 
 
 class SimulatedNetwork:
-    """The network seam of one process."""
+    """One process's interface to the simulated network."""
 
     def __init__(self, fabric: Fabric, process: Process, clock: SimulatedClock) -> None:
         self._fabric, self._process, self._clock = fabric, process, clock

@@ -1,4 +1,4 @@
-"""Plants bugs by temporarily replacing attributes."""
+"""Injects deliberate bugs by temporarily replacing attributes."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from typing import Any
 
 
 class Process:
-    """All timers and messages of a program reach it through `run`."""
+    """A simulated process. All of its timers and messages are delivered through `run`."""
 
     def __init__(self, host: str) -> None:
         self.host = host

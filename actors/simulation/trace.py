@@ -19,7 +19,9 @@ class Trace:
         self.add_text(now_s, what, " ".join(map(str, facts)))
 
     def add_text(self, now_s: float, what: str, facts: str) -> None:
-        """Add an event whose facts are already joined, which is faster for frequent events."""
+        """Add an event whose details are already formatted as text, which is faster for frequent
+        events.
+        """
         self._lines.append(f"{now_s:.6f} {what} {facts}")
         if len(self._lines) >= BATCH_LINES:
             self.digest()

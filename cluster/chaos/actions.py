@@ -33,7 +33,10 @@ Journal = Callable[[str, str], None]
 
 
 class Actions:
-    """`end_file` appears when the run ends its faults early."""
+    """Injects the faults of one run.
+
+    `end_file` is the path of a file that is created when the run ends its faults early.
+    """
 
     def __init__(
         self, components: Components, client: Client, randomness: Randomness,
@@ -62,7 +65,9 @@ class Actions:
                 return
 
     async def preview(self, fault: Fault) -> dict[str, Any]:
-        """Return what a fault could hit now and whether it can work there. Change nothing."""
+        """Report a fault's current targets and whether it can be injected, without changing
+        anything.
+        """
         candidates: list[str] = []
         problem, unmatched = "", False
         try:
@@ -76,7 +81,7 @@ class Actions:
         }  # fmt: skip
 
     async def _inject(self, occurrence: Occurrence, *, dry_run: bool) -> list[str]:
-        """Return all possible targets."""
+        """Choose a fault's targets and inject the fault. Return all candidate targets."""
         fault = occurrence.fault
         injector = Injector(self._components, occurrence, dry_run)
         randomness = self._randomness_for(fault)
@@ -95,7 +100,10 @@ class Actions:
         return names
 
     def _randomness_for(self, fault: Fault) -> Randomness:
-        """Return equal generators for the faults of a group that start at the same time."""
+        """Return the random generator that chooses a fault's targets.
+
+        Faults of the same group that start at the same time get identically seeded generators.
+        """
         if not fault.group:
             return self._randomness
         if self._group_seed is None:

@@ -14,8 +14,9 @@ from cluster.machinery.status import ApiError
 async def noted(
     call: Call, send: Callable[[], Awaitable[Object]], expected: Container[str]
 ) -> Object | None:
-    """Return the response on success. `expected` lists the rejection reasons that are not
-    failures.
+    """Send a request, record its outcome in `call`, and return the response if it succeeded.
+
+    `expected` lists the rejection reasons that do not count as failures.
     """
     try:
         answer = await send()

@@ -1,6 +1,7 @@
-"""Draws the lanes of a report on one time axis, as HTML. Pure.
+"""Draws a report's timeline as HTML, with one horizontal lane for each series.
 
-Positions are percentages and labels are HTML text, so the lanes fit every width.
+Positions are percentages and labels are HTML text, so the chart adapts to any width.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ Series = Sequence[tuple[float, float]]
 
 
 class Chart:
-    """The lanes of one result. With `ends_now`, the axis shows the time before the right edge."""
+    """The timeline chart of one result.
+
+    With `ends_now`, the axis is labelled relative to the present.
+    """
 
     def __init__(self, result: Row, *, ends_now: bool = False) -> None:
         self._result, self._ends_now = result, ends_now
@@ -73,7 +77,7 @@ class Chart:
         return f"-{_time(self._seconds - at_s)}" if self._ends_now else _time(at_s)
 
     def _distinct(self, rows: Iterable[Row]) -> list[Row]:
-        """Keep the first row of each column."""
+        """Thin out rows so that each column of the chart has at most one, keeping the first."""
         columns: dict[int, Row] = {}
         for row in rows:
             columns.setdefault(int(self._x(row["atSeconds"]) * COLUMNS / 100), row)
@@ -129,7 +133,7 @@ class Chart:
         return _lane("New leaders", "", self._markers(marks), "marks") if marks else ""
 
     def _markers(self, marks: Iterable[tuple[float, str, str, str]]) -> str:
-        """Draw each marker, with its label where the previous label leaves room."""
+        """Draw event markers, omitting any label that would overlap the previous label."""
         parts, free = [], 0.0
         for at_s, kind, label, title in sorted(marks):
             parts.append(self._span(kind, at_s, 0, title))
@@ -142,7 +146,7 @@ class Chart:
         return _lane(title, unit, self._bands() + self._bars(series, kind, ""), "plot")
 
     def _bars(self, series: Series, kind: str, unit: str) -> str:
-        """Draw the highest value of each column, on a linear scale from 0."""
+        """Draw a bar chart with the highest value in each column, on a linear scale from 0."""
         width_s = math.ceil(self._seconds / COLUMNS)
         columns: dict[int, float] = {}
         for second, value in series:
@@ -159,7 +163,7 @@ class Chart:
 
 
 def leader_changes(result: Row) -> Iterator[Row]:
-    """Yield the new leaders. The first row of each kind is the leader from before the run."""
+    """Yield the leader changes during a run, skipping the initial leader of each kind."""
     known = set()
     for leader in result["leaders"]:
         if leader["kind"] in known and leader["name"]:

@@ -1,9 +1,9 @@
-"""Checks that several API servers behave as one: real-time order, snapshots and watches. Pure.
+"""Checks that requests, lists and watches on several API servers are linearizable.
 
-The reference is the store's own order of revisions. A response must match a revision between the
-latest one known to be written when the request began and the earliest one known to be unwritten
-when the response arrived. This is linearizability (Herlihy and Wing 1990), which revisions make
-easy to decide.
+The reference is the store's own order of revisions. Each response must match a revision that is at
+least the latest one known to be written when the request began, and below the earliest one known to
+be unwritten when the response arrived. Revisions make this form of linearizability (Herlihy and
+Wing 1990) cheap to check. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from cluster.chaos.history import WRITES, Call, WatchEvent, WatchRecord, Write
 def check(
     calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[WatchRecord]
 ) -> list[str]:
-    """Describe every violation. `writes` is the complete history, ordered by revision."""
+    """Return a message for each violation.
+
+    `writes` is the complete history, ordered by revision.
+    """
     return [*_failures(calls), *wrong_answers(calls, writes, watched)]
 
 
@@ -59,7 +62,9 @@ class StoreHistory:
         return write is not None and write.value is not None
 
     def within(self, name: str, low: int, high: float) -> list[bool]:
-        """Return whether the name exists in each of its states from `low` to `high`."""
+        """Return one flag for each state of an object from revision `low` to `high`: whether it
+        exists.
+        """
         changes = [w.value is not None for w in self.changes(name, low, high)]
         return [self.exists(name, low), *changes]
 
@@ -109,11 +114,14 @@ class Bounds:
         return self._floors[position - 1] if position else 0
 
     def known(self, revision: int) -> str:
-        """Name the response that first revealed a revision, to complete a stale-read report."""
+        """Describe the response that first revealed a revision, for use in a stale read message."""
         return f"was known by {self._told[bisect_left(self._floors, revision)]}"
 
     def ceiling(self, time_s: float) -> float:
-        """Return the highest possible revision at this time: later requests had not yet written."""
+        """Return the highest revision that the store could have had at this time.
+
+        Requests that began later cannot have been applied yet.
+        """
         position = bisect_right(self._invoked_s, time_s)
         return self._ceilings[position] - 1 if position < len(self._ceilings) else float("inf")
 
@@ -169,7 +177,7 @@ def _is_there(call: Call, truth: StoreHistory) -> Iterator[str]:
 
 
 def _in_place(call: Call, truth: StoreHistory) -> Iterator[str]:
-    """Check that a write was applied to the state that it required."""
+    """Check that a write's preconditions held in the state that it was applied to."""
     before = truth.at(call.name, call.revision - 1)
     existed = before is not None and before.value is not None
     made_on = f"was based on {before or 'nothing'}"

@@ -29,7 +29,9 @@ _SERVICE = re.compile(r"([a-z0-9-]+)\.([a-z0-9-]+)\.svc(\.cluster\.local\.?)?")
 
 @dataclass
 class Outage:
-    """Lasts from the start of a failed probe to the end of the next successful probe."""
+    """An outage of a check, from the start of a failed probe to the end of the next successful
+    one.
+    """
 
     start_s: float
     end_s: float
@@ -38,7 +40,7 @@ class Outage:
 
 
 class CheckHistory:
-    """The results of one check. Times are seconds from the start of the run. Pure."""
+    """The probe results of one check. Times are in seconds from the start of the run."""
 
     def __init__(self, check: Check) -> None:
         self.check = check
@@ -107,14 +109,17 @@ class CheckHistory:
 
 
 class CheckMonitor:
-    """Call `verify`, then run `watch` as a task, then call `finish`."""
+    """Probes one check during a run.
+
+    Call `verify`, then run `watch` as a task, then call `finish`.
+    """
 
     def __init__(self, check: Check, successes: int = SUCCESSES) -> None:
         self.history, self._check, self._successes = CheckHistory(check), check, successes
         self._finishing, self._holds = asyncio.Event(), asyncio.Event()
 
     async def verify(self, within_s: float) -> bool:
-        """Return whether the check holds before the first fault. Probes are retried for a time."""
+        """Return whether the check passes before the first fault, retrying for up to `within_s`."""
         deadline_s, streak = time.monotonic() + within_s, 0
         while streak < self._successes:
             problem = await probe(self._check)
@@ -128,7 +133,7 @@ class CheckMonitor:
         return True
 
     async def watch(self, now: Callable[[], float], tell: Callable[[str], None]) -> None:
-        """Probe during the check's window, and after `finish` until the check holds."""
+        """Probe the check during its time window. After `finish`, continue until it passes."""
         check, history, streak = self._check, self.history, 0
         window_end_s = math.inf if check.for_s is None else check.after_s + check.for_s
         await self._sleep(check.after_s - now())
@@ -158,7 +163,10 @@ class CheckMonitor:
             await wait_for(self._finishing.wait(), max(0.0, seconds))
 
     async def finish(self, within_s: float) -> None:
-        """Wait until the check holds again, but at least long enough for the necessary probes."""
+        """Wait up to `within_s` for the check to pass again.
+
+        Unless an outage is in progress, the wait is extended to leave time for the required probes.
+        """
         self._finishing.set()
         started_s, least_s = time.monotonic(), (SUCCESSES + 1) * self._check.timeout_s
         while not self._holds.is_set():
@@ -172,7 +180,7 @@ class CheckMonitor:
 
 
 def not_holding(histories: Iterable[CheckHistory]) -> Iterator[str]:
-    """Yield a reason for each check that did not hold before the first fault."""
+    """Yield a reason for each check that did not pass before the first fault."""
     for history in histories:
         if not history.held_before:
             yield f"check {history.check.name} does not hold: {history.last_problem or 'no result'}"

@@ -1,4 +1,4 @@
-"""Creates a run's namespace, and removes the faults and objects of a run and nothing else."""
+"""Creates a run's namespace, and removes the faults and objects that belong to the run."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ async def create_namespace(client: Client, run: Run) -> str:
 
 
 async def end_faults(run: Run, components: RunningComponents, client: Client) -> list[str]:
-    """End the run's faults now, and return the problems. A fault that stays expires on time."""
+    """Remove the run's faults now, and return a message for each failure.
+
+    A fault that cannot be removed still expires at its scheduled time.
+    """
     run.request_stop()
     heal = Injection(HEAL, id=f"{run.about['id']}/")
 
@@ -61,7 +64,7 @@ async def end_faults(run: Run, components: RunningComponents, client: Client) ->
 
 
 async def delete_objects(run: Run, client: Client) -> list[str]:
-    """Delete the run's namespace, wait until it is gone, and return the problems."""
+    """Delete the run's namespace, wait until it is gone, and return a message for each failure."""
 
     async def delete() -> None:
         own = await client.list("namespaces", label_selector=f"{LABEL}={run.about['id']}")
@@ -77,7 +80,10 @@ async def delete_objects(run: Run, client: Client) -> list[str]:
 
 
 async def _retried(what: str, step: Callable[[], Awaitable[object]]) -> str:
-    """Retry a step while the cluster recovers. Return the problem, or an empty string."""
+    """Retry a cleanup step while the cluster recovers.
+
+    Return an error message, or "" on success.
+    """
     now = asyncio.get_running_loop().time
     deadline_s = now() + PATIENCE_S
     while True:

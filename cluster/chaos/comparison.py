@@ -1,4 +1,4 @@
-"""Compares two results of experiments or stress tests side by side. Pure."""
+"""Compares two results of experiments or stress tests side by side. This module does no I/O."""
 
 from __future__ import annotations
 

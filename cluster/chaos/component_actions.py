@@ -28,7 +28,10 @@ PARTITION_SIZE_MIN = {"Bridge": 3, "Ring": 4}
 
 
 class ComponentActions:
-    """For one occurrence of a fault. Methods raise ActorError, ApiError and ClientError."""
+    """Injects one occurrence of a fault into components.
+
+    Its methods raise ActorError, ApiError or ClientError.
+    """
 
     def __init__(
         self, injector: Injector, client: Client, selection: Selection, randomness: Randomness,
@@ -140,7 +143,9 @@ class ComponentActions:
         injector.hit(name)
 
     async def _break_hosts(self, names: list[str]) -> None:
-        """Break all hosts at once, because the supervisor may be on one of them."""
+        """Inject a fault into all target hosts concurrently, because one of them may run the
+        supervisor.
+        """
         injector, before = self._injector, self._components.picture()
         hosts = [each for each in targets.by_machine(before) if not each.isdisjoint(names)]
         injection = injector.injection(
@@ -154,7 +159,7 @@ class ComponentActions:
         self._observe_processes(affected, before, silence=self._fault.action == "UnplugHost")
 
     async def _kill_ray_head(self) -> None:
-        """Ask one component on each host, until one finds the head on its host."""
+        """Kill Ray's head by trying one component on each host until the head's host is found."""
         problems, picture = [], self._components.picture()
         for host in targets.by_machine(picture):
             try:
@@ -168,11 +173,11 @@ class ComponentActions:
 
 
 def _running(names: Collection[str], picture: Picture) -> str:
-    """Return one of the components, a running one if possible."""
+    """Choose one of the named components, preferring one that is running."""
     return min(names, key=lambda name: (picture[name]["phase"] != "running", name))
 
 
-# Computes the links to cut for partial partitions, which isolate no component. Pure.
+# Computes the links to cut for partial partitions, which isolate no component.
 
 
 def partition_cuts(shape: str, names: Sequence[str]) -> dict[str, list[str]]:
@@ -180,14 +185,19 @@ def partition_cuts(shape: str, names: Sequence[str]) -> dict[str, list[str]]:
 
 
 def _bridge(names: Sequence[str]) -> dict[str, list[str]]:
-    """Separate two halves, leaving one component in the middle that reaches both."""
+    """Return the links to cut for a bridge partition: two halves joined only by the middle
+    component.
+    """
     middle = len(names) // 2
     left, right = [*names[:middle]], [*names[middle + 1 :]]
     return dict.fromkeys(left, right) | dict.fromkeys(right, left)
 
 
 def _ring(names: Sequence[str]) -> dict[str, list[str]]:
-    """Let each component reach only its nearest neighbours, a different majority for each."""
+    """Return the links to cut for a ring partition.
+
+    Each component can then reach only its nearest neighbours, so each sees a different majority.
+    """
     count = len(names)
     near = (count // 2 + 1) // 2
     return {

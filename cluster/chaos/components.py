@@ -27,7 +27,10 @@ _threads = ThreadPoolExecutor(64, "chaos-control")
 
 
 class Components(Protocol):
-    """Every fault expires after `for_s`. Methods raise ActorError."""
+    """The interface for inspecting a cluster's components and injecting faults into them.
+
+    Every fault expires after `for_s`. The methods raise ActorError.
+    """
 
     def picture(self) -> Picture: ...
 
@@ -36,31 +39,32 @@ class Components(Protocol):
         ...
 
     async def restart(self, name: str) -> None:
-        """Restart a component in order, and wait until it is ready."""
+        """Restart a component gracefully, and wait until it is ready."""
         ...
 
     async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
-        """See `actors.injection.inject`."""
+        """Inject a fault into a component (see `actors.injection.inject`)."""
         ...
 
     async def break_links(
         self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool
     ) -> list[str]:
-        """Impair the links between a component and others; return the holders of the evidence.
+        """Impair the links between a component and `others`.
 
-        With `one_way`, only connections that the component opens are affected.
+        Returns the components that record the fault's effects. With `one_way`, only connections
+        that the component opens are affected.
         """
         ...
 
 
 class RunningComponents:
-    """The components of the cluster in a directory."""
+    """The `Components` of a real cluster, which is identified by its directory."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
 
     def picture(self) -> Picture:
-        """Return the components' states, or nothing while the supervisor is down."""
+        """Return the components' states, or an empty dict while the supervisor is down."""
         found = discovery.read(self._folder) if control.is_served(self._folder) else {}
         return {n: e for n, e in found.items() if e["kind"] not in NO_TARGETS}
 
@@ -71,12 +75,12 @@ class RunningComponents:
             await self._ask({"verb": "kill", "name": name, "hold_s": for_s})
 
     async def release(self, name: str) -> None:
-        """Start a component now if it is held down."""
+        """Start a component now if a fault is keeping it stopped."""
         if "held down" in self.picture().get(name, {}).get("detail", ""):
             await self._ask({"verb": "release", "name": name})
 
     async def resume(self, name: str) -> None:
-        """Continue a component if it is paused."""
+        """Resume a component if it is paused."""
         entry = self.picture().get(name, {})
         if not (pid := entry.get("pid")):
             return
@@ -112,7 +116,11 @@ class RunningComponents:
         return evidence or {}
 
     async def _verify_release(self, name: str) -> None:
-        """Older releases know no evidence, and would take a dry run for a real injection."""
+        """Raise ActorError if a component runs a release that is too old for experiments.
+
+        Older releases cannot report a fault's effects, and would treat a dry run as a real
+        injection.
+        """
         request = {"verb": "inject", "name": name, "fault": EVIDENCE, "settings": {}, "for_s": 0}
         try:
             await self._ask(request | {"id": "/"})
@@ -139,7 +147,7 @@ class RunningComponents:
         return await _in_thread(partial(control.call, self._folder, request, timeout_s=timeout_s))
 
     def addresses(self) -> dict[str, list[str]]:
-        """Return the addresses at which each component listens for the others."""
+        """Return the addresses on which each component listens for other components."""
         found = {name: list(entry["addresses"]) for name, entry in self.picture().items()}
         for name, places in store_access.all_places(self._folder).items():
             found[name] = sorted({*found.get(name, []), *places})

@@ -1,4 +1,6 @@
-"""Runs the checked load on the control plane during an experiment."""
+"""Generates load on the control plane during an experiment, and records it for consistency
+checks.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +57,9 @@ class WriteHistory:
 
 
 class ControlPlaneLoad:
-    """Clients of the API servers and of each store member, with the store's own write history."""
+    """Runs clients against the API servers and each store member, and records the store's
+    writes.
+    """
 
     def __init__(
         self, plan: experiment.Load, namespace: str, seed: int, config: ClientConfig, seams: Seams,
@@ -69,7 +73,7 @@ class ControlPlaneLoad:
         self._clients: list[Client] = []
 
     async def start(self, tasks: Tasks) -> None:
-        """Raises StoreError."""
+        """Start recording the store's writes, and start the clients. Raises StoreError."""
         await self._writes.start()
         for _ in range(self._plan.clients):
             tasks.run("load", self._load.work())
@@ -113,7 +117,10 @@ class ControlPlaneLoad:
         seen.calls, seen.watched = [*self._load.calls, *self._members.calls], self._load.watched
 
     async def report_store(self, seen: Observations) -> None:
-        """Raises StoreError."""
+        """Add the store's write history and any differences between members to `seen`.
+
+        Raises StoreError.
+        """
         seen.writes = await self._writes.complete()
         seen.differences = await self._members.differences()
 

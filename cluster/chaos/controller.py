@@ -1,4 +1,4 @@
-"""The experiment controller, as a component of a cluster or in a terminal (`chaos serve`)."""
+"""The experiment controller, which runs as a cluster component or as `raykube chaos serve`."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ SERVING = "serving"
 
 
 class Controller:
-    """Runs applied Experiments one at a time, the oldest first, and Chaos Mesh's objects."""
+    """Runs applied Experiments one at a time, oldest first. It also runs Chaos Mesh objects."""
 
     def __init__(
         self, folder: str, say: Tell, *, allow_commands: bool, is_my_turn: Callable[[], bool]
@@ -45,11 +45,11 @@ class Controller:
 
     @property
     def problem(self) -> str:
-        """Why objects cannot be listed, or an empty string."""
+        """The error that prevents listing objects, or an empty string."""
         return self._problem or self._mesh.problem
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Run applied Experiments and Chaos Mesh objects until cancelled."""
         tasks = Tasks()
         tasks.keep("chaos mesh", self._mesh.run)
         try:
@@ -105,7 +105,10 @@ async def serve(folder: str, say: Tell) -> None:
 
 
 class ExperimentController:
-    """The component. Its config has `folder` and `allow_commands`."""
+    """Runs the experiment controller as a component.
+
+    Its config has `folder` and `allow_commands`.
+    """
 
     address = None
 
@@ -132,7 +135,10 @@ class ExperimentController:
 
 
 def start(cluster: ClusterSpec, *, allow_commands: bool) -> None:
-    """Add the component to a running cluster, or replace it if it differs. Raises ActorError."""
+    """Add the experiment controller to a running cluster, or replace it if its options differ.
+
+    Raises ActorError.
+    """
     actor = experiment_controller(cluster, allow_commands=allow_commands)
     if state(cluster.folder) and actor not in added.read(cluster.folder):
         control.call(cluster.folder, {"verb": "remove", "name": NAME}, timeout_s=120)
@@ -140,6 +146,6 @@ def start(cluster: ClusterSpec, *, allow_commands: bool) -> None:
 
 
 def state(folder: str) -> dict[str, Any]:
-    """Return the supervisor's report on the component; empty if it is not enabled."""
+    """Return the experiment controller's status, or an empty dict if it is not enabled."""
     entry: dict[str, Any] = control.call(folder, {"verb": "picture"}).get(NAME, {})
     return entry

@@ -19,7 +19,7 @@ RETRY_S = 1.0
 
 
 async def drain(client: Client, node: str, for_s: float, now_s: float) -> Evidence:
-    """Cordon the node, evict its pods, and return what the API server then reports.
+    """Cordon a node and evict its pods, and return the effects that the API server reports.
 
     The kubelet uncordons the node after `for_s`. A node that was already cordoned stays cordoned.
     """
@@ -55,7 +55,7 @@ def has_to_go(pod: Object) -> bool:
 
 
 async def _evict(client: Client, pod: Object, for_s: float) -> None:
-    """Evict a pod, giving up if its disruption budget blocks that for all of `for_s`."""
+    """Evict a pod, giving up if its PodDisruptionBudget blocks the eviction for `for_s` seconds."""
     try:
         async with asyncio.timeout(for_s):
             while not await _evicted(client, pod):  # noqa: ASYNC110 - asks the API each time
@@ -76,7 +76,7 @@ async def _evicted(client: Client, pod: Object) -> bool:
 
 
 async def undo(client: Client, nodes: Collection[str]) -> None:
-    """Uncordon those of the nodes that `drain` has cordoned."""
+    """Uncordon each of these nodes that was cordoned by `drain`."""
     for name in nodes:
         if (node := await client.find("nodes", name)) is not None and _is_drained(node):
             await client.patch("nodes", name, UNCORDON)

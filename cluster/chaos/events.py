@@ -15,10 +15,11 @@ EVENTS_MAX, MESSAGE_MAX = 1000, 300
 
 
 class EventLog:
-    """Reads from the store, so that it also works while the API servers are down.
+    """Collects Kubernetes events directly from the store, which works while API servers are
+    down.
 
-    It keeps the events of nodes and of `namespaces`, or of all namespaces if none is given. The
-    events of the run's own load are left out.
+    It keeps the events of nodes and of `namespaces`, or of all namespaces if none are given. Events
+    caused by the run's own load are omitted.
     """
 
     def __init__(
@@ -30,7 +31,7 @@ class EventLog:
         self.omitted = 0
 
     async def start(self) -> None:
-        """Raises StoreError."""
+        """Start collecting events from the store's current revision. Raises StoreError."""
         self._followed.start(await self._followed.newest())
 
     async def stop(self) -> None:

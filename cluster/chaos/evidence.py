@@ -1,4 +1,4 @@
-"""Observes the effects of one occurrence of a fault. A verdict depends on these observations."""
+"""Observes the effects of each fault, which a run needs as evidence in order to pass."""
 
 from __future__ import annotations
 
@@ -58,7 +58,9 @@ class Occurrence:
         return True
 
     async def follow(self, remaining_s: float) -> None:
-        """Observe until the fault has ended and its effect was seen, or will not be seen."""
+        """Poll the observers until the fault has ended and its effect was seen, or until a
+        timeout.
+        """
         now = asyncio.get_running_loop().time
         end_s = now() + remaining_s
         while self.observers:
@@ -71,7 +73,7 @@ class Occurrence:
 
     @property
     def unaffected(self) -> list[str]:
-        """The targets whose effect is required and was not observed."""
+        """The targets that should have shown an effect of the fault but did not."""
         affected = {target for _, target, _ in self._seen}
         if self.fault.action in TRAFFIC:
             return [] if affected else self.targets
@@ -96,7 +98,7 @@ class Occurrence:
 
 
 def doubt(fault: Mapping[str, Any]) -> str:
-    """Return why the summary of an occurrence is no evidence, or an empty string."""
+    """Return why there is no evidence that a fault took effect, or "" if there is evidence."""
     if fault["tookEffect"]:
         return ""
     what = f"{fault['place']} ({fault['action']} at {fault['atSeconds']:.1f} s)"
@@ -107,7 +109,7 @@ def doubt(fault: Mapping[str, Any]) -> str:
 
 
 def describe(fault: Mapping[str, Any]) -> str:
-    """Return the evidence of an occurrence's summary as text: `packets dropped: 12`."""
+    """Format a fault's observed effects as text, such as `packets dropped: 12`."""
     effects = fault.get("evidence", {}).items()
     return ", ".join(f"{effect}: {amount:,.10g}" for effect, amount in effects)
 

@@ -1,4 +1,4 @@
-"""Performs a run from start to finish, records it, and cleans up after runs that died."""
+"""Runs an experiment from start to finish, records it, and cleans up after crashed runs."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ class Request:
 async def perform(
     folder: str, request: Request, tell: Tell, observer: Observer | None = None
 ) -> Row:
-    """Run an experiment and record its result. The caller holds `runs.turn`.
+    """Run an experiment and record its result. The caller must hold the lock `runs.turn`.
 
-    `observer` runs next to the runner, for example to display its progress.
+    `observer` runs concurrently with the experiment, for example to display its progress.
     """
     for name in await recover(folder):
         tell(f"cleaned up after the abandoned run {name}")

@@ -1,4 +1,7 @@
-"""Validates an Experiment against its schema and converts it to typed values. Pure."""
+"""Validates an Experiment against its schema, and converts it to typed values.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +94,10 @@ class Fault:
 
 @dataclass(frozen=True)
 class Check:
-    """Exactly one of `http`, `prometheus`, `command` and `python` is set."""
+    """A health check of an application.
+
+    Exactly one of `http`, `prometheus`, `command` and `python` is set.
+    """
 
     name: str
     every_s: float
@@ -144,7 +150,7 @@ class Experiment:
 
     @property
     def namespaces(self) -> set[str]:
-        """The namespaces that the faults name."""
+        """The namespaces that the faults' targets refer to."""
         ends = (end for fault in self.faults for end in (fault.target, fault.to) if end)
         selectors = (end.pods for end in ends if end.pods and not end.pods.of_load)
         return {name for selector in selectors for name in selector.namespaces}
@@ -182,7 +188,7 @@ def read(given: Object, directory: str | None = None) -> Experiment:
 
 
 def not_simulated(experiment: Experiment) -> list[str]:
-    """Return the experiment's conditions that a simulation does not evaluate."""
+    """Return the paths of the checks and objectives that a simulation cannot evaluate."""
     given = {
         "spec.checks": experiment.checks or None,
         "spec.objectives.longestOutage": experiment.longest_outage_s,

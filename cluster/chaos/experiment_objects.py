@@ -1,6 +1,6 @@
-"""Runs Experiment objects of the API, and writes their status and events.
+"""Runs Experiment objects from the API, and writes their status and events.
 
-Requests are retried, because an experiment may just have killed the API server.
+Requests are retried, because an experiment may have just killed the API server.
 """
 
 from __future__ import annotations
@@ -61,14 +61,17 @@ def _is_waiting(obj: Object) -> bool:
 
 
 def _phase(obj: Object) -> str:
-    """Return the phase of the current generation. A status of an older release names none."""
+    """Return the Experiment's phase if its status belongs to the current generation.
+
+    A status from an older release has no `observedGeneration`, and is treated as current.
+    """
     status, generation = obj.get("status") or {}, obj["metadata"]["generation"]
     is_current = status.get("observedGeneration", generation) == generation
     return str(status.get("phase", "")) if is_current else ""
 
 
 async def run(client: Client, obj: Object, perform: Perform, *, allow_commands: bool) -> None:
-    """Run an Experiment and write its verdict. The caller holds `runs.turn`.
+    """Run an Experiment and write its verdict. The caller must hold the lock `runs.turn`.
 
     The run ends early if the object is deleted or its spec changes.
     """
@@ -142,7 +145,10 @@ async def _set_status(client: Client, obj: Object, status: Object) -> None:
 
 
 async def _announce(client: Client, obj: Object, status: Object) -> None:
-    """Use a new recorder, because the faults' recorder may have reached its rate limit."""
+    """Record an event for an Experiment's new phase.
+
+    A new event recorder is used, because the one for faults may have reached its rate limit.
+    """
     phase, reasons = status["phase"], "; ".join(status.get("reasons", ()))
     good = {
         RUNNING: f"started with seed {status.get('seed')}",

@@ -1,4 +1,7 @@
-"""Converts a validated fault of an Experiment to the settings that a component takes. Pure."""
+"""Converts a validated fault of an Experiment to the injection settings for a component.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 

@@ -36,9 +36,9 @@ class WatchEvent(NamedTuple):
 class Call:
     """One request and its outcome.
 
-    `unknown` and `open` mean that it may be applied, once, at any later time. `refused` means that
-    the server rejected it, with the reason in `detail`. `failed` means that it got no response
-    although servers were available. `basis` is the revision that an update requires.
+    With the outcome `unknown` or `open`, the request may be applied once, at any later time. With
+    `refused`, the server rejected it for the reason in `detail`. With `failed`, it got no response
+    although servers were available. `basis` is the revision that an update has as its precondition.
     """
 
     verb: str

@@ -13,11 +13,14 @@ from cluster.chaos.evidence import Observer, Occurrence
 
 
 class NoTarget(ActorError):
-    """Nothing matches now, but something may match later."""
+    """The fault's target matches nothing now, but may match something later."""
 
 
 class Injector:
-    """With `dry_run`, components only check whether the fault can work."""
+    """Sends the injection requests for one occurrence of a fault.
+
+    With `dry_run`, components only check whether the fault can be injected.
+    """
 
     def __init__(self, components: Components, occurrence: Occurrence, dry_run: bool) -> None:
         self.components, self.fault, self.dry_run = components, occurrence.fault, dry_run
@@ -26,7 +29,7 @@ class Injector:
         self._prefix = f"{occurrence.id}/"
 
     def injection(self, fault: str, target: str, more: Mapping[str, Any]) -> Injection:
-        """Return the request for a fault whose evidence counts for `target`."""
+        """Build an injection request whose observed effects are attributed to `target`."""
         settings = {**self.fault.settings, **more}
         return Injection(fault, settings, self.fault.for_s, self._prefix + target, self.dry_run)
 
@@ -35,7 +38,7 @@ class Injector:
         self.poll(component)
 
     def poll(self, component: str) -> None:
-        """Collect the evidence that a component holds for this occurrence."""
+        """Register an observer that fetches this fault's effects from a component."""
 
         async def observer() -> Mapping[str, Evidence]:
             found = await self.components.inject(component, Injection(EVIDENCE, id=self._prefix))
@@ -49,7 +52,7 @@ class Injector:
         self._occurrence.observers.append(observer)
 
     def observed(self, target: str, evidence: Evidence) -> None:
-        """Record evidence that is already complete."""
+        """Record effects on `target` that are already known and need no polling."""
 
         async def observer() -> Mapping[str, Evidence]:
             return {target: evidence}

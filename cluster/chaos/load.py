@@ -56,9 +56,9 @@ class Load:
     ) -> None:
         """Configure the load.
 
-        `new_client` returns a client that knows all servers and prefers a random one. `think_s` is
-        the minimum and maximum pause between a worker's requests. With `writes_per_s`, workers
-        pause only while acknowledged writes exceed that rate.
+        `new_client` returns a client that knows all servers and prefers a random one. `think_s`
+        holds the minimum and maximum pause between a worker's requests. With `writes_per_s`,
+        workers pause only while the rate of acknowledged writes exceeds that value.
         """
         self._think_s, self._writes_per_s, self._acknowledged = think_s, writes_per_s, 0
         self.calls: list[Call] = []
@@ -133,7 +133,10 @@ class Load:
     # ---- readers that stay with one server
 
     async def read_at(self, name: str, client: Client) -> None:
-        """List repeatedly at one server. Its responses must be correct even during a fault."""
+        """Send list requests to one server repeatedly.
+
+        Its responses must be correct even during a fault.
+        """
         while True:
             call = Call("list", "*", time.monotonic(), server=name)
             await self._note(call, lambda: client.list(RESOURCE, self._namespace))
@@ -144,7 +147,7 @@ class Load:
     # ---- watchers
 
     async def watch(self) -> None:
-        """List once, then watch through many streams across all servers."""
+        """List once, and then keep watching, switching to another server for each new stream."""
         watched = await self._begin()
         self.watched.append(watched)
         while True:

@@ -26,10 +26,10 @@ NEWEST = Range(b"\0", count_only=True)
 
 
 class Members:
-    """Probes the store members. `calls` records the reads that got a response."""
+    """Probes the store members. `calls` records the reads that received a response."""
 
     def __init__(self, store: StoreClient, places: Mapping[str, str]) -> None:
-        """`places` maps member names to client addresses."""
+        """Create the prober. `places` maps member names to client addresses."""
         self._store, self._places = store, places
         self.calls: list[Call] = []
 
@@ -38,7 +38,9 @@ class Members:
             tasks.run("member", self._keep_asking(name, tasks), name)
 
     async def _keep_asking(self, name: str, tasks: Tasks) -> None:
-        """Keep querying a member, even while it is paused: late responses must not be stale."""
+        """Query a member repeatedly, even while it is paused, to check that late responses are not
+        stale.
+        """
         async with self._store.member(self._places[name], ANSWER_S) as member:
             while True:
                 tasks.run("question", self._ask(name, member), name)
@@ -54,14 +56,17 @@ class Members:
         self.calls.append(call)
 
     async def differences(self) -> list[str]:
-        """Describe where the reachable members disagree. Raises StoreError without a leader."""
+        """Describe any differences between the reachable members' data.
+
+        Raises StoreError if the store has no leader.
+        """
         newest = (await self._store.execute(NEWEST)).revision
         told, behind = [], []
         for name in self._places:
             try:
                 told.append((name, await self._hash(name, newest)))
             except FutureRevision as error:
-                behind.append(f"{name} does not come to revision {newest}: {error}")
+                behind.append(f"{name} did not reach revision {newest}: {error}")
             except (Compacted, Unavailable):
                 continue
         return [*behind, *hashes.check(told)]

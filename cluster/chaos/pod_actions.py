@@ -26,7 +26,10 @@ Pods = Mapping[str, Object]
 
 
 class PodActions:
-    """For one occurrence of a fault. Methods raise ActorError, ApiError and ClientError."""
+    """Injects one occurrence of a fault into pods.
+
+    Its methods raise ActorError, ApiError or ClientError.
+    """
 
     def __init__(
         self, injector: Injector, client: Client, selection: Selection, randomness: Randomness
@@ -94,7 +97,9 @@ class PodActions:
             await self._injector.inject(node, fault, name, pod=identity, containers=containers)
 
     async def _inject_dns(self, pods: Pods) -> None:
-        """Inject into every node, because the DNS servers of one host share their address."""
+        """Inject a DNS fault into every node, because the DNS servers on one host share an
+        address.
+        """
         own = {self._node(name, pod) for name, pod in pods.items()}
         picture = self._injector.components.picture()
         running = {n for n, entry in picture.items() if entry["kind"] == "node" and entry["pid"]}

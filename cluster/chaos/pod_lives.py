@@ -11,7 +11,10 @@ from cluster.verify.history import Change, History
 
 @dataclass
 class PodLives:
-    """The pods' program never exits, so a restart after a pod was ready is unexpected."""
+    """Tracks the startup times and container restarts of the load's pods.
+
+    The pods' program never exits, so any restart after a pod was ready is unexpected.
+    """
 
     namespace: str = ""
     slowest_s: float = 0.0
@@ -42,7 +45,7 @@ class PodLives:
         self.slowest_s = max(self.slowest_s, now_s - since_s)
 
     def end(self, now_s: float) -> None:
-        """Count the pods that are still not ready with their time so far."""
+        """Record the time waited so far as the startup time of each pod that is still not ready."""
         for uid in [*self._waiting]:
             self._waited(uid, now_s)
 

@@ -47,16 +47,16 @@ http.server.ThreadingHTTPServer((os.environ["POD_IP"], {PORT}), Handler).serve_f
 
 
 class Pods:
-    """`count` pods in a namespace that the caller creates and deletes."""
+    """Runs `count` pods as load, in a namespace that the caller creates and deletes."""
 
     def __init__(self, client: Client, namespace: str, count: int, randomness: Randomness) -> None:
         self._client, self._namespace, self._count = client, namespace, count
         self._randomness = randomness
 
     async def start(self) -> CheckMonitor:
-        """Create the pods, and return the monitor of their Service once they are ready.
+        """Create the pods, wait until they are ready, and return a monitor for their Service.
 
-        Raises ApiError, ClientError and TimeoutError.
+        Raises ApiError, ClientError or TimeoutError.
         """
         service = await self._client.create("services", _service(), self._namespace)
         await self._client.create("poddisruptionbudgets.policy", _budget(), self._namespace)

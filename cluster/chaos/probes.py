@@ -26,7 +26,7 @@ PYTHON = (sys.executable, "-P", "-m", "cluster.chaos.python_check")
 
 
 async def probe(check: Check) -> str:
-    """Return the cause of the failure, or an empty string if the check holds."""
+    """Run one probe of a check. Return the cause of its failure, or "" if it succeeded."""
     try:
         async with asyncio.timeout(check.timeout_s):
             if check.http is not None:
@@ -40,7 +40,10 @@ async def probe(check: Check) -> str:
 
 
 async def _in_thread(work: Callable[[], str]) -> str:
-    """Use a new thread: in a shared pool, slow checks would make the others time out."""
+    """Run `work` in a new thread.
+
+    In a shared pool, slow checks would make other checks time out.
+    """
     result: Future[str] = Future()
 
     def run() -> None:
@@ -68,7 +71,7 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
 
 
 def _fetch(request: urllib.request.Request, timeout_s: float, *, follow: bool) -> tuple[int, str]:
-    """Return the status and the start of the body. Only HTTP and HTTPS are possible."""
+    """Send an HTTP or HTTPS request, and return the status and the start of the body."""
     opener, deadline_s = urllib.request.OpenerDirector(), time.monotonic() + timeout_s
     handlers = [urllib.request.HTTPHandler(), urllib.request.HTTPSHandler()]
     for handler in [*handlers, urllib.request.UnknownHandler(), *([_Redirects()] * follow)]:
@@ -131,7 +134,11 @@ async def _command(command: list[str], directory: str | None) -> str:
 
 
 def _only_in_working_directory(command: list[str], directory: str) -> bool:
-    """Older releases resolved paths in the working directory, and such files keep working."""
+    """Return whether a command's files exist in the working directory but not in `directory`.
+
+    Older releases resolved paths against the working directory, and such experiments must keep
+    working.
+    """
     paths = [command[-1].rpartition(":")[0]] if tuple(command[:-1]) == PYTHON else command
     found = [path for path in paths if os.path.isfile(path) and not os.path.isabs(path)]
     return bool(found) and not any(os.path.exists(os.path.join(directory, p)) for p in found)

@@ -1,6 +1,6 @@
-"""Publishes the observations of a run in progress, while a dashboard is open.
+"""Publishes the observations of a running experiment while a dashboard is open.
 
-They have the form of a result without a verdict, so the code that draws reports can draw them.
+The observations have the format of a result without a verdict, so the report code can render them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ def read(run: Run) -> Row | None:
 
 
 async def publish(run: Run, observe: Callable[[], Row]) -> None:
-    """Run until cancelled. A full disk must not fail the run, so write errors are ignored."""
+    """Write the run's progress to a file periodically until cancelled.
+
+    Write errors are ignored, because a full disk must not fail the run.
+    """
     target, requested = run.directory / FILE, run.directory.parents[1] / REQUEST
     try:
         while True:
@@ -49,13 +52,13 @@ async def publish(run: Run, observe: Callable[[], Row]) -> None:
 
 
 class LoadTimeline:
-    """Computes the rows of `verdict.timeline` for a growing list of calls, each second once."""
+    """Computes the rows of `verdict.timeline` incrementally, as the list of calls grows."""
 
     def __init__(self) -> None:
         self._rows: list[Row] = []
 
     def until(self, now_s: float, begun_s: float, calls: Sequence[Call]) -> list[Row]:
-        """Return the rows of the seconds that are complete at `now_s`."""
+        """Return one timeline row for each second that is complete at `now_s`."""
         since_s = begun_s + len(self._rows)
         if seconds := int(now_s - since_s):
             recent = [call for call in calls if since_s <= call.returned_s < since_s + seconds]

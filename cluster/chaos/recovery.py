@@ -1,4 +1,7 @@
-"""Measures the time from the last fault until all components are ready and have leaders. Pure."""
+"""Measures the time from the last fault until all components are ready and have leaders.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Renders a result as one self-contained HTML page. All text is escaped. Pure."""
+"""Renders a result as one self-contained HTML page. All text is escaped.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -34,12 +37,12 @@ LOAD = (
 
 
 def page(result: Row, cards: Cards | None = None) -> str:
-    """Return the report of an experiment or, with `cards`, of a stress test."""
+    """Return the HTML report of an experiment, or of a stress test if `cards` is given."""
     return _page(result["experiment"], body(result, cards))
 
 
 def body(result: Row, cards: Cards | None = None) -> str:
-    """Return the content of `page`, for a document that includes `style`."""
+    """Return the report's HTML body, for embedding in a document that includes `style`."""
     if cards is None:
         sections = [*_application(result), *_load(result, "Control-plane load", LOAD, CARDS)]
     else:
@@ -49,7 +52,9 @@ def body(result: Row, cards: Cards | None = None) -> str:
 
 
 def progress_body(progress: Row) -> str:
-    """Return the lanes and tables of a run that has no verdict yet: see `progress`."""
+    """Return the charts and tables of a run that is still in progress (see the module
+    `progress`).
+    """
     load = f"<h2>Load</h2>{Chart(progress).load()}" if progress["hasLoad"] else ""
     return "".join(_application(progress)) + load
 
@@ -147,7 +152,7 @@ def _card(value: str, label: str) -> str:
 
 
 def _table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Return nothing for a table without rows. A long table is collapsed."""
+    """Render a table, or nothing if it has no rows. A long table is collapsed by default."""
     if not (found := [*rows]):
         return ""
     lines = "".join(

@@ -39,7 +39,10 @@ Tell = Callable[[str], None]
 
 
 class NotStarted(Exception):
-    """A precondition does not hold, so no fault is injected. The arguments are the reasons."""
+    """A precondition failed, so no fault was injected.
+
+    The exception's arguments are the reasons.
+    """
 
 
 def admin_client(folder: str) -> Client:
@@ -48,9 +51,11 @@ def admin_client(folder: str) -> Client:
 
 
 class Runner:
-    """One run on the cluster in `folder`. `tell` receives a line for each fault and check change.
+    """Runs one experiment on the cluster in `folder`.
 
-    The run ends early, with a result, when its task is cancelled or `request_stop` is called.
+    `tell` is called with a progress message for each fault and for each change in a check's state.
+    If the task is cancelled or `request_stop` is called, the run ends early and still returns a
+    result.
     """
 
     def __init__(self, folder: str, experiment: Experiment, run: Run, tell: Tell) -> None:
@@ -79,11 +84,11 @@ class Runner:
 
     @property
     def leftovers(self) -> list[str]:
-        """The problems in removing the run's faults and objects."""
+        """The errors that occurred while removing the run's faults and objects."""
         return self._seen.leftovers
 
     def now(self) -> float:
-        """Return the seconds since the start of the experiment's duration."""
+        """Return the seconds since the experiment started, not counting its preparation."""
         return time.monotonic() - self._seen.begun_s
 
     def request_stop(self) -> None:
@@ -246,7 +251,10 @@ class Runner:
             await end(replacing)
 
     async def _is_stopped_within(self, work: asyncio.Future[Any]) -> bool:
-        """Wait for a moment, or until `work` is done. Return whether a stop was requested."""
+        """Wait for one poll interval or until `work` is done.
+
+        Return whether a stop was requested.
+        """
         try:
             await (asyncio.sleep(POLL_S) if work.done() else asyncio.wait([work], timeout=POLL_S))
         except asyncio.CancelledError:
@@ -359,7 +367,9 @@ class Runner:
         return {uid for occurrence in self.occurrences for uid in occurrence.pod_uids}
 
     def _lost_pods(self, workloads: WorkloadChecks) -> list[str]:
-        """Without checks, the pods that faults hit are taken to be the application."""
+        """Describe the targeted pods that were lost, unless the experiment defines its own
+        checks.
+        """
         return [] if self._experiment.checks else [*workloads.lost(self._pods_hit())]
 
     async def _clean_up(self) -> None:

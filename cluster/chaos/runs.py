@@ -1,7 +1,7 @@
-"""The records of runs in a cluster's directory, and the locks that show which runs are alive.
+"""Records runs in the cluster directory, and uses file locks to show which runs are alive.
 
-Each run has a directory `experiments/RUN`. Its process holds a lock on `lock` there, so a run
-without a lock and without a result has lost its process.
+Each run has a directory `experiments/RUN`, and its process holds a lock on the file `lock` in it. A
+run that has neither a lock nor a result has crashed.
 """
 
 from __future__ import annotations
@@ -35,13 +35,16 @@ class Run:
 
     @cached_property
     def about(self) -> Row:
-        """The part of the result that is known at the start. `id` marks the run's objects."""
+        """The run's metadata, which is known at its start.
+
+        `id` labels the objects that the run creates.
+        """
         found: Row = json.loads((self.directory / "run.json").read_bytes())
         return found
 
     @property
     def end_file(self) -> Path:
-        """Exists once the run's faults are to end."""
+        """The path of the file whose existence signals that the run's faults must end."""
         return self.directory / "stop"
 
     def request_stop(self) -> None:
@@ -53,7 +56,7 @@ class Run:
             file.write(f"{action} {name}\n")
 
     def recorded(self, *actions: str) -> set[str]:
-        """Return the components to which one of the actions was applied."""
+        """Return the components to which any of these actions was applied."""
         try:
             lines = (self.directory / "journal").read_text(encoding="utf-8").splitlines()
         except FileNotFoundError:
@@ -86,7 +89,7 @@ def directory(folder: str, kind: str = DIRECTORY) -> Path:
 
 
 def unfinished(folder: str) -> list[Run]:
-    """Return the runs without a result, alive or not."""
+    """Return the runs that have no result, whether or not their process is alive."""
     started = (path.parent for path in sorted(directory(folder).glob("*/run.json")))
     return [Run(path) for path in started if not (path / RESULT).exists()]
 
@@ -99,9 +102,10 @@ def started_after(run: Run) -> list[Run]:
 
 @contextlib.contextmanager
 def turn(folder: str, *, shared: bool = False) -> Iterator[None]:
-    """Reserve the cluster for an experiment. Raises Busy.
+    """Hold the cluster's experiment lock. Raises Busy if it is not available.
 
-    Runs would blame each other's faults on the cluster, so they overlap only if all are `shared`.
+    Concurrent runs would attribute each other's faults to the cluster, so runs may overlap only if
+    all of them are `shared`.
     """
     with try_lock(directory(folder) / "running", shared=shared) as is_held:
         if not is_held:
@@ -111,7 +115,7 @@ def turn(folder: str, *, shared: bool = False) -> Iterator[None]:
 
 @contextlib.contextmanager
 def try_lock(path: Path, *, shared: bool = False) -> Iterator[bool]:
-    """Lock a file without waiting, and provide whether the lock is held."""
+    """Try to lock a file without waiting, and yield whether the lock was acquired."""
     with path.open("a", encoding="utf-8") as file:
         try:
             fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
@@ -146,7 +150,7 @@ def _file_name(name: str) -> str:
 
 @contextlib.contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Hold the lock that `is_locked` reports."""
+    """Hold an exclusive lock on a file. Other processes can detect it with `is_locked`."""
     with path.open("a", encoding="utf-8") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield

@@ -19,14 +19,20 @@ LOAD_LABELS = "app=load"
 
 
 class Selection:
-    """Methods raise ApiError and ClientError."""
+    """Resolves fault targets against the live cluster.
+
+    Its methods raise ApiError or ClientError.
+    """
 
     def __init__(self, components: Components, client: Client) -> None:
         self._components, self._client = components, client
         self.load_namespace = ""
 
     async def pods(self, target: Target) -> dict[str, Object]:
-        """Return the matching pods by name, or by namespace and name if several are searched."""
+        """Return the matching pods, keyed by name.
+
+        If several namespaces are searched, the keys include the namespace.
+        """
         selector = target.pods
         assert selector is not None
         namespaces, labels = selector.namespaces or ("",), selector.labels
@@ -54,7 +60,7 @@ class Selection:
 
 
 async def external_addresses(given: Iterable[str]) -> list[str]:
-    """Resolve host names, and keep addresses and CIDRs. Raises ActorError."""
+    """Resolve host names to addresses, and pass addresses and CIDRs through. Raises ActorError."""
     found: list[str] = []
     for text in given:
         try:

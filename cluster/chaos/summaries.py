@@ -1,4 +1,4 @@
-"""Formats results as rows for a terminal and as JUnit XML. Pure."""
+"""Formats results as rows for a terminal and as JUnit XML. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FAULTS_SHOWN = 20
 
 
 def check_result(check: Row) -> str:
-    """Return whether a check held, in a few words. Results of older releases lack some keys."""
+    """Summarize a check's result in a few words. Results from older releases lack some keys."""
     if not check.get("heldBefore", True):
         return "did not hold before the faults"
     if not check.get("heldAtEnd", True):
@@ -23,7 +23,7 @@ def check_result(check: Row) -> str:
 
 
 def fault_result(fault: Row) -> str:
-    """Return the evidence of a fault, or why there is none."""
+    """Describe a fault's observed effects, or the reason why there were none."""
     parts = [evidence.describe(fault), fault["problem"]]
     if fault.get("unaffected"):
         parts.append(f"no effect was observed on {evidence.listed(fault['unaffected'])}")
@@ -72,7 +72,10 @@ def _load_rows(result: Row) -> Iterator[tuple[str, str]]:
 
 
 def junit(results: Sequence[Row]) -> bytes:
-    """Return one test suite for each run. Failed is a failure, and Undecided is an error."""
+    """Return JUnit XML with one test suite per run.
+
+    Failed maps to a failure, Undecided to an error.
+    """
     root = ElementTree.Element("testsuites", name="raykube")
     for result in results:
         name = _text(result["experiment"])
@@ -96,7 +99,10 @@ def junit(results: Sequence[Row]) -> bytes:
 
 
 def _cases(result: Row) -> Iterator[tuple[str, str, str]]:
-    """Yield the title, the outcome's element (empty for a pass) and the message of each case."""
+    """Yield the title, XML outcome tag and message of each test case.
+
+    The tag is empty for a pass.
+    """
     outcome = {FAILED: "failure", UNDECIDED: "error"}.get(result["verdict"], "")
     yield "verdict", outcome, "\n".join(result["reasons"])
     for check in result["checks"]:

@@ -1,4 +1,4 @@
-"""Selects the components or pods that a fault targets from those running now. Pure."""
+"""Selects a fault's targets from the running components or pods. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LED = ("store", "scheduler", "controller-manager")
 
 
 def _leaders(picture: Picture, kind: str) -> list[str]:
-    """Return the components that report that they lead. A store member names the leader."""
+    """Return the components of a kind that report themselves as the leader."""
     of_kind = ((name, entry) for name, entry in picture.items() if entry["kind"] == kind)
     return [name for name, entry in of_kind if entry.get("facts", {}).get("leader") in (True, name)]
 
@@ -27,7 +27,7 @@ def leader(picture: Picture, kind: str) -> str | None:
 
 
 def new_leader(picture: Picture, kind: str, known: str | None) -> str | None:
-    """Return the successor of the `known` leader, once that no longer reports that it leads."""
+    """Return the new leader of a kind, or None while the `known` leader still claims leadership."""
     return None if known in _leaders(picture, kind) else leader(picture, kind)
 
 
@@ -46,9 +46,9 @@ def restarted(picture: Picture, pids: dict[str, int]) -> list[str]:
 
 
 def fitting(target: Target, picture: Picture, zones: Mapping[str, str]) -> list[str]:
-    """Return all components that match a target. For `zones`, see the function of that name.
+    """Return all components that match a target. `zones` is the result of the function `zones`.
 
-    The result is empty if nothing matches now, such as the leader during an election.
+    The result is empty if nothing matches now, for example a leader during an election.
     """
     found = [name for name, entry in picture.items() if target.kind in ("", entry["kind"])]
     if target.name:
@@ -67,7 +67,8 @@ def fitting_pods(
 ) -> dict[str, Object]:
     """Filter pods by the criteria that the API server does not apply, and key them by name.
 
-    `nodes` has the zones of the eligible nodes; None if the target has no zone or node selector.
+    `nodes` maps the eligible nodes to their zones. It is None if the target has no zone or node
+    selector.
     """
     selector = target.pods
     assert selector is not None
@@ -89,7 +90,7 @@ def fitting_pods(
 
 
 def told(hit: Sequence[str], problem: str) -> str:
-    """Describe the targets that a fault has hit, and why it has not hit more."""
+    """Describe the targets that a fault affected, and why it did not affect the others."""
     if not hit:
         return f"nothing: {problem}"
     return ", ".join(hit) + (f", but not all: {problem}" if problem else "")
@@ -104,7 +105,10 @@ def by_machine(picture: Picture) -> list[set[str]]:
 
 
 def zones(picture: Picture, of_nodes: Mapping[str, str]) -> dict[str, str]:
-    """Return each component's zone: a node's own, or else the zone shared by its host's nodes."""
+    """Return each component's zone.
+
+    A node has its own zone. Any other component gets the zone that all nodes on its host share.
+    """
     found: dict[str, str] = {}
     for beside in by_machine(picture):
         there = {of_nodes[name] for name in beside if name in of_nodes}
@@ -114,7 +118,10 @@ def zones(picture: Picture, of_nodes: Mapping[str, str]) -> dict[str, str]:
 
 
 def how_many(found: int, target: Target, percent: int | None = None) -> int:
-    """Return the number of targets to choose: `count`, `percent`, a whole zone, or one."""
+    """Return how many targets to choose, based on `count` or `percent`.
+
+    The default is one target, or all matches if the target is a whole zone.
+    """
     if not target.percent:
         return min(found, target.count or (found if target.is_zone else 1))
     hundredths = found * (target.percent if percent is None else percent)
@@ -130,7 +137,7 @@ def choose(found: Sequence[str], target: Target, randomness: Randomness) -> list
 
 
 def changes(before: Mapping[str, Any], now: Mapping[str, Any], *, silence: bool) -> Evidence:
-    """Compare two reports of the supervisor about a component, as evidence for a fault."""
+    """Compare two status reports of a component, and return the changes as effects of a fault."""
     pid = before.get("pid")
     found: Evidence = {"processes exited": int(bool(pid and now) and now.get("pid") != pid)}
     if silence:

@@ -1,4 +1,7 @@
-"""Derives the measurements and the verdict of a run from its observations. Pure."""
+"""Derives the measurements and the verdict of a run from its observations.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +102,7 @@ def judge(experiment: Experiment, seen: Observations) -> Row:
 
 
 def unjudged(reason: str) -> Row:
-    """Return the result of a run whose observations are lost."""
+    """Return an Undecided result for a run whose observations were lost."""
     empty: Row = {
         name: [] for name in ("warnings", "objectives", "faults", "leaders", "checks", "timeline")
     }
@@ -228,7 +231,10 @@ def _figures(seen: Observations) -> Row:
 
 
 def _lost(seen: Observations) -> list[Call]:
-    """Compare whole writes: a store that has lost one gives its revision to another."""
+    """Return the acknowledged writes that are missing from the store's history.
+
+    Whole writes are compared, because a store that loses a write reuses its revision.
+    """
     written = {*(seen.writes or ())}
     acknowledged = (c for c in seen.calls if c.outcome == "ok" and c.verb in WRITES - {"delete"})
     return [c for c in acknowledged if Write(c.revision, c.name, c.value) not in written]

@@ -28,7 +28,11 @@ BROKEN_MAX = 50
 
 
 class _Anyone(set[str]):
-    """Matches every UID: who deleted an object is unknown, so controllers are not blamed."""
+    """A set that contains every UID.
+
+    During an experiment it is unknown who deleted an object, so no deletion is attributed to a
+    controller.
+    """
 
     def __contains__(self, _: object) -> bool:
         return True
@@ -53,7 +57,10 @@ class WorkloadChecks:
         self.lives = PodLives(load_namespace)
 
     async def start(self) -> None:
-        """Raises StoreError."""
+        """Load the current objects from the store, and start checking changes.
+
+        Raises StoreError.
+        """
         revision = await self._followed.newest()
         async for page in self._stored(revision):
             self._history.load(page, time.monotonic())
@@ -82,8 +89,8 @@ class WorkloadChecks:
                 self.lives.note(change, self._history)
 
     def unsettled(self) -> Iterator[str]:
-        """Yield the objects that are not in their desired state but were when the experiment
-        began.
+        """Yield the objects that were in their desired state when the experiment began, but are not
+        now.
         """
         for key, problem in quiet.problems(self._history):
             is_new = key not in self._unsettled_before
@@ -94,14 +101,14 @@ class WorkloadChecks:
         return self._judged is None or key.split("/")[-2] in self._judged
 
     def unready(self, uids: Collection[str]) -> Iterator[str]:
-        """Describe those of the pods that have no controller and are no longer ready."""
+        """Describe each of these pods that has no controller and is no longer ready."""
         for uid in sorted(self._ownerless.keys() & uids):
             pod = self._history.alive(uid)
             if pod and not is_ready(pod) and pod["status"].get("phase") != "Succeeded":
                 yield f"{_key(pod)}: is no longer ready"
 
     def lost(self, uids: Collection[str]) -> Iterator[str]:
-        """Describe those of the pods that have no controller, are gone and were not recreated."""
+        """Describe each of these pods that has no controller, was deleted and was not recreated."""
         for uid in sorted(self._ownerless.keys() & uids):
             if (key := _key(self._ownerless[uid])) not in self._history.objects:
                 yield f"{key}: was deleted, and has no controller that would replace it"

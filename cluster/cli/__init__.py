@@ -1,5 +1,5 @@
 """The `raykube` command, with one package for each group of subcommands.
 
-This package holds user interaction. Work that a cluster does unattended belongs elsewhere. Heavy
-modules are imported only when a subcommand needs them, so that `--help` is fast.
+This package handles user interaction only, not the work that a cluster does unattended. Slow
+imports are deferred until a subcommand needs them, so that `--help` is fast.
 """

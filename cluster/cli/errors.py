@@ -17,7 +17,7 @@ Exit codes:
 
 
 class CommandError(Exception):
-    """Printed as `raykube: message`, followed by a hint on a separate line."""
+    """An error that ends a command. It is printed as `raykube: message`, followed by a hint."""
 
     def __init__(self, message: str, *, hint: str = "", code: int = FAILED) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""Commands with the names that users of kind, k3d and minikube type, or a pointer to ours."""
+"""Aliases and hints for the commands that users of kind, k3d and minikube expect."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ POINTERS = {
 
 
 class PointingGroup(click.Group):
-    """Responds to another tool's command with the name of ours."""
+    """A command group that suggests the raykube equivalent when given another tool's command."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

@@ -1,7 +1,7 @@
 """Keeps the name `cluster.cli.leaving:elsewhere` resolvable during an upgrade.
 
-The node autoscaler of release 0.1 calls this function by name in a new process. Such an autoscaler
-runs with the new code installed until `raykube upgrade` has restarted it.
+The node autoscaler of release 0.1 calls this function by name in a new process. That autoscaler
+keeps running after the new code is installed, until `raykube upgrade` restarts it.
 """
 
 from cluster.cli.lifecycle.host_cleanup import remove_cluster as elsewhere

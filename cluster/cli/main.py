@@ -431,7 +431,7 @@ def stress(**options: Any) -> None:
 
 
 def main() -> None:
-    """The console script."""
+    """Run the `raykube` command. This is the entry point of the console script."""
     try:
         _main()
     except SystemExit as stop:
@@ -441,7 +441,9 @@ def main() -> None:
 
 
 def _exit_if_blocked(code: int) -> None:
-    """Skip Ray's exit handlers after a call into Ray was abandoned: they could wait for it."""
+    """Exit immediately if a Ray call has timed out, because Ray's exit handlers could block on
+    it.
+    """
     if timeouts.abandoned.is_set():
         sys.stdout.flush()
         sys.stderr.flush()
@@ -449,7 +451,7 @@ def _exit_if_blocked(code: int) -> None:
 
 
 def _main() -> None:
-    """Turn errors into one clear line, the next step, and an exit code."""
+    """Run the CLI, and turn errors into a one-line message, a hint and an exit code."""
     # Handle SIGTERM like Ctrl-C, so that cleanup runs.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

@@ -32,7 +32,10 @@ NAME = click.option(
 
 
 def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Decorate a command that works on every host: see `host_selection.HostRequirement`."""
+    """Return a decorator that forwards a command to a suitable host if necessary.
+
+    See `host_selection.HostRequirement` for the values of `need`.
+    """
 
     def decorate(command: Callable[..., None]) -> Callable[..., None]:
         @functools.wraps(command)
@@ -65,7 +68,7 @@ _FILE_OR_NAME = ("experiment", "faults", "profile", "one", "other")
 
 
 def _paths(options: Mapping[str, Any]) -> dict[str, bool]:
-    """Return the files that the current command names, and for each whether it is an input."""
+    """Map each file that the current command names to whether it is an input file."""
     paths: dict[str, bool] = {}
     for parameter in click.get_current_context().command.params:
         if not isinstance(value := options.get(parameter.name or ""), str):
@@ -103,7 +106,10 @@ class NumberOrAuto(click.IntRange):
 
 
 class NodeOption(click.ParamType):  # type: ignore[type-arg,unused-ignore]
-    """A class of `cluster.compose.node_options`, which is too slow to import for `--help`."""
+    """A parameter type that parses its value with a class from `cluster.compose.node_options`.
+
+    That module is imported lazily to keep `--help` fast.
+    """
 
     def __init__(self, class_name: str) -> None:
         self.name = class_name

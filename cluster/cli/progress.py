@@ -31,7 +31,7 @@ class Progress:
 
     @contextlib.contextmanager
     def step(self, title: str) -> Iterator[None]:
-        """Show a step's title while it runs, then its duration, or a cross if it raised."""
+        """Show a step's title while it runs, and then its duration or a failure mark."""
         begun, self._detail = time.monotonic(), ""
         done = threading.Event()
         spinner = threading.Thread(target=self._spin, args=(title, begun, done), daemon=True)

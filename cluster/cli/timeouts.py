@@ -17,12 +17,15 @@ abandoned = threading.Event()
 
 
 def within(limit_s: float, operation: str, work: Callable[[], T]) -> T:
-    """Return the result of `work`. Raises HostUnavailable after `limit_s`."""
+    """Run `work` in a thread and return its result. Raises HostUnavailable after `limit_s`."""
     return next(each_within(limit_s, operation, (work() for _ in range(1))))
 
 
 def each_within(limit_s: float, operation: str, items: Iterable[T]) -> Iterator[T]:
-    """Yield the items. Raises HostUnavailable if one of them takes longer than `limit_s`."""
+    """Yield from `items`.
+
+    Raises HostUnavailable if any item takes longer than `limit_s` to arrive.
+    """
     results: queue.Queue[tuple[Any, BaseException | None]] = queue.Queue(maxsize=16)
 
     def produce() -> None:

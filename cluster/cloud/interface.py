@@ -1,7 +1,7 @@
-"""The cloud provider interface: upstream's, with coroutines.
+"""The cloud provider interface, an asynchronous version of upstream's.
 
-A provider is a module with a function `provider(context) -> Provider`; see `docs/cloud.md`. The
-Nodes and Services that it receives are API objects and must not be modified.
+A provider is a module with a function `provider(context) -> Provider` (see `docs/cloud.md`). It
+must not modify the Node and Service objects that it receives.
 """
 
 from __future__ import annotations
@@ -53,10 +53,13 @@ class InstanceMetadata:
 
 
 class Instances(Protocol):
-    """The instances that nodes run on. An initialized Node has `spec.providerID`."""
+    """The cloud instances that nodes run on. An initialized Node has `spec.providerID`."""
 
     async def exists(self, node: Object) -> bool:
-        """Whether the instance exists, even if shut down. If not, the Node is deleted."""
+        """Return whether a node's instance exists, even if shut down.
+
+        If not, the Node is deleted.
+        """
         ...
 
     async def is_shut_down(self, node: Object) -> bool: ...

@@ -38,7 +38,7 @@ class CloudControllerManager(Manager):
         await super().work(CloudContext(**vars(context), cloud=cloud), [*kinds, *wanted(cloud)])
 
     async def health(self) -> Health:
-        """Report health under the key `cloud`, as another elected component shares the actor."""
+        """Report health under the key `cloud`, because the controller manager shares this actor."""
         health = await super().health()
         detail = "" if health.ready else health.detail
         return dataclasses.replace(health, detail=detail, facts={"cloud": health.facts})

@@ -1,8 +1,8 @@
 """Turns a cluster spec into actor specs. This is the only package that knows all components.
 
-It is pure: it decides names, addresses, certificates and configs, and the hosts start the result.
-There is one module per kind of actor (`store`, `servers`, `control`, `nodes`), and the shared code
-is in `actor_spec_builder`.
+The package decides names, addresses, certificates and configs, and leaves starting the actors to
+`actors.hosts`. There is one module for each kind of actor (`store`, `servers`, `control`, `nodes`),
+and their shared code is in `actor_spec_builder`.
 """
 
 from cluster.compose.actor_spec_builder import ENCRYPTION, HOME

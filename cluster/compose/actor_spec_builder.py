@@ -37,7 +37,9 @@ class ActorSpecBuilder:
         self._front_client = self._front.issue(FRONT_PROXY)
 
     def identity(self, name: str, pair: KeyPair) -> tuple[dict[str, str], Files]:
-        """Return the TLS paths for a config, and the files to write at those paths."""
+        """Return the TLS file paths for a component's config, and the content to write to each
+        path.
+        """
         paths = {
             "ca": self.cluster.path("pki", "ca.crt"),
             "cert": self.cluster.path("pki", f"{name}.crt"),
@@ -49,7 +51,7 @@ class ActorSpecBuilder:
     def client(
         self, actor: str, user: str, groups: Sequence[str] = ()
     ) -> tuple[dict[str, Any], Files]:
-        """Return an API client config for the identity `user`, and its files."""
+        """Return an API client config that authenticates as `user`, and its certificate files."""
         tls, files = self.identity(f"{actor}-client", self.authority.issue(user, groups))
         return {"servers": self.layout.api_urls, **tls}, files
 
@@ -65,7 +67,9 @@ class ActorSpecBuilder:
         return ActorSpec(placed.name, kind, tuple(components), placed.machine.pin, files, log_file)
 
     def _about(self) -> Files:
-        """Return the file that describes the cluster to other hosts."""
+        """Return the file that records the cluster's home host and network number on other
+        hosts.
+        """
         known = {"home": self.cluster.home, "network": self.cluster.network}
         path = self.cluster.path(HOME)
         return ((path, json.dumps(known).encode()),) if self.cluster.home else ()

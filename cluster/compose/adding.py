@@ -21,7 +21,9 @@ MAX_LOAD_GENERATORS = 16
 
 
 def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> ActorSpec:
-    """Return the actor that runs applied experiments. It needs the supervisor's directory."""
+    """Build the spec of the chaos experiment controller, which must run on the supervisor's
+    host.
+    """
     config = {"folder": cluster.folder, "allow_commands": allow_commands}
     component = ComponentSpec("cluster.chaos.controller:ExperimentController", config)
     name = EXPERIMENT_CONTROLLER
@@ -31,9 +33,10 @@ def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> Acto
 
 
 def fleet(cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority) -> ActorSpec:
-    """Build the first fleet's spec, placed on the host of an API server.
+    """Build the spec of the first fleet of simulated nodes, on the host of an API server.
 
-    For `picture`, see `actors.discovery`. Raises ValueError if no API server has an address yet.
+    `picture` is the actors' state from `actors.discovery`. Raises ValueError if no API server has
+    an address yet.
     """
     builder = _builder(cluster, picture, authority)
     first = builder.layout.api_servers[0]
@@ -47,7 +50,10 @@ def load_generators(
     cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority, watchers: int,
     namespace: str,
 ) -> list[ActorSpec]:  # fmt: skip
-    """Divide the watchers of a stress test among the hosts. Returns none for a single host."""
+    """Build one load generator spec per host, dividing a stress test's watchers among them.
+
+    The result is empty for a single-host cluster.
+    """
     kinds = ("api-server", "fleet", "node", "store")
     ready = {each["host"] for each in picture.values() if each["kind"] in kinds and each["ready"]}
     hosts = sorted(ready)[: min(watchers, MAX_LOAD_GENERATORS)]
@@ -68,14 +74,14 @@ def load_generators(
 def _builder(
     cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority
 ) -> ActorSpecBuilder:
-    """Return a builder for clients of the running API servers."""
+    """Return a spec builder for actors that connect to the running API servers."""
     servers = tuple(
         _placed(name, entry)
         for name, entry in sorted(picture.items())
         if entry["kind"] == "api-server" and entry["addresses"]
     )
     if not servers:
-        raise ValueError("no API server runs yet")
+        raise ValueError("no API server is running yet")
     layout = Layout((), servers, (), (), (), (), cluster.api_port)
     keys = Keys(authority.pair, b"", b"", new_front_proxy(cluster.name))
     return ActorSpecBuilder(cluster, layout, keys)
@@ -87,8 +93,9 @@ def _placed(name: str, entry: Mapping[str, Any]) -> Instance:
 
 @dataclass(frozen=True)
 class Growth:
-    """Builds the specs of additional nodes. It needs the CA key, which controller manager hosts
-    have.
+    """Builds the specs of nodes that are added later.
+
+    This requires the CA key, which is available on the hosts of the controller managers.
     """
 
     spec: ClusterSpec
@@ -113,8 +120,9 @@ class Growth:
         labels: Mapping[str, str],
         ports: Mapping[str, int],
     ) -> ActorSpec:
-        """Build the spec of a host's only node in this cluster. For `ports`, see
-        `ClusterSpec.ports`.
+        """Build the spec of a new node that is alone on its host.
+
+        For `ports`, see `ClusterSpec.ports`.
         """
         instance = Instance(f"node-{index}", machine, machine.address)
         (placed,) = with_ports([instance], ports)

@@ -34,7 +34,7 @@ _TIME = "%Y%m%dT%H%M%SZ"
 
 
 class Backup(NamedTuple):
-    """Without `has_quorum`, the backup may lack the last acknowledged writes."""
+    """A saved backup. If `has_quorum` is false, it may lack the most recent acknowledged writes."""
 
     saved: Saved
     member: str
@@ -43,9 +43,10 @@ class Backup(NamedTuple):
 
 
 async def take(folder: str, file: str) -> Backup:
-    """Save a backup from the member with the highest revision. `folder` may be a replica.
+    """Save a backup from the member with the highest revision.
 
-    Raises StoreError, InvalidBackup, OSError.
+    `folder` is the cluster directory or a replica of it. Raises StoreError, InvalidBackup or
+    OSError.
     """
     addresses = list(store_access.client_addresses(folder).values())
     client = StoreClient(addresses, store_access.certificates(folder), QUORUM_S)
@@ -70,7 +71,9 @@ async def take(folder: str, file: str) -> Backup:
 
 
 def _save_keys(folder: str, file: str) -> str:
-    """Copy the keys of the Secrets, which are encrypted in a backup too."""
+    """Copy the Secret encryption keys next to a backup, because Secrets stay encrypted in
+    backups.
+    """
     source = Path(folder, *ENCRYPTION)
     if not source.exists():
         return ""
@@ -79,7 +82,10 @@ def _save_keys(folder: str, file: str) -> str:
 
 
 class Series(NamedTuple):
-    """Names the scheduled backups of one cluster on one host. Other files are never deleted."""
+    """The file naming scheme for the scheduled backups of one cluster on one host.
+
+    Retention deletes only files that match this scheme.
+    """
 
     cluster: str
     host: str
@@ -107,7 +113,10 @@ def wait_s(times: Iterable[float], every_s: float, now_s: float) -> float:
 
 
 class ScheduledBackups:
-    """The component. Its config has `cluster`, `folder`, `directory`, `host`, `every_s`, `keep`."""
+    """A component that saves backups periodically, and deletes old ones.
+
+    Its config has the keys `cluster`, `folder`, `directory`, `host`, `every_s` and `keep`.
+    """
 
     address = None
 
@@ -147,7 +156,10 @@ class ScheduledBackups:
                 await self._clock.sleep(min(every_s, RETRY_S))
 
     def _back_up(self) -> None:
-        """Run in a thread, so that verifying a large backup does not block health probes."""
+        """Save one backup.
+
+        This runs in a thread, so that verification does not block health probes.
+        """
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         now_s = self._clock.wall()
         file = self._directory / self._series.name(now_s)

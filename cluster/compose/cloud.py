@@ -17,7 +17,10 @@ _EBS = "cluster.cloud.providers.aws"
 def beside_manager(
     builder: ActorSpecBuilder, manager: Instance, beside: dict[str, Any]
 ) -> list[ComponentSpec]:
-    """Return the cloud components of a manager. They share the identity in its config, `beside`."""
+    """Return the cloud components that run in a controller manager's actor.
+
+    They use the same identity as the controller manager, whose config is `beside`.
+    """
     cluster, managers = builder.cluster, builder.layout.controller_managers
     components = []
     if cluster.cloud_provider and manager in managers[: cluster.controller_managers]:
@@ -54,7 +57,7 @@ def _manager(builder: ActorSpecBuilder, manager: Instance, beside: dict[str, Any
 
 
 def _growth(builder: ActorSpecBuilder) -> dict[str, Any]:
-    """See `adding.Growth`."""
+    """Return the data needed to add nodes later, in the format of `adding.Growth.from_dict`."""
     servers = [asdict(server) for server in builder.layout.api_servers]
     return {"spec": builder.cluster.to_dict(), "api_servers": servers}
 

@@ -32,8 +32,8 @@ def _of_node(pods: str, node: int) -> str:
 class ClusterSpec:
     """The specification of a cluster.
 
-    `network` is A in its addresses (see docs/architecture.md). Components use 127.A, pods use
-    `pod_range` and Services use `service_cidr`.
+    `network` is the second octet of the cluster's addresses, called A in docs/architecture.md.
+    Components use addresses in 127.A.0.0/16, pods use `pod_range`, and Services use `service_cidr`.
     """
 
     name: str
@@ -232,15 +232,19 @@ class ClusterSpec:
 
     @property
     def doorway(self) -> str:
-        """The address prefix at which the host reaches a rootless cluster's load balancers.
+        """The address prefix through which the host reaches a rootless cluster's load balancers.
 
-        The rest of each address is the same as inside the namespaces.
+        The last two octets of each address are the same as inside the cluster's namespaces.
         """
         return f"127.{self.network + 1}." if self.in_namespaces else ""
 
     @property
     def free_services(self) -> str:
-        """The range, per IP family, that Services get only on request. All hosts respond on it."""
+        """The Service addresses that are assigned only on explicit request, as one CIDR per IP
+        family.
+
+        All hosts accept traffic for these addresses.
+        """
         ranges = map(ip_network, ip_families.each(self.service_cidr))
         return ",".join(f"{each[128]}/{each.max_prefixlen - 7}" for each in ranges)
 
@@ -263,7 +267,7 @@ class ClusterSpec:
 
     @property
     def balancer_ranges(self) -> list[str]:
-        """The ranges of the load balancer pool whose IP families the cluster has."""
+        """The ranges of the load balancer address pool that belong to the cluster's IP families."""
         given = address_pools.networks(self.load_balancer_pool) if self.load_balancer_pool else []
         families = ip_families.of_list(self.service_cidr)
         return [str(each) for each in given if ip_families.of(str(each)) in families]
@@ -279,8 +283,8 @@ class ClusterSpec:
         """Return the network section of a kubelet's config.
 
         `overlay` is set if nodes span several hosts. `tables` names the kernel tables of the node's
-        other components. `is_first` is whether the node is the first on its host. `api_servers` is
-        the range at which pods reach the API servers, if the node has to set that up.
+        other components. `is_first` is true for the first node on a host. `api_servers` is the
+        address range at which pods reach the API servers, if this node must configure that range.
         """
         if not self.pod_networks:
             return {}

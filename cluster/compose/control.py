@@ -1,4 +1,7 @@
-"""Actor specs of controller managers (the first includes the metrics server) and schedulers."""
+"""Builds the actor specs of controller managers and schedulers.
+
+The first controller manager's actor also runs the metrics server.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,8 @@ def _group(builder: ActorSpecBuilder, index: int) -> dict[str, Any]:
 def _metrics(builder: ActorSpecBuilder, manager: Instance) -> tuple[ComponentSpec, Files]:
     """Build the metrics server's spec and files.
 
-    One certificate serves both purposes: clients verify the Service name, and kubelets the user.
+    One certificate serves as both server and client certificate. API clients verify its Service
+    name, and kubelets verify its user name.
     """
     pair = builder.authority.issue(METRICS_USER, names=[METRICS_HOST, manager.address])
     tls, files = builder.identity("metrics-server", pair)

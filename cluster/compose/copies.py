@@ -1,7 +1,7 @@
-"""Which files of a cluster's directory are replicated, and which copy on a host is valid.
+"""Defines which files of a cluster directory are replicated, and selects a host's newest copy.
 
-The host whose directory has `cluster.json` is the supervisor's. The hosts of the store's members
-have a replica in a subdirectory.
+The primary copy is the directory that contains `cluster.json`, on the supervisor's host. Each host
+that runs a store member keeps a replica in a subdirectory.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ _LOCK = "replica.lock"
 
 
 def is_primary(folder: str) -> bool:
-    """Return whether the supervisor runs on this host, or ran here as far as this host knows."""
+    """Return whether this host has the primary copy, meaning that it last ran the supervisor.
+
+    The result can be stale if another host has taken over since.
+    """
     return Path(folder, SPEC).exists()
 
 
@@ -43,7 +46,10 @@ def has_replica(folder: str) -> bool:
 
 
 def best(folder: str) -> str:
-    """Return the directory with this host's newest copy. It may not exist."""
+    """Return the directory that holds this host's newest copy of the cluster files.
+
+    It may not exist.
+    """
     if not has_replica(folder):
         return folder
     if is_primary(folder) and version(folder) >= version(replica.path(folder)):
@@ -56,9 +62,9 @@ def version(directory: str) -> Version:
 
 
 def offer(folder: str) -> tuple[Version, bool] | None:
-    """Return the version of this host's newest copy, and whether it is the primary one.
+    """Return the version of this host's newest copy, and whether it is the primary copy.
 
-    A cluster with a private Ray head is never offered, although it may have the same name.
+    A cluster with a private Ray head is ignored, even if it has the same name.
     """
     directory = best(folder)
     try:
@@ -69,12 +75,12 @@ def offer(folder: str) -> tuple[Version, bool] | None:
 
 
 def read(folder: str) -> Replica:
-    """Read this host's newest copy."""
+    """Read this host's newest copy of the cluster files."""
     return replica.read(best(folder), FILES)
 
 
 def promote(folder: str, copy: Replica, pin: str, address: str) -> None:
-    """Make `copy` the primary one, on the host with this pin and address."""
+    """Install `copy` as the primary copy on this host, which has the given pin and address."""
     spec = json.loads(copy.contents[SPEC]) | {"home": pin}
     rows = [
         row | {"here": row["address"] == address} for row in json.loads(copy.contents[MACHINES])
@@ -86,7 +92,7 @@ def promote(folder: str, copy: Replica, pin: str, address: str) -> None:
 
 
 def demote(folder: str, term: Term, cluster: str) -> None:
-    """Give up the primary copy if it belongs to an earlier term of the cluster with this id."""
+    """Give up this host's primary copy if it belongs to an earlier term of the same cluster."""
     own, own_cluster = replica.read_term(folder)
     if not is_primary(folder) or own_cluster != cluster or own >= term:
         return
@@ -100,7 +106,7 @@ def demote(folder: str, term: Term, cluster: str) -> None:
 
 @contextlib.contextmanager
 def maintaining(folder: str) -> Iterator[None]:
-    """Mark this host's replica as maintained, for as long as this process lives."""
+    """Hold a lock that shows that a running standby is updating this host's replica."""
     lock = os.open(os.path.join(folder, _LOCK), os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_SH)
@@ -110,7 +116,7 @@ def maintaining(folder: str) -> Iterator[None]:
 
 
 def is_maintained(folder: str) -> bool:
-    """Return whether this host has a replica, and a standby that updates it."""
+    """Return whether this host has a replica and a running standby that updates it."""
     try:
         with open(os.path.join(folder, _LOCK), "rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

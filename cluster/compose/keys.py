@@ -24,7 +24,10 @@ class Keys:
 
 
 def new_keys(cluster: str, encryption: bytes = b"") -> Keys:
-    """Generate a new cluster's keys. Pass `encryption` to reuse that of a restored store."""
+    """Generate the keys of a new cluster.
+
+    Pass `encryption` to reuse a backup's encryption config.
+    """
     authority = Authority.create(f"raykube-{cluster}-ca")
     return Keys(
         authority.pair,

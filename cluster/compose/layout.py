@@ -102,7 +102,11 @@ class Layout:
 
 
 def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
-    """Place the instances. On a single host each has its own address; otherwise its host's."""
+    """Assign a host and an address to each instance.
+
+    In a single-host cluster, each instance gets its own address. Otherwise it uses its host's
+    address.
+    """
     alone = len(machines) == 1 and not cluster.grows
 
     def place(kind: str, count: int, third: int, fourth: int) -> tuple[Instance, ...]:
@@ -211,18 +215,22 @@ def fleet_address(cluster: ClusterSpec, index: int) -> str:
 
 
 def own_port(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Return the port of an instance, avoiding the ports of an external Ray's workers."""
+    """Return the actual port of an instance, avoiding the worker ports of an external Ray
+    cluster.
+    """
     may_be_taken = port in RAY_WORKER_PORTS and not _is_own_ray(one.machine)
     return one.ports.get(str(port)) or _apart(placed, one, port + PAST_RAY * may_be_taken)
 
 
 def _port(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Return a port that the user may have chosen, even if it is in Ray's worker range."""
+    """Like `own_port`, but allow ports in Ray's worker range, because the user may have chosen
+    them.
+    """
     return one.ports.get(str(port)) or _apart(placed, one, port)
 
 
 def _is_own_ray(machine: Machine) -> bool:
-    """Return whether the host is a private Ray head, which has an address in 127.A."""
+    """Return whether the host is a private Ray head, which has a per-cluster loopback address."""
     return machine.address.startswith("127.") and machine.address != "127.0.0.1"
 
 

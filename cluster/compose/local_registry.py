@@ -20,7 +20,7 @@ INSTALL = "install it: apt install docker-registry"
 
 
 def program() -> str | None:
-    """Return the path of the registry, which Debian and upstream name differently."""
+    """Return the path of the registry executable, which Debian and upstream name differently."""
     return shutil.which("docker-registry") or shutil.which("registry")
 
 

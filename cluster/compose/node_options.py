@@ -1,6 +1,7 @@
-"""The options that may end with `@NODE`: published ports, mounts, labels and taints. Pure.
+"""Parses the options that may end with `@NODE`: published ports, mounts, labels and taints.
 
-Each `parse` raises a ValueError that shows the expected form. An empty `node` means all nodes.
+Each `parse` function raises a ValueError that shows the expected format. An empty `node` means all
+nodes. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class PortMapping:
 
 @dataclass(frozen=True)
 class Mount:
-    """Makes a path of the host appear at another path of a node, for hostPath volumes."""
+    """Maps a host path to a path on a node, for use by hostPath volumes."""
 
     host_path: str
     node_path: str
@@ -61,7 +62,10 @@ class Mount:
 
     @classmethod
     def parse(cls, text: str) -> Mount:
-        """A relative host path starts from the working directory."""
+        """Parse a `--mount` value.
+
+        A relative host path is resolved against the working directory.
+        """
         rest, node = _split_node(text)
         match = re.fullmatch(r"(.+):(/[^:]+)(?::(ro|rw))?", rest)
         if match is None:

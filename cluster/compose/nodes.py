@@ -17,7 +17,10 @@ from cluster.machinery import ip_families
 
 
 def _extended(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
-    """Return the host's Ray resources, such as GPUs, for its first node. Other nodes get none."""
+    """Return a node's extended resources, such as GPUs, from its host's Ray resources.
+
+    Only the first node on each host gets them.
+    """
     first = _is_first(builder, node)
     return ray_resources.extended(node.machine.resources) if first else {}
 
@@ -123,7 +126,10 @@ def node_actor(
 
 
 def _registries(cluster: ClusterSpec) -> dict[str, Any]:
-    """Name the local registry, so that its images are pulled even with `--host-files always`."""
+    """Return the kubelets' registry settings, including the local registry if there is one.
+
+    Listing the local registry makes nodes pull its images even with `--host-files always`.
+    """
     hosts = ("localhost", "127.0.0.1") if cluster.local_registry else ()
     local = {f"{host}:{cluster.local_registry}": {"plain_http": True} for host in hosts}
     return local | cluster.registries
@@ -132,8 +138,9 @@ def _registries(cluster: ClusterSpec) -> dict[str, Any]:
 def _policies(
     builder: ActorSpecBuilder, node: Instance, table: str, client: dict[str, Any]
 ) -> list[ComponentSpec]:
-    """Return the NetworkPolicy component. Without enforcement, only one node runs it, to report
-    that.
+    """Return the NetworkPolicy component of a node.
+
+    If policies cannot be enforced, only the first node runs the component, in order to report that.
     """
     if not table and node != builder.layout.nodes[0]:
         return []
@@ -143,7 +150,7 @@ def _policies(
 
 
 def _has_own_address(builder: ActorSpecBuilder, node: Instance) -> bool:
-    """Return whether the node is the only or the first one with its address."""
+    """Return whether no earlier node has the same address as this node."""
     return next(each for each in builder.layout.nodes if each.address == node.address) == node
 
 

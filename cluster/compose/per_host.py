@@ -1,4 +1,4 @@
-"""The actors that run once on each host of the store: the standby and scheduled backups."""
+"""Builds the actors that run once on each store host: the standby and scheduled backups."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ KINDS = (STANDBY, BACKUP)
 
 
 def actors(cluster: ClusterSpec, layout: Layout) -> Iterator[ActorSpec]:
-    """Yield the actors. There are no standbys if all members run on the supervisor's host."""
+    """Yield the standby and backup actors.
+
+    There are no standbys if all store members run on the supervisor's host.
+    """
     hosts = {member.machine.pin: member.machine.address for member in layout.members}
     is_spread = bool(cluster.home) and set(hosts) != {cluster.home}
     config = {"cluster": cluster.name, "folder": cluster.folder}

@@ -40,10 +40,10 @@ class Plan:
         return self.keys.authority
 
     def url(self, cluster: ClusterSpec) -> str:
-        """Return the single server URL for the kubeconfig.
+        """Return the server URL for the kubeconfig.
 
-        API servers on several hosts share the address of the `kubernetes` Service, which every host
-        with a node routes to a live server.
+        If the API servers span several hosts, this is the address of the `kubernetes` Service.
+        Every host with a node routes that address to a live API server.
         """
         several = len({server.machine.pin for server in self.layout.api_servers}) > 1
         is_led = cluster.pod_networks and cluster.proxy_mode != "userspace"
@@ -80,7 +80,9 @@ def _actors(builder: ActorSpecBuilder) -> tuple[ActorSpec, ...]:
 
 
 def _host_services(cluster: ClusterSpec, placed: Layout) -> Iterator[ActorSpec]:
-    """Yield the optional actors that listen on the host of the cluster's directory."""
+    """Yield the optional actors that listen on the supervisor's host, such as the local
+    registry.
+    """
 
     def actor(name: str, class_path: str, config: dict[str, Any]) -> ActorSpec:
         component = ComponentSpec(f"cluster.compose.{class_path}", config)

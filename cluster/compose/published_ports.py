@@ -1,7 +1,8 @@
-"""Forwards ports of the host to the nodes, for `raykube up --publish`.
+"""Forwards host ports to the nodes, for `raykube up --publish`.
 
-A cluster that root runs has the `PublishedPorts` component. In an ordinary user's cluster, the
-process outside the namespaces applies the same rules (`cluster.cli.rootless.port_forwarder`).
+If the cluster runs as root, the `PublishedPorts` component does the forwarding. In a rootless
+cluster, a process outside the namespaces applies the same rules (see
+`cluster.cli.rootless.port_forwarder`).
 """
 
 from __future__ import annotations
@@ -25,13 +26,14 @@ def rules(
     nodes: Mapping[str, str],
     host_addresses: Sequence[str] | None = None,
 ) -> dict[Frontend, Rule]:
-    """Return the forwarding rules. `nodes` has each node's address, by name.
+    """Return the forwarding rules. `nodes` maps node names to addresses.
 
-    A TCP connection tries all nodes until one accepts, so it finds a host port wherever its pod
-    runs. UDP has no such signal and goes to the first node.
+    A TCP connection tries each node until one accepts, so a host port is found on whichever node
+    runs its pod. UDP traffic always goes to the first node.
 
-    `host_addresses` is for a forwarder in the nodes' own network namespace. There a wildcard
-    listener would also accept the forwarder's own connections, so each address is bound separately.
+    Pass `host_addresses` if the forwarder runs in the same network namespace as the nodes. Each
+    address is then bound separately, because a wildcard listener would accept the forwarder's own
+    connections.
     """
     found = {}
     for mapping in mappings:

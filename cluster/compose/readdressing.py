@@ -1,7 +1,7 @@
-"""Adapts the objects of a backup to the cluster that is restored from it. Pure.
+"""Adapts the objects in a backup to the cluster that is restored from it.
 
-The new cluster may have other address ranges, hosts and certificates. No object may keep an
-address of the original, which may still be running.
+The new cluster may have different address ranges, hosts and certificates. No object may keep an
+address of the original cluster, which may still be running. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -52,7 +52,11 @@ class RangeTooSmall(Exception):
 
 @dataclass(frozen=True)
 class Readdressing:
-    """A `raftstore.backup.restoring.Edit`. `ca`: the certificate of the new cluster's CA."""
+    """A `raftstore.backup.restoring.Edit` that gives restored objects the new cluster's
+    addresses.
+
+    `ca` is the new cluster's CA certificate.
+    """
 
     cluster: ClusterSpec
     layout: Layout
@@ -60,7 +64,10 @@ class Readdressing:
 
     @cached_property
     def _dropped(self) -> tuple[str, ...]:
-        """An auxiliary store starts empty, and the main store must not keep its resources."""
+        """Return the key prefixes to delete during the restore.
+
+        These include the resources of the auxiliary store, which starts empty.
+        """
         return (*_DROPPED, *aux_store.prefixes(self.cluster.aux_store))
 
     def reads(self, key: bytes) -> bool:
@@ -69,7 +76,10 @@ class Readdressing:
         return is_root_ca or text.startswith(_PREFIXES) or text.startswith(self._dropped)
 
     def changes(self, values: Mapping[bytes, bytes]) -> dict[bytes, bytes | None]:
-        """Raises RangeTooSmall. Values that are encrypted or not JSON stay as they are."""
+        """Return the updated values for the restored keys. Raises RangeTooSmall.
+
+        Encrypted and non-JSON values are left unchanged.
+        """
         stored = {key.decode(errors="replace"): value for key, value in sorted(values.items())}
         objects = {k: encoding.decode(v) for k, v in stored.items() if v.startswith(b'{"kind"')}
         changes = _services(objects, self.cluster.service_cidr)
@@ -87,7 +97,9 @@ class Readdressing:
         }
 
     def _nodes(self, objects: Mapping[str, Object]) -> Changes:
-        """Keep simulated nodes, reset those of the new cluster, and delete all others."""
+        """Keep simulated Nodes, reset the Nodes that exist in the new cluster, and delete all
+        others.
+        """
         own = {node.name: position for position, node in enumerate(self.layout.nodes)}
         changes: Changes = {}
         for key, node in _below(objects, NODES):
@@ -119,7 +131,10 @@ def _below(objects: Mapping[str, Object], prefix: str) -> Iterator[tuple[str, Ob
 
 
 def _without_addresses(pod: Object) -> Object:
-    """Return the pod without addresses and not ready, until its kubelet reports on it."""
+    """Return the pod with its addresses removed and marked as not ready.
+
+    Its kubelet fills in the status again later.
+    """
     status = pod.get("status") or {}
     if status.get("phase") in ("Succeeded", "Failed") or not status.get("hostIP"):
         return pod
@@ -194,7 +209,7 @@ def _moved_service(service: Object, mover: _Mover) -> Object:
 
 
 class _Mover:
-    """Maps addresses to the same offset in the new range, or to a free address if that fails."""
+    """Maps Service addresses to the same offset in the new range, or else to any free address."""
 
     def __init__(self, old: list[Network], new: list[Network], held: Iterable[str]) -> None:
         self._old, self.new = old, new
@@ -206,7 +221,9 @@ class _Mover:
         return any(each.version == ipaddress.ip_address(address).version for each in self.new)
 
     def shifted(self, text: str) -> str | None:
-        """Return the address at the same offset, or None if it is not in both ranges."""
+        """Return the address at the same offset in the new range, or None if there is no such
+        address.
+        """
         address = ipaddress.ip_address(text)
         for old in (each for each in self._old if address in each):
             offset = int(address) - int(old.network_address)
@@ -216,7 +233,10 @@ class _Mover:
         return None
 
     def move(self, text: str) -> str:
-        """Addresses from additional ServiceCIDRs stay as they are."""
+        """Return the new address for a Service address.
+
+        Addresses from other ServiceCIDRs are unchanged.
+        """
         address = ipaddress.ip_address(text)
         if not any(address in each for each in self._old):
             return text

@@ -16,7 +16,7 @@ LEADERLESS_S = 30.0
 
 
 def command(cluster: str, *words: str) -> tuple[str, ...]:
-    """Return Python's arguments for a raykube command."""
+    """Return the Python interpreter arguments that run a raykube command on this cluster."""
     return ("-m", "cluster.cli", *words, "--name", cluster)
 
 

@@ -1,4 +1,4 @@
-"""The standby: keeps a replica of the cluster's directory, and replaces a lost supervisor."""
+"""The standby component, which replicates the cluster directory and replaces a lost supervisor."""
 
 from __future__ import annotations
 
@@ -26,15 +26,19 @@ _LOST = "the supervisor is lost"
 
 
 def needs_successor(*, host_alive: bool, registered: bool, silent_s: float) -> bool:
-    """Decide whether to replace a supervisor that does not respond.
+    """Decide whether to replace an unresponsive supervisor.
 
-    While its host is alive and its actor is registered, Ray restarts it in place.
+    No replacement is needed while its host is alive and its actor is registered, because Ray then
+    restarts it.
     """
     return not host_alive or (not registered and silent_s >= MISSING_S)
 
 
 class Standby:
-    """The component. Its config has `cluster`, the name, and `folder`."""
+    """The standby component.
+
+    Its config has the keys `cluster` (the cluster's name) and `folder`.
+    """
 
     address = None
 

@@ -1,4 +1,4 @@
-"""Reads how a cluster's stores are reached from the cluster's directory."""
+"""Reads the addresses and credentials of a cluster's stores from the cluster directory."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class StoreGroup(NamedTuple):
-    """One Raft group. Its members are the actors `KIND-N`, and it listens on these ports."""
+    """One of a cluster's stores, with its ports. Its members are the actors named `KIND-N`."""
 
     kind: str
     client_port: int
@@ -39,7 +39,7 @@ class MemberAddresses(NamedTuple):
 
 
 def places(folder: str, group: StoreGroup = MAIN) -> dict[str, MemberAddresses]:
-    """Return the addresses by member. The result is empty if there is no auxiliary store."""
+    """Return each member's addresses by name. The result is empty for a missing auxiliary store."""
     path = Path(folder, group.members_file)
     if group is AUX and not path.exists():
         return {}

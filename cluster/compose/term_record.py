@@ -19,9 +19,10 @@ TIMEOUT_S = 3.0
 
 
 async def exchange(folder: str, own: Term) -> Term:
-    """Publish `own` if it is the highest term, and return the highest term found.
+    """Publish the term `own` if it is the highest, and return the highest term found.
 
-    The store need not have a quorum or run at all: the supervisor is what starts it.
+    This also works if the store has no quorum or is not running, because the supervisor must be
+    able to start the store.
     """
     cluster = replica.read_term(folder)[1]
     key = (PREFIX + cluster).encode()

@@ -29,7 +29,10 @@ REQUESTS_AT_ONCE = 128
 
 
 class Accounts:
-    """One client per account, sharing connections. `run` renews the tokens. Close it when done."""
+    """Provides one API client per service account. All clients share their connections.
+
+    `run` renews the tokens. Close the object when it is no longer needed.
+    """
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client, self._seams = client, seams
@@ -40,7 +43,7 @@ class Accounts:
         await asyncio.gather(*(self._open(name) for name in set(names)))
 
     def client(self, name: str) -> Client:
-        """Return the client of an account that was opened."""
+        """Return the client for a service account that was passed to `open`."""
         return self._clients[name]
 
     async def run(self) -> None:

@@ -44,7 +44,7 @@ class ServedResources:
 
     @property
     def preferred(self) -> list[Resource]:
-        """Each resource in the first version that has it, which may not be the preferred one."""
+        """Each resource once, in the most preferred version of its group that serves it."""
         found: dict[str, Resource] = {}
         for resource in self.resources:
             found.setdefault(resource.group_resource, resource)
@@ -70,7 +70,10 @@ async def served(client: Client) -> ServedResources:
 
 
 async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
-    """Return the resource of a kind, using discovery if it is not built in. Raises a 404."""
+    """Return the resource for a kind, using discovery if it is not built in.
+
+    Raises a 404 ApiError if the kind is not served.
+    """
     known = resources.for_kind(api_version, kind)
     if known is not None:
         return known
@@ -82,7 +85,7 @@ async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
 
 
 async def _one_by_one(client: Client, groups: Object) -> ServedResources:
-    """Use legacy discovery, for servers older than 1.27."""
+    """Discover each group version with a separate request, for servers older than 1.27."""
     names = ["v1", *(v["groupVersion"] for g in groups["groups"] for v in _versions(g))]
     paths = [f"/apis/{name}" if "/" in name else f"/api/{name}" for name in names]
     answers = await asyncio.gather(*(_get(client, p) for p in paths), return_exceptions=True)

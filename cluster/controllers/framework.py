@@ -29,7 +29,10 @@ class Result:
     def __init__(
         self, requeue_after_s: float | None = None, *, after_s: float | None = None
     ) -> None:
-        """`after_s` is the former name of `requeue_after_s`, kept for compatibility."""
+        """Set the requeue delay.
+
+        `after_s` is a former name of `requeue_after_s` and still works.
+        """
         given = after_s if requeue_after_s is None else requeue_after_s
         if given is None:
             raise TypeError("return Result(requeue_after_s=SECONDS), or None if all is done")
@@ -42,7 +45,9 @@ class Result:
 
 @dataclass(frozen=True)
 class Watch:
-    """Maps each change of `resource` to the keys of the old and the new object."""
+    """Watches `resource`, and maps the old and new object of each change to the keys to
+    reconcile.
+    """
 
     resource: str | Resource
     keys: Callable[[Object], Iterable[str]] = lambda obj: (meta.key(obj),)
@@ -88,7 +93,7 @@ class Controller:
         raise NotImplementedError
 
     async def background(self) -> None:
-        """Do work outside the queue. Starts after the informers have synced."""
+        """Run any work that is not driven by the queue. Called after the informers have synced."""
 
     def lines(self) -> Iterator[str]:
         """Yield the queue and reconciliation metrics as Prometheus text."""
@@ -142,7 +147,9 @@ class Runner:
         return None if result is None else result.requeue_after_s
 
     def _refill(self) -> None:
-        """Enqueue the keys of all objects, to recover those that a full queue dropped."""
+        """Enqueue the keys of all objects, to recover keys that were dropped while the queue was
+        full.
+        """
         for watch in self._watches:
             for obj in self._controller.informers.of(watch.resource).list():
                 for key in watch.keys(obj):

@@ -134,7 +134,7 @@ CSI = (CsiAttacher, CsiCapacity, CsiModifier, CsiProvisioner, CsiResizer, CsiSna
 
 
 def chosen(names: Iterable[str]) -> list[type[Controller]]:
-    """Select controllers like `--controllers`: "*" is all, and "-NAME" disables one.
+    """Select controllers as `--controllers` does: "*" enables all, and "-NAME" disables one.
 
     Raises ValueError for unknown names.
     """

@@ -1,4 +1,4 @@
-"""Pod predicates and orderings that several controllers share. Pure."""
+"""Pod predicates and sort orders that several controllers share. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -59,7 +59,10 @@ def min_ready_s(owner: Object) -> float:
 
 
 def available_in_s(pod: Object, min_ready_s: float, now_s: float) -> float | None:
-    """Return the time until a ready pod is available, or None if it is available or unready."""
+    """Return the time until a ready pod becomes available.
+
+    Returns None if the pod is already available or is not ready.
+    """
     if not is_ready(pod) or is_available(pod, min_ready_s, now_s):
         return None
     return max(0.0, ready_since_s(pod) + min_ready_s - now_s)
@@ -80,9 +83,9 @@ def to_delete(
 ) -> list[Object]:  # fmt: skip
     """Choose `count` pods to delete on scale-down, like upstream's getPodsToDelete.
 
-    `related` holds the active pods of all ReplicaSets with the same owner; pods on nodes with many
-    of them are deleted first. Unlike upstream, unavailable pods are deleted before available ones,
-    which Deployments rely on when they remove surplus old pods.
+    `related` holds the active pods of all ReplicaSets with the same owner. Pods on nodes with many
+    related pods are deleted first. Unlike in upstream, unavailable pods are deleted before
+    available ones, and Deployments rely on this when they scale down old ReplicaSets.
     """
     crowd: dict[str, int] = {}
     for pod in related:
@@ -93,10 +96,11 @@ def to_delete(
 def _cost(
     pod: Object, crowd: Mapping[str, int], now_s: float, min_ready_s: float
 ) -> tuple[Any, ...]:
-    """Return the deletion sort key.
+    """Return the sort key that orders pods for deletion.
 
-    The order is: unassigned, pending, unready, unavailable, low deletion cost, on a crowded node,
-    young, often restarted.
+    In order of precedence, pods sort first if they are unscheduled, pending, unready or
+    unavailable, have a lower deletion cost, run on a more crowded node, are younger, or have
+    restarted more often.
     """
     ready_s = ready_since_s(pod)
     created_s = meta.parse_time(pod["metadata"]["creationTimestamp"])

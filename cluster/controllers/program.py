@@ -1,6 +1,7 @@
 """Runs your own controllers as a program with leader election.
 
-Import it as `raykube.controllers`. This path also keeps working. See docs/controllers.md.
+The public import path is `raykube.controllers`, but importing this module directly still works. See
+docs/controllers.md.
 """
 
 from __future__ import annotations
@@ -45,10 +46,11 @@ async def run_controllers(controllers: Iterable[Controller]) -> None:
 
 
 class Manager(Elected):
-    """Runs controllers on the elected leader among the replicas with the same name.
+    """Runs controllers in whichever replica with the same name wins the leader election.
 
-    The config holds the settings of `Elected`, `use_service_account_credentials` (whether each
-    controller acts as its own account), and whatever the controllers read from `context.config`.
+    The config holds the settings of `Elected`, and any settings that the controllers read from
+    `context.config`. With `use_service_account_credentials`, each controller uses its own service
+    account.
     """
 
     compact_caches = False
@@ -72,7 +74,9 @@ class Manager(Elected):
             yield from controller.lines()
 
     async def lead(self, client: Client) -> None:
-        """Run with new informers, so that a new leader never acts on a stale cache."""
+        """Run the controllers with new informers, so that a new leader never acts on a stale
+        cache.
+        """
         informers = Informers(client, compact=self.compact_caches)
         try:
             await self.work(Context(client, self._seams, informers, self._config), self._kinds)
@@ -81,7 +85,7 @@ class Manager(Elected):
             await informers.stop()
 
     async def work(self, context: Context, kinds: Sequence[type[Controller]]) -> None:
-        """Run controllers of these classes until cancelled."""
+        """Instantiate the controller classes in `kinds`, and run them until cancelled."""
         accounts = Accounts(context.client, context.seams)
         own = {
             kind: kind.account

@@ -14,7 +14,7 @@ LIMIT = 1000
 
 
 class Scales:
-    """Reads Scales, and caches the resource of each kind until it proves wrong."""
+    """Reads scale subresources, caching the resource for each kind until a request fails."""
 
     def __init__(self, client: Client) -> None:
         self._client = client

@@ -1,4 +1,7 @@
-"""Translates a request from the page into the equivalent `raykube` command. Pure."""
+"""Translates a request from the dashboard page into the equivalent `raykube` command.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ def plan(
     components: Mapping[str, Mapping[str, str]],
     catalogue: Container[str],
 ) -> Action:
-    """Raises ValueError. Only known names reach a command line."""
+    """Return the command for a request. Raises ValueError for an unknown action or target.
+
+    Only known names are ever placed on a command line.
+    """
     verb, target = request.get("action", ""), request.get("target", "")
     if verb == "stop":
         return Action("Stop the running experiments", ("chaos", "stop"))

@@ -1,7 +1,8 @@
-"""Watches pods, nodes, workloads and warnings through one API server at a time.
+"""Watches pods, nodes, workloads and warning events through one API server at a time.
 
-The probe and the watches use the same server, so a successful probe means that the data is
-current. After a failure, everything is listed again from the next server. The old data stays.
+The health probe and the watches use the same server, so a successful probe means that the data is
+current. After a failure, everything is listed again from the next server, and the old data is kept
+until then.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.b
 
 
 class ApiMonitor:
-    """`directory` has the feed's access files."""
+    """Keeps the dashboard's Kubernetes objects up to date.
+
+    `directory` holds the addresses and credentials that the feed has provided.
+    """
 
     def __init__(self, state: State, seams: Seams, directory: Path) -> None:
         self._state, self._seams, self._directory = state, seams, directory
@@ -39,13 +43,16 @@ class ApiMonitor:
 
     @property
     def client(self) -> Client:
-        """Raises ClientError while no API server responds."""
+        """The client for the current API server.
+
+        Raises ClientError while no API server responds.
+        """
         if self._client is None:
             raise ClientError(self._state.api.problem or "connecting to the API server")
         return self._client
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Watch the API servers until cancelled, moving to the next server after each failure."""
         for attempt in itertools.count():
             client = Client(
                 self._config(attempt), self._seams, "raykube-dashboard", timeout_s=LIST_TIMEOUT_S
@@ -70,7 +77,10 @@ class ApiMonitor:
         return replace(config, servers=(urls[attempt % len(urls)],)) if urls else config
 
     async def _probe(self, client: Client) -> None:
-        """Make a consistent read, which needs the store. Raises what the request raises."""
+        """Probe the API server with a consistent read, which also tests the store.
+
+        Errors propagate.
+        """
         begun_s = time.time()
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
@@ -112,7 +122,9 @@ def _reflector(
     client: Client, name: str, table: dict[str, Any], reduce: Callable[[Object], Any],
     selector: str = "", most: int | None = None,
 ) -> Reflector:  # fmt: skip
-    """Return a reflector that keeps `table` current. Beyond `most` entries, the oldest go."""
+    """Return a reflector that keeps `table` up to date, dropping the oldest entries beyond
+    `most`.
+    """
 
     def apply(change: str, item: Any) -> None:
         table.pop(item.key, None)

@@ -1,7 +1,7 @@
 """Runs `raykube` commands for the dashboard.
 
-Each action on the page is a command, which finds the supervisor's host or enters an ordinary
-user's namespaces by itself. The page shows that command before it runs.
+Each action on the page runs a command, and the command takes care of finding the supervisor's host
+or entering a rootless cluster's namespaces. The page shows the command before running it.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ OUTPUT_TIMEOUT_S, STOP_S = 60.0, 30.0
 
 
 class CommandFailed(Exception):
-    """The message is the end of the command's error output."""
+    """A command has failed. The message contains the last part of its error output."""
 
 
 @dataclass(frozen=True)
 class Action:
-    """A command that changes the cluster. `file` is the name and content of its input."""
+    """A command that changes the cluster. `file` holds the name and content of its input file."""
 
     title: str
     words: tuple[str, ...]
@@ -45,7 +45,10 @@ class ActionRun:
 
 
 class Commands:
-    """`program` starts raykube, and `options` select the cluster. Commands run in `directory`."""
+    """Runs `raykube` commands in `directory`.
+
+    `program` is the command line that starts raykube, and `options` selects the cluster.
+    """
 
     def __init__(self, program: Sequence[str], options: Sequence[str], directory: Path) -> None:
         self._program, self._options, self._directory = program, options, directory
@@ -57,7 +60,10 @@ class Commands:
         return shlex.join(["raykube", *words, *self._options])
 
     def start(self, action: Action) -> None:
-        """Raises CommandFailed if too many actions are running."""
+        """Start an action in the background.
+
+        Raises CommandFailed if too many actions are running.
+        """
         if self._tasks.running >= ACTIONS_MAX:
             raise CommandFailed(f"{ACTIONS_MAX} actions are running; wait until one has finished")
         if action.file:
@@ -73,7 +79,7 @@ class Commands:
             started.exit_code = await process.wait()
 
     async def output(self, *words: str) -> bytes:
-        """Return a command's output. Raises CommandFailed, TimeoutError."""
+        """Return a command's output. Raises CommandFailed or TimeoutError."""
         async with asyncio.timeout(OUTPUT_TIMEOUT_S):
             return b"".join([line async for line in self.lines(*words)])
 

@@ -1,6 +1,7 @@
-"""Fetches what only one view needs, such as a log, in the background.
+"""Fetches data that only one view needs, such as a log, in the background.
 
-A view never waits: it gets the last value with its age, and its request starts the next fetch.
+A view never blocks. It receives the last fetched value and its age, and its request triggers the
+next fetch.
 """
 
 from __future__ import annotations

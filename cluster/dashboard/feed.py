@@ -1,8 +1,9 @@
-"""The feed: what only the supervisor's host knows, as lines of JSON.
+"""Streams data from the supervisor's host to the dashboard, as lines of JSON.
 
-`raykube dashboard-feed` runs a `Producer` on that host, and the dashboard `follow`s its output.
-A separate process is used because a Ray driver exits when it loses Ray's head, and the dashboard
-must not. Each line has the parts that have changed; an empty one is a heartbeat.
+`raykube dashboard-feed` runs a `Producer` on that host, and the dashboard reads its output with
+`follow`. The feed is a separate process because a Ray driver exits when it loses Ray's head, while
+the dashboard must keep running. Each line contains only the parts that have changed, and a line
+without changes is a heartbeat.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ RETRY_S, SILENCE_S = 2.0, 120.0
 
 
 def access(folder: str) -> dict[str, str]:
-    """Read the files with which a client reaches the API servers and the store."""
+    """Read the address and credential files for connecting to the API servers and the store."""
     return {name: Path(folder, name).read_text(encoding="utf-8") for name in ACCESS_FILES}
 
 
@@ -51,7 +52,10 @@ class Producer:
         self._finished: dict[Path, Row] = {}
 
     def changes(self, report: Row) -> Row:
-        """Return the parts that differ from the last call. `report` is the supervisor's part."""
+        """Return the parts of the feed that have changed since the last call.
+
+        `report` is the supervisor's status report.
+        """
         with contextlib.suppress(OSError):  # The disk may be full.
             progress.request(self._folder)
         paths = (path for kind in RUN_KINDS for path in Path(self._folder, kind).glob("*/run.json"))
@@ -81,7 +85,10 @@ class Producer:
 
 
 def apply(state: State, parts: Row, directory: Path) -> None:
-    """Take one line of the feed. The access files are written to the private `directory`."""
+    """Apply one line of the feed to `state`.
+
+    Credential files are written to the private `directory`.
+    """
     for name, text in parts.get("access", {}).items():
         (directory / name).parent.mkdir(exist_ok=True)
         files.replace(directory / name, text.encode())
@@ -112,7 +119,7 @@ async def follow(state: State, commands: Commands, directory: Path) -> None:
 
 
 async def follow_once(state: State, commands: Commands, directory: Path, *more: str) -> None:
-    """Raises CommandFailed, TimeoutError."""
+    """Run the feed command once, and apply its output. Raises CommandFailed or TimeoutError."""
     lines = cast(AsyncGenerator[bytes, Any], commands.lines(COMMAND, *more))
     async with contextlib.aclosing(lines), asyncio.timeout(SILENCE_S) as silence:
         async for line in lines:

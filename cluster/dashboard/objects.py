@@ -1,4 +1,7 @@
-"""Reduces Kubernetes objects to the few fields that the dashboard shows. Pure."""
+"""Reduces Kubernetes objects to the few fields that the dashboard shows.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,9 @@ class NodeRequests:
     unhealthy: int = 0
 
     def share_of(self, node: Node) -> float:
-        """Return the highest share of the node's allocatable CPU, memory or pod slots."""
+        """Return the highest fraction of a node's allocatable CPU, memory or pod slots that is
+        requested.
+        """
         pairs = (self.cpu, node.cpu), (self.memory, node.memory), (self.pods, node.pods)
         return max((used / total for used, total in pairs if total), default=0.0)
 
@@ -182,7 +187,7 @@ def node(obj: Object) -> Node:
 
 
 def workload(kind: str, obj: Object) -> Workload:
-    """Reduce a Deployment, StatefulSet, DaemonSet or Job."""
+    """Extract the displayed fields of a Deployment, StatefulSet, DaemonSet or Job."""
     spec, status = obj["spec"], obj.get("status") or {}
     updated: int | None = None
     if kind == "Job":

@@ -47,10 +47,10 @@ _TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 
 
 def refusal(request: Request, token: str) -> str:
-    """Return why a request is rejected, or an empty string.
+    """Return the reason for rejecting a request, or "" if the request is allowed.
 
-    The token is the first segment of the path and not a cookie, because browsers also send a cookie
-    to other local ports.
+    The token is the first path segment rather than a cookie, because browsers send cookies to other
+    local ports too.
     """
     host, origin = request.headers.get("host", ""), request.headers.get("origin")
     if not _LOOPBACK.fullmatch(host):
@@ -64,7 +64,7 @@ def refusal(request: Request, token: str) -> str:
 
 
 class Dashboard:
-    """`directory` is private, and has the feed's access files."""
+    """The dashboard server. `directory` is a private directory for the cluster's credentials."""
 
     def __init__(
         self, state: State, settings: Settings, commands: Commands, seams: Seams, directory: Path

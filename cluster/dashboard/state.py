@@ -1,6 +1,6 @@
-"""What the dashboard knows about a cluster, and how old that knowledge is. Pure.
+"""The dashboard's view of a cluster, with the age of each piece of data.
 
-All times are Unix times.
+All times are Unix times. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ENTRIES_MAX = 500
 
 @dataclass
 class Freshness:
-    """When a source was last known to be current, and why it is not current now."""
+    """Records when a data source was last up to date, and the error if it is not up to date now."""
 
     updated_s: float | None = None
     problem: str = ""
@@ -50,7 +50,10 @@ class Spans:
         self._open: dict[tuple[str, str], Span] = {}
 
     def update(self, holding: Mapping[tuple[str, str], str], now_s: float) -> None:
-        """`holding` has a detail for each pair of a condition and its subject that holds now."""
+        """Record which conditions are true now.
+
+        `holding` maps (condition, subject) to a description.
+        """
         for span in self._open.values():
             span.end_s = now_s
         self._open = {key: span for key, span in self._open.items() if key in holding}
@@ -61,7 +64,7 @@ class Spans:
 
 
 class Series:
-    """Keeps the highest value of each second of the window."""
+    """A time series that keeps the highest value of each second within the timeline's window."""
 
     def __init__(self) -> None:
         self.values: dict[int, float] = {}
@@ -77,7 +80,7 @@ class Series:
 
 
 class Probe:
-    """The outages and latencies of a request that is repeated."""
+    """The outages and latencies of a periodic probe request."""
 
     def __init__(self, name: str) -> None:
         self.name, self._outages, self._latency_ms = name, Spans(), Series()
@@ -93,7 +96,9 @@ class Probe:
         self._outages.update({("", ""): problem} if problem else {}, now_s)
 
     def as_check(self, start_s: float) -> Row:
-        """Return the window from `start_s` in the form of an experiment's check."""
+        """Return the probe's history since `start_s`, in the format of an experiment's check
+        result.
+        """
         outages = (span for _, _, span in self._outages.all if span.end_s > start_s)
         return {
             "name": self.name,
@@ -144,7 +149,9 @@ class State:
         self._leaders: dict[str, Election] = {}
 
     def without_history(self) -> State:
-        """Return the state to start from after a pause, during which nothing was observed."""
+        """Return a copy of the state without its timeline, for resuming after monitoring was
+        paused.
+        """
         fresh = State()
         fresh.components, fresh.peer_addresses = self.components, self.peer_addresses
         fresh.supervisor, fresh.runs = self.supervisor, self.runs
@@ -179,14 +186,16 @@ class State:
             self.elections.append(election)
 
     def store_leader(self, now_s: float) -> MemberStatus | None:
-        """Return the status of the responding leader of the highest term, if there is one."""
+        """Return the status of the responding store leader with the highest term, if there is
+        one.
+        """
         members = (each for each in self.members.values() if each.freshness.is_current(now_s))
         current = [each.status for each in members if each.status]
         term = max((status.term for status in current), default=0)
         return next((s for s in current if s.leader == s.name and s.term == term), None)
 
     def timeline(self, now_s: float) -> Row:
-        """Return the window that ends now, in the form of an experiment's result."""
+        """Return the recent history up to `now_s`, in the format of an experiment's result."""
         start_s = now_s - WINDOW_S
         leaders = [{"kind": kind, "name": "", "atSeconds": 0} for kind in targets.LED]
         leaders += [
@@ -217,7 +226,7 @@ class State:
 
 
 def fault_name(fault: Mapping[str, Any]) -> str:
-    """Name a fault that a component reports as active."""
+    """Return the display name of a fault that a component reports as active."""
     if fault["fault"] == "links":
         return "links cut" if fault["cut"] else "links slowed"
     return str(fault["fault"])

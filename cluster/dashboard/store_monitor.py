@@ -1,4 +1,4 @@
-"""Asks each member of the store for its status, independently of the API servers."""
+"""Polls the status of each store member, independently of the API servers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ _NO_KEYS = Range(b"\0", count_only=True)
 
 
 async def run(state: State, seams: Seams, directory: Path) -> None:
-    """Run until cancelled. `directory` has the feed's access files."""
+    """Monitor the store members until cancelled.
+
+    `directory` holds their addresses and credentials.
+    """
     folder = str(directory)
     while True:
         access = feed.access(folder)

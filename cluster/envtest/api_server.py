@@ -1,4 +1,4 @@
-"""The `kube-apiserver` executable: an API server, and the optional components in its process."""
+"""The `kube-apiserver` executable, which runs an API server and optionally other components."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def serve(words: Sequence[str], options: Options, lifetime: Lifetime) -> N
 
 
 def _store(etcd_servers: str, settings: dict[str, Any]) -> MemoryStore | None:
-    """Return the store for this process, or None after adding a real member to the settings."""
+    """Return the in-process store, or add a real store member to `settings` and return None."""
     found = etcd.locate(etcd_servers)
     if isinstance(found, str):
         settings["store"] = [found]
@@ -108,9 +108,10 @@ def _complete_tls(tls: dict[str, str], cert_dir: Path, scratch: Path) -> None:
 
 
 def _add_user(settings: dict[str, Any], scratch: Path) -> dict[str, Any]:
-    """Add a token for the controllers, and return the settings of their client.
+    """Add a token for the controllers, and return their client settings.
 
-    envtest keeps the key of its client CA to itself, so they cannot have a certificate.
+    The controllers cannot use a client certificate, because envtest does not share its client CA's
+    key.
     """
     token, given = secrets.token_hex(32), settings.get("token_file")
     row = f"\n{token},{CONTROL_PLANE_USER},{CONTROL_PLANE_USER},system:masters\n".encode()

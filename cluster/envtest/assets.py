@@ -28,9 +28,12 @@ def default_directory() -> Path:
 
 
 def install(directory: Path) -> dict[str, Path]:
-    """Write the executables and return their paths by name. Other tests may be running them.
+    """Write the executables, and return their paths by name.
 
-    Raises FileExistsError if the directory has an etcd or a kube-apiserver from elsewhere.
+    This is safe while other tests run them.
+
+    Raises FileExistsError if the directory has an etcd or kube-apiserver that raykube did not
+    write.
     """
     directory = directory.absolute()
     scripts = {name: _server_script(name) for name in ("etcd", "kube-apiserver")}
@@ -62,7 +65,7 @@ def _server_script(name: str) -> str:
 
 
 def _installed_kubectl() -> str | None:
-    """Search PATH, but skip our own wrappers, which would call themselves."""
+    """Find kubectl on PATH, skipping raykube's own wrapper scripts to avoid infinite recursion."""
     found = (shutil.which("kubectl", path=each) for each in os.get_exec_path() if each)
     return next((os.path.abspath(path) for path in found if path and _is_foreign(Path(path))), None)
 

@@ -29,7 +29,10 @@ async def start(
     access: Mapping[str, Any],
     stops: contextlib.AsyncExitStack,
 ) -> None:
-    """Return when all nodes are ready. `access` has the settings of the components' clients."""
+    """Start the components, and wait until all nodes are ready.
+
+    `access` holds their client settings.
+    """
     client = Client(ClientConfig.from_dict(access), seams, "raykube-envtest")
     stops.push_async_callback(client.close)
 
@@ -58,7 +61,7 @@ async def start(
 
 
 async def _drop_lease(client: Client, name: str) -> None:
-    """Delete the lease of a process that was killed, because it would last for an hour."""
+    """Delete the leader Lease of a killed process, which would otherwise last for an hour."""
     try:
         await client.delete("leases", name, "kube-system")
     except ApiError as error:

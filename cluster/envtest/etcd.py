@@ -1,7 +1,7 @@
-"""The `etcd` executable: a stub by default, or a store member that speaks etcd's protocol.
+"""The `etcd` executable: a stub by default, or a store member that serves etcd's protocol.
 
-With the stub, the API server keeps the data in its own process, which avoids a round trip for
-each request. The stub only reports its health, and the directory for the API server's journal.
+With the stub, the API server keeps the data in its own process, which avoids a round trip for each
+request. The stub only reports its health and the directory for the API server's journal.
 """
 
 from __future__ import annotations
@@ -120,9 +120,10 @@ def _free_addresses(count: int) -> list[str]:
 
 
 def locate(urls: str) -> Path | str | None:
-    """Return a stub's directory, a real member's address, or None for another etcd.
+    """Identify the etcd at `urls`.
 
-    Raises OSError if nothing listens at the first URL.
+    Returns the directory of a raykube stub, the address of a raykube store member, or None for any
+    other etcd. Raises OSError if nothing listens at the first URL.
     """
     url = _client_url(urls)
     if stub := _request(url, "GET", STUB_PATH, ""):

@@ -40,7 +40,10 @@ class Episode(NamedTuple):
 
 
 def schedule(seed: int, clients: str) -> Iterator[Episode]:
-    """`clients` is a pattern for the user agents whose writes may also fail, or empty."""
+    """Generate an endless sequence of fault episodes from a seed.
+
+    `clients` is a pattern for the user agents whose writes may also fail, or is empty.
+    """
     draws = random.Random(seed)
     requests = {"user_agent": clients, "verbs": sorted(rules.WRITES)}
     choices = [*_FOR_ALL, *({**each, "requests": requests} for each in _FOR_CHOSEN if clients)]

@@ -1,4 +1,7 @@
-"""Translates kube-apiserver's flags into the settings of our API server. Pure."""
+"""Translates kube-apiserver's flags into the settings of our API server.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -190,7 +193,10 @@ class Translation:
 
 
 def translate(words: Sequence[str], *, whole_cluster: bool) -> Translation:
-    """Raises ValueError for a flag that is unknown, invalid, or cannot be honoured."""
+    """Translate flags to settings.
+
+    Raises ValueError for an unknown, invalid or unsupported flag.
+    """
     flags = parse_flags(words)
     settings: dict[str, Any] = {
         "name": "api-server",

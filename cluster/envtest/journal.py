@@ -20,13 +20,14 @@ REWRITE_BYTES = 64 << 20
 
 
 class JournaledStore(MemoryStore):
-    """The file has an optional snapshot, then the commands since. Appends are not synced.
+    """An in-memory store that appends each command to a journal file, without syncing.
 
-    The state machine is deterministic, so replaying the commands restores the same revisions.
+    The file holds an optional snapshot followed by the later commands. The state machine is
+    deterministic, so replaying the commands restores the same revisions.
     """
 
     def __init__(self, directory: Path, rewrite_bytes: int = REWRITE_BYTES) -> None:
-        """Raises BlockingIOError if another store uses the directory."""
+        """Open the journal in `directory`. Raises BlockingIOError if another store is using it."""
         super().__init__()
         self._path, self._rewrite_bytes = directory / "journal", rewrite_bytes
         self._lock = os.open(directory, os.O_RDONLY)
@@ -40,7 +41,10 @@ class JournaledStore(MemoryStore):
         self._limit = self._size + rewrite_bytes
 
     def _replay(self) -> int:
-        """Return the length of the complete entries, and drop one that a kill has cut short."""
+        """Replay the journal, and return the size in bytes of its complete entries.
+
+        A final entry that was cut short by a kill is ignored.
+        """
         size = 0
         with self._path.open("rb") as file:
             entries = msgpack.Unpacker(file, strict_map_key=False, max_buffer_size=0)

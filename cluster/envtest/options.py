@@ -1,4 +1,4 @@
-"""Parses the environment variables that enable what envtest lacks, and Go-style command lines."""
+"""Parses the RAYKUBE_ENVTEST_* environment variables, and Go-style command lines."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ class Options(NamedTuple):
 
 
 def read(environment: Mapping[str, str]) -> Options:
-    """Raises ValueError for an unknown variable or an invalid value."""
+    """Read the options from the environment.
+
+    Raises ValueError for an unknown or invalid variable.
+    """
     given = {
         name.removeprefix(PREFIX): value.strip()
         for name, value in environment.items()

@@ -1,4 +1,4 @@
-"""Runs one of the two programs until it gets SIGTERM or the process that started it exits."""
+"""Runs `etcd` or `kube-apiserver` until it receives SIGTERM or its parent process exits."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ _MODULES = {"etcd": "cluster.envtest.etcd", "kube-apiserver": "cluster.envtest.a
 
 
 class Lifetime:
-    """Polls for the parent's exit. PR_SET_PDEATHSIG would fire when one of Go's threads exits."""
+    """Detects when the program should stop.
+
+    It polls for the parent's exit, because PR_SET_PDEATHSIG would also fire when one of the
+    parent's Go threads exits.
+    """
 
     def __init__(self, parent: int) -> None:
         self._parent = parent
@@ -48,7 +52,7 @@ class Lifetime:
 
 
 def run(program: str, parent: int, words: Sequence[str]) -> int:
-    """Return the exit code."""
+    """Run the named program until it is stopped, and return its exit code."""
     logging.basicConfig(format=f"%(asctime)s {program} %(levelname)s %(message)s")
     collector.calm()
     with collector.paused():

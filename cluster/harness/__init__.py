@@ -1,1 +1,1 @@
-"""The handle on a cluster, and clusters for tests. Users import them through `raykube`."""
+"""The `Cluster` handle, and temporary clusters for tests. Users import them through `raykube`."""

@@ -1,4 +1,4 @@
-"""`Cluster`: the handle on a running cluster, for programs and tests. Its calls block."""
+"""`Cluster`, a synchronous handle to a running cluster for programs and tests."""
 
 from __future__ import annotations
 
@@ -61,8 +61,9 @@ class Parts(Protocol):
 class Cluster:
     """A running cluster, from `raykube.up`, `raykube.connect` or `raykube.testing`.
 
-    Kinds are named as for kubectl: "deploy". `kubeconfig` is the path of the administrator's
-    kubeconfig. A handle can be pickled, for Ray tasks; the pickle contains these credentials.
+    Methods accept the same kind names as kubectl, such as "deploy". `kubeconfig` is the path of the
+    administrator's kubeconfig. A handle can be pickled and passed to Ray tasks, and the pickle
+    contains the administrator's credentials.
     """
 
     def __init__(self, kubeconfig: Path, parts: Parts | None) -> None:
@@ -106,7 +107,10 @@ class Cluster:
         self._open_text(kubeconfig, Commands(*commands) if commands else None)
 
     def _do(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Retry while the API server is unreachable, for up to REACH_S. Raises Unreachable."""
+        """Run an API call, retrying for up to REACH_S while the server is down.
+
+        Raises Unreachable.
+        """
         if not self._stop.alive:
             raise RuntimeError("this handle is closed: get another from raykube.connect()")
         return asyncio.run_coroutine_threadsafe(_patiently(call), self._loop).result()
@@ -258,7 +262,9 @@ class Cluster:
         )
 
     def describe(self, namespace: str = "default") -> str:
-        """Return the pods, latest events and log tails of a namespace, or why they are unknown."""
+        """Describe a namespace's pods, latest events and recent logs, or the error in fetching
+        them.
+        """
 
         async def collect() -> str:
             try:
@@ -307,7 +313,10 @@ class Cluster:
 
     @contextlib.contextmanager
     def namespace(self, prefix: str = "test") -> Iterator[str]:
-        """Create a namespace, and delete it afterwards. An exception leaves it for inspection."""
+        """Create a namespace for the `with` block, and delete it afterwards.
+
+        If the block raises an exception, the namespace is kept for inspection.
+        """
         name = f"{prefix}-{uuid.uuid4().hex[:8]}"
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
         self._namespaces[name] = True
@@ -319,14 +328,21 @@ class Cluster:
         self.delete("namespaces", name)
 
     def namespaces_to_report(self) -> Sequence[str]:
-        """Return the namespaces in use and, once, those that an exception left; else `default`."""
+        """Return the namespaces to include in a failure report, or `default` if there are none.
+
+        These are the namespaces in use, and any that were kept after an exception and not yet
+        reported.
+        """
         names = [*self._namespaces]
         self._namespaces = {name: True for name, in_use in self._namespaces.items() if in_use}
         return names or ["default"]
 
     @contextlib.contextmanager
     def without(self, component: str) -> Iterator[None]:
-        """Stop a component, such as `api-server-0`, for the block. It is ready again on exit."""
+        """Keep a component, such as `api-server-0`, stopped during the `with` block.
+
+        On exit, restart the component and wait until it is ready.
+        """
         self._own_parts().take(component)
         try:
             yield

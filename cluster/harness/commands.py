@@ -1,6 +1,7 @@
 """Runs the `raykube` command for one cluster.
 
-A separate process keeps the caller's own connection to Ray, and its signal handlers, untouched.
+The command runs in a subprocess, so it does not affect the caller's Ray connection or signal
+handlers.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ class CommandFailed(RuntimeError):
 
 @dataclass(frozen=True)
 class Commands:
-    """`ray_address` finds the cluster from hosts that do not have its directory."""
+    """Runs `raykube` commands on one cluster.
+
+    `ray_address` is used to find the cluster from hosts that do not have its directory.
+    """
 
     home: str
     name: str
@@ -42,7 +46,7 @@ class Commands:
         return Path(self.home, self.name)
 
     def run(self, *words: str) -> str:
-        """Return the command's standard output. Raises CommandFailed."""
+        """Run a `raykube` command and return its standard output. Raises CommandFailed."""
         is_here = (self.directory / "cluster.json").exists()
         if self.ray_address and (words[0] == "up" or not is_here):
             words = (*words, f"--ray-address={self.ray_address}")

@@ -79,7 +79,7 @@ class _DevProcess:
         return result
 
     def down(self) -> None:
-        """Kill the process, which has nothing to save."""
+        """Kill the cluster's process. It has no state that needs saving."""
         self._process.kill()
         if self._process.stdin is not None and not self._process.stdin.closed:
             self._process.communicate()

@@ -32,7 +32,7 @@ async def read_log(
 
 
 def started_containers(pod: Object) -> Iterator[tuple[str, bool]]:
-    """Yield the name of each container that has a log, and whether the log is the previous one."""
+    """Yield (container name, is previous) for each current and previous container log of a pod."""
     for status in _statuses(pod):
         if (status.get("lastState") or {}).get("terminated"):
             yield status["name"], True
@@ -68,7 +68,10 @@ def pod_line(pod: Object) -> str:
 
 
 async def describe(client: Client, namespace: str) -> str:
-    """Return a bounded report on a namespace, unready pods first. Raises ApiError, ClientError."""
+    """Return a size-limited report on a namespace, with unready pods first.
+
+    Raises ApiError or ClientError.
+    """
     pods = (await client.list("pods", namespace))["items"]
     pods.sort(key=lambda pod: meta.condition_is(pod, "Ready"))
     events = event_lines((await client.list("events", namespace))["items"])

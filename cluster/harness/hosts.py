@@ -1,8 +1,9 @@
-"""Emulates several hosts on one, each with its own network, PID and mount namespaces and raylet.
+"""Emulates several hosts on one machine, using network, PID and mount namespaces.
 
-A virtual switch connects the hosts. This requires root, iproute2 and util-linux. A host's processes
-die with it. Used as a context manager, the hosts are removed on exit. Otherwise they stay until
-`remove` is called, and other processes can attach to them through `state`.
+Each host runs its own raylet, and a virtual switch connects the hosts. This requires root, iproute2
+and util-linux. Stopping a host kills all its processes. If `Hosts` is used as a context manager,
+the hosts are removed on exit. Otherwise they remain until `remove` is called, and other processes
+can attach to them through `state`.
 """
 
 from __future__ import annotations
@@ -42,13 +43,12 @@ while :; do sleep 3600; done
 
 
 class Hosts:
-    """A set of emulated hosts, from 10.77.0.1 up. Host 1 runs the Ray head and the others join
-    it.
+    """A set of emulated hosts with addresses from 10.77.0.1. Host 1 runs the Ray head.
 
-    `disk` is a path that is a different directory on each host. `settings` are environment
-    variables for Ray. `labels` gives each host the label `host`. `off` is the number of hosts that
-    start powered off. `pythons` maps host numbers to other interpreters to run Ray with.
-    `dashboard` makes the head serve `ray job submit`, which needs `ray[default]`.
+    `disk` is a path that refers to a different directory on each host. `settings` holds environment
+    variables for Ray. With `labels`, each host gets the Ray label `host`. `off` is the number of
+    hosts that start powered off. `pythons` maps host numbers to alternative interpreters for
+    running Ray. With `dashboard`, the head serves `ray job submit`, which requires `ray[default]`.
     """
 
     def __init__(

@@ -1,4 +1,7 @@
-"""Chooses the address at which a process outside the cluster reaches a Service. Pure."""
+"""Chooses the address at which a process outside the cluster reaches a Service.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ def choose(
     *,
     api_is_on_loopback: bool,
 ) -> Address:
-    """Prefer the cluster IP, which works only on hosts that have a node. Raises LookupError."""
+    """Return the host and port for reaching a Service. Raises LookupError if it is unreachable.
+
+    The cluster IP is preferred, but it works only on hosts that run a node.
+    """
     name, spec, chosen = meta.name(service), service["spec"], _port(service, port)
     if spec.get("type") == "ExternalName":
         return spec["externalName"], chosen["port"]

@@ -1,4 +1,7 @@
-"""The final state of a run, and the differences between two final states. Pure."""
+"""The final state of a run, and the differences between two final states.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,10 @@ WHOLE = ""
 
 @dataclass(frozen=True)
 class Difference:
-    """One difference. `field` is "" if the whole object is missing or unexpected."""
+    """One difference between two states.
+
+    `field` is "" if a whole object is missing or unexpected.
+    """
 
     object: str
     field: str
@@ -103,7 +109,7 @@ def _fields(value: Any, generated: Mapping[str, str], path: str = "") -> Iterato
 
 
 def _entries(value: Object, generated: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
-    """Yield a mapping's entries, replacing UID keys with numbers in the order of their values."""
+    """Yield a mapping's entries. Keys that are UIDs are replaced by numbers, ordered by value."""
     yield from ((key, below) for key, below in value.items() if not _UID.fullmatch(key))
     by_uid = [below for key, below in value.items() if _UID.fullmatch(key)]
     by_uid.sort(key=lambda below: json.dumps(dict(_fields(below, generated)), sort_keys=True))

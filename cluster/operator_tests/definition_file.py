@@ -1,4 +1,7 @@
-"""Validates an OperatorTest document against its definition and parses it. Pure."""
+"""Validates an OperatorTest document against its definition and parses it.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -99,8 +102,9 @@ def read(given: Object) -> OperatorTest:
 
 
 def _own(deployment: Object | None) -> list[IgnoreRule]:
-    """Ignore the operator's own Deployment, ReplicaSets and Pods, which change when it is
-    killed.
+    """Return rules that ignore the operator's own Deployment, ReplicaSets and Pods.
+
+    These objects change whenever the operator is killed.
     """
     if deployment is None:
         return []

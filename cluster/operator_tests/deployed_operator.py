@@ -14,7 +14,7 @@ GRACE_S = 1
 
 
 class DeployedOperator:
-    """An operator that is killed by removing its pods. The kubelet restarts exited containers."""
+    """An operator that runs as a Deployment. It is killed by removing its pods."""
 
     ended: Sequence[int] = ()
 
@@ -51,7 +51,9 @@ class DeployedOperator:
 
     @property
     def last_output(self) -> str:
-        """Return the container's log, or that of the previous container if it is still empty."""
+        """Return the operator's log, or the previous container's log if the current one is
+        empty.
+        """
         return self._said() or self._said("--previous")
 
     def _said(self, *more: str) -> str:

@@ -1,4 +1,4 @@
-"""Executes a plan while the scenario runs."""
+"""Injects the disturbance that a plan describes while the scenario runs."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Run(Protocol):
 
 
 class Disturbance:
-    """None at all. Steps are counted from 1."""
+    """The base class of disturbances, which does nothing. Steps are numbered from 1."""
 
     doubt = ""
     """Why the disturbance is not known to have taken effect. Only an observation clears it."""

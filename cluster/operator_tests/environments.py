@@ -21,7 +21,7 @@ from cluster.operator_tests.record import POLICY
 class Operator(Protocol):
     @property
     def ended(self) -> Sequence[int]:
-        """The exit codes from each time that the operator exited by itself."""
+        """The exit codes from each time that the operator exited without being killed."""
         ...
 
     @property

@@ -1,4 +1,7 @@
-"""The baseline for judging disturbed runs: what the undisturbed runs have in common. Pure."""
+"""Builds the baseline for judging disturbed runs from what the undisturbed runs have in common.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +15,11 @@ from cluster.operator_tests.record import Record
 
 @dataclass(frozen=True)
 class Outcome:
-    """`problems`: what did not come true. `doubt`: why the disturbance may have had no effect.
-    `said`: the operator's last output, if there are problems."""
+    """The outcome of one run.
+
+    `problems` lists the expectations that were not met. `doubt` explains why the disturbance may
+    have had no effect. `said` is the operator's last output if there are problems.
+    """
 
     record: Record
     state: State

@@ -1,7 +1,7 @@
-"""Derives from an undisturbed run the disturbances that could break an operator. Pure.
+"""Derives disturbances that could break an operator from the record of an undisturbed run.
 
-The patterns are those of Sieve (Sun et al., OSDI 2022): the operator crashes between two writes,
-sees stale state after a restart, or misses intermediate states.
+The patterns come from Sieve (Sun et al., OSDI 2022): the operator crashes between two writes, sees
+stale state after a restart, or misses intermediate states. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TOGETHER_S = 1.0
 
 @dataclass(frozen=True)
 class Stop:
-    """The operator is killed right after a write, and restarted."""
+    """A plan in which the operator is killed right after a write, and then restarted."""
 
     verb: str
     resource: str
@@ -37,7 +37,10 @@ class Stop:
 
 @dataclass(frozen=True)
 class Old:
-    """The operator restarts after step `after` and sees the state before or after step `view`."""
+    """A plan in which the operator restarts after step `after` and sees stale state.
+
+    The stale state is from just before or after step `view`.
+    """
 
     moment: str
     view: int
@@ -57,7 +60,9 @@ class Old:
 
 @dataclass(frozen=True)
 class Miss:
-    """The operator misses the events of steps `first` to `last`, and then relists."""
+    """A plan in which the operator misses the events of steps `first` to `last`, and then
+    relists.
+    """
 
     first: int
     last: int
@@ -83,7 +88,7 @@ _FORMS = (
 
 
 def parse(text: str, steps: Sequence[Step]) -> Plan:
-    """Parse a plan from the form that `str` gives. Raises ValueError."""
+    """Parse a plan from its string form. Raises ValueError."""
     stop, old, miss = (form.fullmatch(text) for form in _FORMS)
     if stop:
         return Stop(stop[1], stop[2], int(stop[3]))
@@ -102,7 +107,7 @@ def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:
 
 
 def _stops(writes: Sequence[Write]) -> list[Plan]:
-    """Plan a crash after each write but the last. The first writes of each kind rank highest."""
+    """Plan a crash after each write except the last. The first writes of each kind rank highest."""
     changing = [write for write in writes if write.changes]
     found = []
     for write, following in pairwise(changing):
@@ -117,7 +122,7 @@ def _changes(steps: Sequence[Step]) -> list[tuple[int, Step]]:
 
 
 def _old(record: Record, steps: Sequence[Step]) -> list[Plan]:
-    """Plan stale views, unless the operator only makes consistent list requests."""
+    """Plan restarts with stale state, unless the operator makes only consistent list requests."""
     if not record.old_lists:
         return []
     changes = [number for number, _ in _changes(steps)]

@@ -1,4 +1,4 @@
-"""The operator's process: started with KUBECONFIG, killed, and restarted when it exits."""
+"""Runs an operator as a local process with KUBECONFIG set, and kills and restarts it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The writes made during a scenario, and their authors, read from the audit log. Pure."""
+"""Reads from the audit log which writes were made during a scenario, and by whom.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +38,10 @@ rules:
 
 @dataclass(frozen=True)
 class Write:
-    """The operator's `number`-th successful write with this verb and resource.
+    """One successful write by the operator, the `number`-th with this verb and resource.
 
-    `resource` is named as in API fault rules. `changes` is whether the write modified an object.
+    `resource` uses the same names as API fault rules. `changes` is true if the write modified an
+    object.
     """
 
     verb: str
@@ -49,14 +53,15 @@ class Write:
 
 
 class Record:
-    """The record of one run.
+    """The API activity during one run.
 
-    `requests` counts the operator's requests, `old_lists` its lists that accept cached data, and
-    `watches` the starts and ends of its watches. `changes` counts object changes by any user.
+    `requests` counts the operator's requests, `old_lists` counts its lists that accept cached data,
+    and `watches` counts the starts and ends of its watches. `changes` counts object changes by any
+    user.
     """
 
     def __init__(self, operator: str) -> None:
-        """`operator` is the operator's user name."""
+        """Create an empty record. `operator` is the operator's user name."""
         self._operator = operator
         self.writes: list[Write] = []
         self.created: Counter[str] = Counter()
@@ -112,7 +117,7 @@ def is_of_cluster(kind: str, namespace: str, name: str) -> bool:
 
 
 def _is_made_up(name: str, asked: Object) -> bool:
-    """Return whether the object has a different name in each run."""
+    """Return whether an object has a generated name, which differs between runs."""
     metadata = asked.get("metadata") or {}
     is_of_template = "pod-template-hash" in (metadata.get("labels") or {})
     return bool(metadata.get("generateName") or is_of_template or RANDOM.search(name))

@@ -53,7 +53,10 @@ class Search:
         return outcome
 
     def _try(self, plan: Plan) -> Result:
-        """Run a plan. Before reporting a difference, repeat the baseline, which may also vary."""
+        """Run a plan and return its result.
+
+        Before a difference is reported, the baseline is run again in case it varies between runs.
+        """
         outcomes: list[Outcome] = []
         while True:
             result = verdict.agreed([verdict.judge(plan, self._runs, each) for each in outcomes])

@@ -98,7 +98,10 @@ class _Run:
         return Outcome(self.record, state, self._problems, disturbance.doubt, said)
 
     def _install(self) -> None:
-        """Install the manifests. Anything that a deployed operator did until now is not counted."""
+        """Apply the test's manifests.
+
+        Requests that a deployed operator has made so far are not counted.
+        """
         for file in self._test.install:
             try:
                 self._apply(file)
@@ -167,10 +170,10 @@ class _Run:
     # ---- waiting
 
     def until(self, holds: Callable[[], bool], limit_s: float = 0.0) -> bool:
-        """Wait for a condition and return whether it held before the timeout.
+        """Wait for a condition, and return whether it became true before the timeout.
 
-        Meanwhile, read the audit log and restart the operator if it exits. Its startup time does
-        not count towards the timeout.
+        While waiting, read the audit log and restart the operator if it exits. The operator's
+        startup time does not count towards the timeout.
         """
         end_s = time.monotonic() + (limit_s or self._patience_s)
         while True:

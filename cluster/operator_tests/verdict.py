@@ -1,4 +1,4 @@
-"""Judges a disturbed run by comparing it with the baseline. Pure."""
+"""Judges a disturbed run by comparing it with the baseline. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ class Result:
 class Report:
     """The results of a test.
 
-    `possible` is the number of plans to choose from. `unsteady` lists the fields that differed
-    between undisturbed runs and were not compared. `problem` says why the scenario could not run.
+    `possible` is the number of available plans. `unsteady` lists the fields that differed between
+    undisturbed runs and were not compared. `problem` explains why the scenario could not run.
     """
 
     results: Sequence[Result]
@@ -44,7 +44,7 @@ class Report:
 
     @property
     def reasons(self) -> list[str]:
-        """Return why no plan was tried."""
+        """Return the reason why no plan was tried, or an empty list if some were."""
         return [] if self.results else [self.problem or NO_PLANS]
 
     @property

@@ -59,7 +59,7 @@ def controllers(seeds: str, bare: str, **options: Any) -> None:
 @FAULTS
 @SHRINK
 def cluster(seeds: str, **options: Any) -> None:
-    """Like `controllers`, but on a store of three real members that also get faults."""
+    """Like `controllers`, but with a three-member store that is also subject to faults."""
     _run(WholeCluster, seeds, **options)
 
 

@@ -60,8 +60,11 @@ def refusals(experiment: Experiment) -> Iterator[str]:
 
 
 class OfExperiment:
-    """See `schedules.Schedule`. Simulated users replace the experiment's load. Its checks and
-    objectives are not evaluated, so an experiment that has any is undecided."""
+    """A `schedules.Schedule` that injects the faults of an Experiment.
+
+    Simulated users replace the experiment's load. Checks and objectives are not evaluated, so an
+    experiment that has any is Undecided.
+    """
 
     options = ""
 
@@ -99,9 +102,9 @@ class OfExperiment:
 
 
 class SimulatedComponents:
-    """Simulated `cluster.chaos.components.Components`, named as in `raykube status`.
+    """A simulated `cluster.chaos.components.Components`, with the names of `raykube status`.
 
-    `begin` runs a fault that has a duration, and waits for it.
+    `begin` runs a fault that has a duration, and waits for it to end.
     """
 
     def __init__(
@@ -178,7 +181,7 @@ class SimulatedComponents:
         return {}
 
     def _sample(self, injection: Injection, effect: str, read: Callable[[], float]) -> None:
-        """Record the highest value that an effect has while the fault lasts."""
+        """Sample a fault's effect for as long as the fault lasts, and record the highest value."""
 
         async def sample() -> None:
             for _ in range(SAMPLES):

@@ -1,7 +1,7 @@
-"""A kubelet without containers: pods start, become ready, fail, finish and stop after delays.
+"""A simulated kubelet, whose pods start, become ready, fail, finish and stop after delays.
 
 Containers survive a restart of the kubelet's process, but not of the host. Annotations control a
-pod's behaviour: `sim/run-s` (it exits after that time), `sim/exit` (an exit code or "flaky") and
+pod's behaviour: `sim/run-s` (the time until it exits), `sim/exit` (an exit code or "flaky") and
 `sim/ready` ("never").
 """
 

@@ -1,4 +1,4 @@
-"""The objects that simulated users create, varied by the seed. Pure."""
+"""The objects that simulated users create, varied by the seed. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def _spec(number: int = 1) -> Object:
 
 
 def healthy(number: int) -> Object:
-    """Return a pod template patch to a new, working version."""
+    """Return a patch that updates a pod template to a new, working version."""
     return {"metadata": {"annotations": {"sim/ready": None}}, "spec": _spec(number)}
 
 

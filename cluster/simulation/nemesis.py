@@ -31,7 +31,10 @@ SCHEDULER = ("kill", "pause", "cut_off")
 
 
 def plan(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
-    """Plan faults of only a few kinds, so that each occurs often. A few seeds have no faults."""
+    """Plan a seed's faults, using only a few kinds so that each occurs often.
+
+    Some seeds get none.
+    """
     server = SERVER if world.links else [kind for kind in SERVER if not kind.startswith("store")]
     groups = {
         "manager": (world.managers, MANAGER), "server": (world.servers, server),

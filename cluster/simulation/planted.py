@@ -1,5 +1,6 @@
-"""Bugs to plant in controllers and API servers. Each breaks one invariant, which a seed must
-find.
+"""Deliberate bugs in controllers and API servers, for testing the simulation.
+
+Each bug breaks one invariant, and the simulation must detect it.
 """
 
 from __future__ import annotations
@@ -198,6 +199,6 @@ PLANTED: dict[str, Patch] = {
 
 @contextlib.contextmanager
 def planted(name: str) -> Iterator[None]:
-    """Plant the bug for the duration of the block."""
+    """Inject the named bug for the duration of the `with` block."""
     with PLANTED[name]():
         yield

@@ -49,7 +49,7 @@ class Report:
 
 
 def run_seed(seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDOM) -> Report:
-    """Run a seed. It yields the same trace in every process with the same PYTHONHASHSEED."""
+    """Simulate one seed. The trace is identical in every process with the same PYTHONHASHSEED."""
     unexpected: list[str] = []
     report = deterministic(lambda loop: _run(loop, seed, kind, schedule), unexpected)
     report.violations.extend(unexpected)
@@ -59,7 +59,7 @@ def run_seed(seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDO
 def deterministic(
     work: Callable[[VirtualLoop], Coroutine[Any, Any, T]], unexpected: list[str]
 ) -> T:
-    """Run in virtual time, collecting uncaught exceptions in `unexpected`."""
+    """Run `work` in virtual time, and collect uncaught exceptions in `unexpected`."""
     loop = VirtualLoop()
     loop.set_task_factory(_numbered())
     loop.set_exception_handler(lambda _, context: _note(unexpected, context))

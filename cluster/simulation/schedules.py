@@ -16,13 +16,14 @@ FAULTY_S = 50.0
 
 
 class Schedule(Protocol):
-    """A fault schedule. `command` and `options` go before and after the seed in a replay
-    command.
+    """A fault schedule.
+
+    In a replay command, `command` precedes the seed and `options` follows it.
     """
 
     @property
     def command(self) -> str:
-        """The replay command, or "" to use that of the simulated world."""
+        """The replay command, or "" to use the simulated world's default command."""
         ...
 
     @property
@@ -31,12 +32,15 @@ class Schedule(Protocol):
     async def play(
         self, world: World, nemesis: Nemesis, client: Client, history: History
     ) -> tuple[list[Any], list[str]]:
-        """Inject faults. Return them, and the reasons why the run cannot count as passed."""
+        """Inject the faults. Return them, with any reasons why the run cannot count as passed."""
         ...
 
 
 class AtRandom:
-    """The seed's random faults. `only` selects a subset by number, starting at 1."""
+    """A schedule of random faults derived from the seed.
+
+    `only` selects faults by 1-based number.
+    """
 
     command = ""
 

@@ -1,8 +1,8 @@
 """Simulates several concurrently active schedulers that are killed, paused and partitioned.
 
-At no revision may a node be overcommitted or a pod be bound twice. After recovery, no pod that fits
-on a node may stay pending. Two schedulers compete for one lease and a third has its own, so two are
-always active on the same pods and nodes.
+No node may ever be overcommitted, and no pod may be bound twice. After recovery, no pod that fits
+on a node may stay pending. Two schedulers compete for one lease and a third has its own lease, so
+two are always active on the same pods and nodes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _cpu(pod: Object) -> int:
 
 
 class SchedulingWorld(World):
-    """Three schedulers, and nodes that exist only as API objects."""
+    """A simulated world with three schedulers, and nodes that exist only as API objects."""
 
     def __init__(
         self, loop: VirtualLoop, seed: int, observer: Any, late: Callable[[str], None]
@@ -176,7 +176,7 @@ class Report:
 
 
 def run_seed(seed: int) -> Report:
-    """Run a seed. It yields the same trace in every process with the same PYTHONHASHSEED."""
+    """Simulate one seed. The trace is identical in every process with the same PYTHONHASHSEED."""
     unexpected: list[str] = []
     report = deterministic(lambda loop: _run(loop, seed), unexpected)
     report.violations.extend(unexpected)

@@ -1,4 +1,4 @@
-"""Finds the faults that a seed needs in order to fail. Pure."""
+"""Reduces a failing seed's faults to a minimal set that still fails. This module does no I/O."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ Observer = Callable[[int, Sequence[Event]], None]
 class ObservedStore(MemoryStore):
     """A store that reports every revision to `observer` before any client sees it.
 
-    It calls `late` for each write that names a leader term that has already expired.
+    It calls `late` for each write that is fenced by a leader term that has already expired.
     """
 
     def __init__(self, observer: Observer, late: Callable[[str], None]) -> None:
@@ -47,7 +47,7 @@ class ObservedStore(MemoryStore):
 
 
 def _named(op: Op) -> Iterator[bytes]:
-    """Yield the leader terms that a write is fenced by, excluding a term that it starts itself."""
+    """Yield the leader terms that fence a write, except for a term that the write itself starts."""
     for compare in op.compare if isinstance(op, Txn) and op.success else ():
         begins = compare.target == "create" and compare.op == "="
         if compare.key.startswith(FENCES.encode()) and not begins:
@@ -66,7 +66,10 @@ class Link:
 
 
 class RemoteStore(StoreCalls):
-    """One process's store client. It waits only on that process's clock, so it dies with it."""
+    """A store client for one simulated process.
+
+    It sleeps only on that process's clock, so its calls stop when the process is killed.
+    """
 
     def __init__(self, store: ObservedStore, seams: Seams, link: Link) -> None:
         self._store, self._seams, self._link = store, seams, link

@@ -1,4 +1,4 @@
-"""Simulated users: small actions on a few objects, chosen by the seed."""
+"""Simulated users, who perform random small actions on a few objects."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ Action = Callable[[], Awaitable[None]]
 
 
 class Users:
-    """Writes through its own API client, and reads the current state from the store's history."""
+    """Simulated users, who write through the API and read the current state from the store's
+    history.
+    """
 
     def __init__(
         self, client: Client, randomness: Randomness, history: History,
@@ -38,7 +40,9 @@ class Users:
         self._actions = self._choose()
 
     def _choose(self) -> list[Action]:
-        """Choose actions from only a few themes, so that each occurs often in a seed."""
+        """Choose the actions for this seed from only a few categories, so that each action occurs
+        often.
+        """
         themes = {
             "deployments": [self._deployment] * 3 + [self._some_pod],
             "statefulsets": [self._stateful_set] * 3 + [self._some_pod],
@@ -66,7 +70,7 @@ class Users:
             await action()
 
     async def settle(self) -> None:
-        """Undo everything that prevents convergence, retrying until that succeeds.
+        """Undo the user changes that prevent convergence, retrying until this succeeds.
 
         One pass is not enough, because a user's last request may still be in flight.
         """

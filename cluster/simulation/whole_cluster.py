@@ -1,4 +1,6 @@
-"""A simulated control plane on a store of real members, which also get faults."""
+"""A simulated control plane whose store consists of real members that are also subject to
+faults.
+"""
 
 from __future__ import annotations
 
@@ -54,4 +56,4 @@ class WholeCluster(World):
         for name in self.members.names:
             self.members.examine(name)
         found = [*self.members.violations, *self.members.applied.violations]
-        return found if equal else [*found, "members do not come to hold the same state"]
+        return found if equal else [*found, "the members did not converge to the same state"]

@@ -1,4 +1,4 @@
-"""The simulated hosts of one seed, which run real components over simulated seams."""
+"""The simulated hosts of one seed, which run real components on a simulated clock and network."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _VALID_UNTIL = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
 
 
 def _write_files(folder: str) -> dict[str, str]:
-    """Write the token file, and a certificate that simulated links never present."""
+    """Write the token file and a placeholder certificate, which simulated connections never use."""
     certificate, key = fixed_certificate("simulation")
     parts = {"ca": certificate, "cert": certificate, "key": key}
     users = enumerate((ADMIN, MANAGER, SCHEDULER))
@@ -107,7 +107,7 @@ class World:
         return ()
 
     async def break_store(self, faults: Sequence[Any]) -> None:
-        """Inject the store faults and return when the last one has begun."""
+        """Inject the store faults, and return once the last one has started."""
 
     async def heal_store(self) -> None:
         """Remove all store faults."""
@@ -183,9 +183,9 @@ class World:
         self._started(node, container)
 
     async def shut_down(self) -> None:
-        """Stop all tasks, so that none can act later, when it is garbage collected.
+        """Stop all tasks, so that none of them runs code later during garbage collection.
 
-        A cancelled task may block forever in its cleanup, so cancellation is repeated.
+        A cancelled task may block forever in its cleanup, so the cancellation is repeated.
         """
         for process in self.fabric.processes:
             process.kill()

@@ -1,4 +1,7 @@
-"""Evaluates the measurements of a stress test against its objectives, and gives a verdict."""
+"""Evaluates the measurements of a stress test against its objectives, and gives a verdict.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 

@@ -11,7 +11,10 @@ from cluster.verify.history import Change, History, is_ready, replicas
 
 
 class Budgets:
-    """Recognizes an eviction by the condition that it adds to the pod before deleting it."""
+    """Checks evictions against PodDisruptionBudgets.
+
+    An eviction is recognized by the condition that it adds to the pod before deleting it.
+    """
 
     def __init__(self) -> None:
         self._losses: dict[str, list[float]] = {}
@@ -50,7 +53,10 @@ class Budgets:
         self._note_health(change, budget, history)
 
     def _note_health(self, change: Change, budget: Object, history: History) -> None:
-        """Record when the status is accurate. Only later losses can excuse a violation."""
+        """Record the time if a budget's status is accurate.
+
+        Only pods lost after that time can explain a later violation of the budget.
+        """
         told = (budget.get("status") or {}).get("currentHealthy")
         if told == _healthy(budget, history):
             self._matched_s[budget["metadata"]["uid"]] = change.now_s

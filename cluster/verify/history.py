@@ -1,4 +1,4 @@
-"""The objects at the latest revision, their recent versions and their owners."""
+"""Tracks the objects at the latest revision, with their recent versions and their owners."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class History:
                 self._take(entry.key.decode().removeprefix(ROOT), None, obj, now_s)
 
     def changes(self, revision: int, events: Sequence[Event], now_s: float) -> Iterator[Change]:
-        """Apply a revision, yielding each change before the next one is applied."""
+        """Apply a revision's events one by one, yielding each change before applying the next."""
         for event in events:
             key = event.kv.key.decode().removeprefix(ROOT)
             new = None
@@ -99,7 +99,7 @@ class History:
             kept.append((now_s, old.get("spec") or {}))
 
     def is_available(self, pod: Object, owner: Object, now_s: float) -> bool:
-        """Whether a pod has been ready long enough that its controller must know it is
+        """Whether a pod has been ready for so long that its controller must consider it
         available.
         """
         needed_s = float(owner["spec"].get("minReadySeconds") or 0)
@@ -114,7 +114,9 @@ class History:
         return found if found and found["metadata"]["uid"] == uid else None
 
     def recent_specs(self, owner: Object, now_s: float) -> list[Object]:
-        """Return the current spec and those that were current within WINDOW_S."""
+        """Return an owner's current spec, and all specs that it had within the last WINDOW_S
+        seconds.
+        """
         kept = self.specs.get(owner["metadata"]["uid"], ())
         recent = [spec for until_s, spec in kept if until_s >= now_s - WINDOW_S]
         return [owner["spec"], *recent]

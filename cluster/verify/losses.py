@@ -7,7 +7,7 @@ from cluster.verify.history import Change, History, is_going, is_ready
 
 
 def taken_by_controller(change: Change, history: History) -> bool:
-    """Whether this change is a workload controller starting to delete a ready pod."""
+    """Whether this change shows a workload controller starting to delete a ready pod."""
     if change.kind != "Pod" or change.old is None or not change.begins_to_go:
         return False
     space = history.objects.get(f"namespaces/{meta.namespace(change.old)}")
@@ -19,7 +19,7 @@ def taken_by_controller(change: Change, history: History) -> bool:
 
 
 def note(change: Change, history: History) -> None:
-    """Record a loss if a ready pod becomes unready without its controller's action."""
+    """Record a lost pod if a ready pod becomes unready for a reason other than its controller."""
     if change.kind != "Pod" or change.old is None or not is_ready(change.old):
         return
     if change.new is not None and is_ready(change.new):

@@ -13,7 +13,7 @@ ASKED_S = 1.0
 
 
 class Ownership:
-    """Checks owner references. `removed` holds the keys that users delete themselves."""
+    """Checks owner references. `removed` holds the keys of the objects that users have deleted."""
 
     def __init__(self, removed: set[str] | None = None) -> None:
         self.removed = set() if removed is None else removed
@@ -33,7 +33,7 @@ class Ownership:
             yield from self._collected(change, change.old, history)
 
     def _adopted(self, change: Change) -> Iterator[str]:
-        """Check that an owner that has been terminating for a while adopts nothing."""
+        """Check that no object is adopted by an owner that has been terminating for a while."""
         if change.old is None or change.new is None or meta.controller_of(change.old):
             return
         reference = meta.controller_of(change.new)
@@ -42,7 +42,7 @@ class Ownership:
             yield f"{change.key} is adopted by {reference['name']}, which is going"
 
     def _collected(self, change: Change, old: Object, history: History) -> Iterator[str]:
-        """Check that a collected object has no owner left, or only owners that are being
+        """Check that a garbage-collected object has no owners left, except ones that are being
         deleted.
         """
         references = old["metadata"].get("ownerReferences") or []

@@ -11,7 +11,11 @@ from cluster.verify.history import Change, History, is_over
 
 
 class Placement:
-    """Counts only pods that a scheduler bound. The kubelet rejects others that do not fit."""
+    """Checks pod bindings and node capacity.
+
+    Only pods that a scheduler bound are counted, because the kubelet rejects other pods that do not
+    fit.
+    """
 
     def __init__(self) -> None:
         self._bound: dict[str, dict[str, Amounts]] = {}

@@ -66,7 +66,11 @@ class StatefulSets:
                 yield f"{change.key} is created before {name} was ready"
 
     def _taken(self, change: Change, owner: Object, history: History) -> Iterator[str]:
-        """Check that no other pod of the set is down, except pods lost for other reasons."""
+        """Check that when the controller deletes a pod, it has not taken down another pod of the
+        set.
+
+        Pods that were lost for other reasons are not counted.
+        """
         uid = owner["metadata"]["uid"]
         mine = history.of(uid, "Pod")
         least = min(map(replicas, history.recent_specs(owner, change.now_s))) - 1
@@ -78,7 +82,7 @@ class StatefulSets:
 def same_identity(
     node: str, started: Any, containers: dict[str, dict[str, Any]], forced: set[str]
 ) -> str | None:
-    """Check that no container with the same pod name runs elsewhere when a container starts."""
+    """Check that when a container starts, no pod with the same name is running on another node."""
     for other, running in containers.items():
         for container in running.values():
             same = (container.namespace, container.name) == (started.namespace, started.name)

@@ -16,7 +16,10 @@ Check = Callable[[Change, History], Iterator[str]]
 
 
 class Workloads:
-    """The workload checks. `removed` holds the keys that users delete themselves."""
+    """Combines all workload checks.
+
+    `removed` holds the keys of the objects that users have deleted.
+    """
 
     def __init__(self, history: History, removed: set[str] | None = None) -> None:
         self.history = history

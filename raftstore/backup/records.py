@@ -3,7 +3,7 @@
 The keys of the bucket `key` are revisions: the main revision, `_`, the sub-revision, and `t` for a
 deletion. Numbers are big-endian, and values are etcd's protobuf messages. etcd's format cannot hold
 client sessions or the token signing key, so a restore invalidates all sessions and tokens. A
-restore of etcd also invalidates its tokens.
+restore of etcd also invalidates its tokens. This module does no I/O.
 """
 
 from __future__ import annotations

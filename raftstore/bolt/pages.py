@@ -3,7 +3,7 @@
 A page starts with its number, its kind, its element count and the number of overflow pages that
 follow it. An element holds the offset of its key and value, relative to the element itself. Numbers
 are little-endian. Pages 0 and 1 are both meta pages, and the valid page with the higher transaction
-number is used.
+number is used. This module does no I/O.
 """
 
 from __future__ import annotations

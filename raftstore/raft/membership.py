@@ -1,7 +1,7 @@
 """Membership configurations, and the rules for changing them safely (Ongaro's thesis, ch. 4).
 
 A member's ID is permanently tied to one data directory. Names, addresses and URLs may change, but
-the ID of a removed member is never reused.
+the ID of a removed member is never reused. This module does no I/O.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The pytest plugin. It imports the rest of raykube only when a test uses one of its fixtures.
 
-Its entry point has the name of this module, so that pytest does not register the plugin a second
-time for a `conftest.py` that also lists it in `pytest_plugins`.
+The entry point is named after this module, so that pytest does not register the plugin twice when a
+`conftest.py` also lists it in `pytest_plugins`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _CLUSTERS = ("kube", "module_kube", "full_kube")
 
 @pytest.fixture(scope="session")
 def kube() -> Iterator[Cluster]:
-    """A `dev_cluster` for all tests; with pytest-xdist, one for each worker."""
+    """A `dev_cluster` that all tests share. With pytest-xdist, each worker has its own."""
     with testing.dev_cluster() as cluster:
         yield cluster
 
@@ -35,7 +35,7 @@ def module_kube() -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def full_kube() -> Iterator[Cluster]:
-    """A `full_cluster` for all tests that need pods to run their programs."""
+    """A `full_cluster` that all tests share. Use it when pods must run real programs."""
     with testing.full_cluster() as cluster:
         yield cluster
 

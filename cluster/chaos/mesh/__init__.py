@@ -1,4 +1,4 @@
-"""Runs Chaos Mesh's objects as Experiments: see docs/chaos-mesh.md.
+"""Runs Chaos Mesh objects as Experiments (see docs/chaos-mesh.md).
 
-`translation` is the pure translator, and `controller` runs the objects that are applied.
+`translation` converts the objects, and `controller` runs those that are applied to the cluster.
 """

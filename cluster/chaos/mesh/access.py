@@ -1,7 +1,8 @@
-"""Confines an object to its namespace, unless an administrator wrote the object.
+"""Restricts a Chaos Mesh object to its namespace, unless an administrator created it.
 
-The controller has administrator rights, so it must not lend them. An admission policy records the
-author's rights in the annotation SCOPE, and this module checks the translated Experiment.
+The controller has administrator rights, which other users must not gain through it. An admission
+policy records the author's rights in the annotation SCOPE, and this module checks the translated
+Experiment against them.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _ADMINISTRATOR = "needs an author who may create experiments.chaos.raykube.dev"
 
 
 class NoService(Exception):
-    """A check's Service is missing or unsuitable, which may change."""
+    """A check's Service is missing or unsuitable. The error may be temporary."""
 
 
 def is_unconfined(obj: Object) -> bool:
@@ -30,9 +31,11 @@ def is_unconfined(obj: Object) -> bool:
 
 
 async def verified(client: Client, obj: Object) -> Object:
-    """Return the object with a trustworthy scope. Raises ApiError and ClientError.
+    """Return the object with a verified SCOPE annotation. Raises ApiError or ClientError.
 
-    An active policy reverts this write. Without the policy, any user could have set the annotation.
+    Without the admission policy, any user could have set the annotation. This function therefore
+    tries to lower the scope to the namespace, and the policy reverts that write only if it is
+    active.
     """
     if not is_unconfined(obj):
         return obj
@@ -40,7 +43,10 @@ async def verified(client: Client, obj: Object) -> Object:
 
 
 def confined(experiment: Experiment, namespace: str) -> Experiment:
-    """Raises ValueError if the experiment reaches beyond the namespace."""
+    """Restrict an experiment to a namespace.
+
+    Raises ValueError if it would affect anything outside.
+    """
     if others := sorted(experiment.namespaces - {namespace}):
         raise ValueError(f"selecting pods in the namespace {others[0]} {_ADMINISTRATOR}")
     if any(fault.settings.get("oom_score_adj", 0) < 0 for fault in experiment.faults):
@@ -56,7 +62,10 @@ def confined(experiment: Experiment, namespace: str) -> Experiment:
 
 
 async def verify_services(client: Client, experiment: Experiment, namespace: str) -> None:
-    """Raise NoService unless every check leads to pods. Other ports can lead to the host."""
+    """Raise NoService unless every check targets a Service port that is backed by pods.
+
+    A request to any other port could reach the host.
+    """
     for check in experiment.checks:
         name, port = _service(check, namespace)
         spec = (await client.find("services", name, namespace) or {}).get("spec", {})

@@ -1,4 +1,4 @@
-"""Computes the activation times of a Schedule. Pure."""
+"""Computes the activation times of a Chaos Mesh Schedule. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from cluster.machinery import cron, cron_times
 
 
 class Activations:
-    """A cron expression with optional seconds and time zone, or `@every`. Raises ValueError."""
+    """A parsed schedule: `@every`, or a cron expression with optional seconds and time zone.
+
+    The constructor raises ValueError for an invalid schedule.
+    """
 
     def __init__(self, text: str, at: str) -> None:
         self._every_s, self._seconds = 0, [0]
@@ -31,7 +34,7 @@ class Activations:
             values.reject(at, f"{text!r} matches no date")
 
     def after(self, unix_s: float) -> float:
-        """Return the first activation after a time; infinity if there is none."""
+        """Return the first activation time after `unix_s`, or infinity if there is none."""
         if self._every_s:
             return unix_s + self._every_s
         minute_s = cron_times.next_after(self._cron, unix_s - 60, self._zone)
@@ -42,6 +45,9 @@ class Activations:
         return next(minute_s + each for each in self._seconds if minute_s + each > unix_s)
 
     def first_since(self, missed_s: float, unix_s: float) -> float:
-        """Return the first activation after a time, given an earlier activation."""
+        """Return the first activation time after `unix_s`.
+
+        An `@every` schedule stays aligned with the earlier activation time `missed_s`.
+        """
         phase_s = (unix_s - missed_s) % self._every_s if self._every_s else 0.0
         return self.after(unix_s - phase_s)

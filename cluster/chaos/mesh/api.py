@@ -1,6 +1,7 @@
-"""Installs the kinds of Chaos Mesh, and reads and writes their objects.
+"""Installs the Chaos Mesh CRDs, and reads and writes their objects.
 
-Functions raise ApiError and ClientError. A write conflicts if the object has changed.
+The functions raise ApiError or ClientError. A write fails with a conflict if the object has
+changed.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ def resource(kind: str) -> Resource:
 
 
 async def owners(client: Client) -> dict[str, bool]:
-    """Return the kinds that are defined, and for each whether raykube has defined it."""
+    """Return each installed Chaos Mesh kind, mapped to whether raykube installed its CRD."""
     found = {}
     for kind in definitions.FIELDS:
         if crd := await client.find(DEFINITIONS, f"{definitions.plural(kind)}.{definitions.GROUP}"):
@@ -37,7 +38,7 @@ async def owners(client: Client) -> dict[str, bool]:
 
 
 async def install(client: Client) -> None:
-    """Apply the admission policies first, so that they see every object."""
+    """Install the admission policies and then the CRDs, so that the policies see every object."""
     policies = resources.files(__package__).joinpath("policies.yaml").read_bytes()
     for obj in yaml_codec.decode_all(policies):
         plural = f"{obj['kind'].lower()}s".replace("policys", "policies")
@@ -48,7 +49,7 @@ async def install(client: Client) -> None:
 
 
 async def list_all(client: Client) -> list[Object]:
-    """Return the objects of every kind, the oldest first."""
+    """List the Chaos Mesh objects of every kind, oldest first."""
     found = []
     for kind in definitions.FIELDS:
         head = {"apiVersion": definitions.API_VERSION, "kind": kind}

@@ -1,4 +1,4 @@
-"""The loop that runs the applied objects of Chaos Mesh, inside the experiment controller."""
+"""The loop in the experiment controller that runs applied Chaos Mesh objects."""
 
 from __future__ import annotations
 
@@ -131,9 +131,10 @@ class MeshController:
 
 
 async def release(folder: str) -> None:
-    """Unless a controller runs, remove the finalizers and correct the statuses that one has left.
+    """Remove the finalizers and correct the statuses that a stopped controller left behind.
 
-    The caller has removed the faults. Raises ApiError and ClientError.
+    Does nothing while a controller is running. The caller must have removed the faults. Raises
+    ApiError or ClientError.
     """
     with runs.try_lock(runs.directory(folder) / LOCK) as is_my_turn:
         if is_my_turn:
@@ -151,7 +152,7 @@ async def _report_all(folder: str, objects: Objects) -> None:
 
 
 async def _bounded(obj: Object, work: Awaitable[None]) -> None:
-    """The next poll repeats a sync that fails."""
+    """Sync an object with a timeout. A failure is not raised, because the next poll retries."""
     try:
         await wait_for(work, SYNC_S)
     except (ApiError, ClientError, TimeoutError) as error:

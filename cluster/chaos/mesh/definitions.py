@@ -1,4 +1,4 @@
-"""The supported kinds of Chaos Mesh, their CustomResourceDefinitions, and validation. Pure."""
+"""Defines and validates the supported Chaos Mesh kinds. This module does no I/O."""
 
 from __future__ import annotations
 

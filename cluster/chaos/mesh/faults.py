@@ -1,4 +1,7 @@
-"""Translates the spec of each chaos kind to the faults of an Experiment, without times. Pure."""
+"""Translates the spec of each Chaos Mesh chaos kind to Experiment faults, without start times.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ def is_one_shot(kind: str, spec: Object) -> bool:
 
 @dataclass(frozen=True)
 class Chaos:
-    """The validated spec of a chaos kind, at the field path `at`."""
+    """The validated spec of a chaos object. `at` is its field path, for error messages."""
 
     kind: str
     spec: Object
@@ -31,7 +34,10 @@ class Chaos:
     warn: pods.Warn
 
     def faults(self) -> list[Object]:
-        """Return faults that share one target. A `for` is an upper limit. Raises ValueError."""
+        """Translate the spec to Experiment faults that share one target. Raises ValueError.
+
+        If a fault has a `for` field, it is an upper limit on the fault's duration.
+        """
         translate = {
             "PodChaos": self._pod, "NetworkChaos": self._network, "StressChaos": self._stress,
             "IOChaos": self._io, "TimeChaos": self._time, "DNSChaos": self._dns,
@@ -85,7 +91,9 @@ class Chaos:
         return {"bandwidth": values.bytes_per_second(given["rate"], f"{at}.rate")}
 
     def _netem(self) -> Object:
-        """Combine all given effects, as Chaos Mesh does for each of these actions."""
+        """Translate a netem action, combining all network effects in the spec as Chaos Mesh
+        does.
+        """
         spec = self.spec
         found: Object = {}
         if not any(map(spec.get, _NETEM)):
@@ -117,7 +125,9 @@ class Chaos:
         return found | ({"reorderGap": gap} if gap else {})
 
     def _peers(self) -> list[Object]:
-        """Return one packet filter for all peers without a port, and one for each port."""
+        """Return one packet filter for all peers that have no port, and one filter for each
+        port.
+        """
         to, by_port = {}, dict[int, list[str]]()
         if "target" in self.spec:
             to = pods.target(self.spec["target"], self.namespace, f"{self.at}.target", self.warn)

@@ -1,4 +1,7 @@
-"""Reads a file with Chaos Mesh's objects. Pure. Errors are ValueErrors with the file and line."""
+"""Reads a file of Chaos Mesh objects. Errors are ValueErrors that name the file and line.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +14,10 @@ from cluster.machinery import config_files
 
 
 def documents(data: bytes, path: str) -> list[bytes]:
-    """Split a file into its YAML documents. Return none if no document belongs to Chaos Mesh.
+    """Split a file into its YAML documents, or return an empty list if none is a Chaos Mesh
+    object.
 
-    Leading empty lines preserve each document's line numbers.
+    Each document is padded with leading empty lines to preserve its line numbers.
     """
     if not any(map(translation.is_mesh, config_files.parse_all(data, path))):
         return []

@@ -1,4 +1,4 @@
-"""The run of one applied object, and the limit on the records that such runs leave."""
+"""Runs one applied Chaos Mesh object, and prunes the records of old runs."""
 
 from __future__ import annotations
 
@@ -48,13 +48,15 @@ class ObjectRun:
 
     @property
     def is_in_force(self) -> bool:
-        """Whether faults are in force or may yet begin."""
+        """Whether the run's faults are active or may still start."""
         is_active = self.runner is None or self.runner.phase in ("preparing", "running")
         return is_active and not self.is_done
 
     @property
     def is_last(self) -> bool:
-        """Whether the end of this run is the end of the object."""
+        """Whether the object is finished when this run ends, rather than continuing in another
+        run.
+        """
         is_used_up = self.runner and self.runner.now() >= self.request.experiment.duration_s
         return not (self.is_suspended or (self.is_partial and is_used_up))
 
@@ -63,7 +65,10 @@ class ObjectRun:
             self._is_stopping, self.is_suspended = True, suspend and is_resumable(self.obj)
 
     async def perform(self, folder: str, tell: Tell) -> None:
-        """The caller holds `runs.turn`."""
+        """Run the experiment, and then prune old runs.
+
+        The caller must hold the lock `runs.turn`.
+        """
         self.result = await execution.perform(folder, self.request, tell, self._observe)
         await asyncio.to_thread(_prune, folder)
 
@@ -75,7 +80,9 @@ class ObjectRun:
         runner.record.request_stop()
 
     def _hit_nothing(self, runner: Runner) -> bool:
-        """A chaos whose injection has failed must not wait for the end of its duration."""
+        """Return whether every injection of a chaos object has failed, so that its run can end
+        early.
+        """
         failed = [each.problem and not each.targets for each in runner.occurrences]
         is_late = runner.now() > TARGET_TRIES * TARGET_RETRY_S
         return self.obj["kind"] in CHAOS and is_late and bool(failed) and all(failed)

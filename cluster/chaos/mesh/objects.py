@@ -1,4 +1,4 @@
-"""Starts, stops and reports the runs of applied objects."""
+"""Starts and stops the runs of applied Chaos Mesh objects, and reports their status."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ class MustWait(Exception):
 
 
 class Objects:
-    """Methods raise ApiError and ClientError. An object is synced by one task at a time."""
+    """Manages the runs of applied Chaos Mesh objects.
+
+    Only one task at a time may sync an object. The methods raise ApiError or ClientError.
+    """
 
     def __init__(self, folder: str, say: Tell, event: Event) -> None:
         self._folder, self._say, self._event = folder, say, event
@@ -61,7 +64,9 @@ class Objects:
         self._valid_schedules = {u: g for u, g in self._valid_schedules.items() if u in current}
 
     async def report(self, client: Client, obj: Object) -> None:
-        """Write the status of an object that has a run, or that had one when a controller died."""
+        """Write the status of an object that is running, or was running when the controller
+        crashed.
+        """
         uid, status = obj["metadata"]["uid"], Status(obj, time.time())
         run = self.runs.get(uid)
         is_done, is_in_force = (run.is_done, run.is_in_force) if run else (True, False)
@@ -77,7 +82,7 @@ class Objects:
             await api.set_finalizer(client, obj, present=False)
 
     async def advance(self, client: Client, obj: Object, children: Sequence[Object]) -> None:
-        """Start an object that has no run, if it is due."""
+        """Start a run for an object that is not running, if one is due."""
         uid, status = obj["metadata"]["uid"], Status(obj, time.time())
         is_schedule = obj["kind"] == "Schedule"
         if not is_schedule and (status.verdict == RUNNING or api.FINALIZER in meta.finalizers(obj)):
@@ -168,7 +173,10 @@ class Objects:
 async def _translate(
     obj: Object, duration_s: float | None, is_unconfined: bool
 ) -> tuple[Experiment, list[str]]:
-    """Raises ValueError. A thread keeps a large Workflow from delaying other objects."""
+    """Translate an object to an Experiment. Raises ValueError.
+
+    The work runs in a thread, so that a large Workflow does not delay other objects.
+    """
     namespace = meta.namespace(obj)
     bare = {name: obj[name] for name in ("apiVersion", "kind", "spec")}
     bare["metadata"] = {"name": meta.name(obj), "namespace": namespace}
@@ -184,7 +192,10 @@ async def _translate(
 
 
 def _remaining_s(obj: Object, status: Status) -> float:
-    """Raises ValueError."""
+    """Return how much of an object's duration is left.
+
+    Raises ValueError for an invalid duration.
+    """
     length_s = values.period(obj["spec"].get("duration"), "spec.duration")
     return length_s - status.elapsed_s if length_s and is_resumable(obj) else float("inf")
 

@@ -1,4 +1,7 @@
-"""Translates a selector with its mode to the target of a fault. Pure."""
+"""Translates a Chaos Mesh pod selector and its mode to the target of a fault.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ _EXPRESSIONS = {
 
 
 def target(spec: Object, namespace: str, at: str, warn: Warn) -> Object:
-    """`spec` has the fields selector, mode and value. Raises ValueError."""
+    """Build a fault's target from the `selector`, `mode` and `value` in `spec`.
+
+    Raises ValueError.
+    """
     pods = _pods(spec["selector"], namespace, f"{at}.selector", warn)
     return {"pods": pods, **_amount(spec, f"{at}.value", warn)}
 

@@ -22,7 +22,7 @@ LATE_S = 5.0
 
 
 def child(schedule: Object, due_s: float) -> Object:
-    """Return the object of one activation. Raises ValueError."""
+    """Build the object that a Schedule creates at the time `due_s`. Raises ValueError."""
     name, kind = meta.name(schedule), schedule["spec"]["type"]
     suffix = zlib.crc32(schedule["metadata"]["uid"].encode()) % 4096
     metadata = {
@@ -39,7 +39,10 @@ def child(schedule: Object, due_s: float) -> Object:
 async def sync(
     client: Client, schedule: Object, status: Status, children: Sequence[Object], now_s: float
 ) -> None:
-    """Update `status`. `children` are sorted by age. Raises ValueError, ApiError, ClientError."""
+    """Reconcile a Schedule and update `status`. `children` must be sorted by age.
+
+    Raises ValueError, ApiError or ClientError.
+    """
     spec, statuses = schedule["spec"], [Status(each, now_s) for each in children]
     active = [each for each, s in zip(children, statuses, strict=True) if not s.is_finished]
     for each in active:
@@ -77,7 +80,10 @@ async def _pass_on_pause(client: Client, schedule: Object, obj: Object) -> None:
 def _summarize(
     schedule: Object, status: Status, children: Sequence[Object], statuses: Sequence[Status]
 ) -> None:
-    """Report the worst verdict of the kept objects, or else the state of the newest object."""
+    """Set a Schedule's verdict to the worst verdict of its children.
+
+    If no child has a verdict yet, the state of the newest child is used.
+    """
     judged = [s.verdict for s in statuses if s.verdict in (PASSED, FAILED, UNDECIDED)]
     verdict = worst(judged) if judged else next((s.verdict for s in statuses[::-1]), "")
     for obj, each in reversed([*zip(children, statuses, strict=True)]):

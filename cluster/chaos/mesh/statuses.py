@@ -1,7 +1,7 @@
-"""Computes the status of an applied object: Chaos Mesh's fields, and our verdict. Pure.
+"""Computes the status of a Chaos Mesh object, with Chaos Mesh's fields and raykube's verdict.
 
-The status is also the controller's memory: `startTime` is the first injection, and an object with
-an `endTime` does not run again.
+The status is also the controller's persistent state. `startTime` is the time of the first
+injection, and an object with an `endTime` does not run again. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -82,7 +82,10 @@ class Status:
             self._set(Completed=True)
 
     def abandon(self) -> None:
-        """Describe a run that has lost its process, after its faults were removed."""
+        """Mark a run whose process has died as Undecided.
+
+        Its faults must already have been removed.
+        """
         self.decide(UNDECIDED, ABANDONED)
         if not is_resumable(self._obj):
             self.finish()

@@ -1,7 +1,8 @@
-"""Places the faults and checks of Chaos Mesh's objects on one time axis. Pure.
+"""Schedules the faults and checks of Chaos Mesh objects on one timeline.
 
-Times are seconds from the start of the run. Each step starts at `start_s`, is cut off at `limit_s`
-(which may be infinite), and returns the time at which it ends.
+Times are in seconds from the start of the run. Each step starts at `start_s` and is cut short at
+`limit_s`, which may be infinite. The method that adds a step returns the time at which it ends.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Start:
 
 
 def embedded(parent: Step, kind: str) -> Step:
-    """Return the step whose spec a Schedule or a template embeds. Raises ValueError."""
+    """Return the step that is embedded in a Schedule or a Workflow template. Raises ValueError."""
     field = FIELDS.get(kind, "")
     if field and field not in parent.spec:
         reject(f"{parent.at}.{field}", f"is required for the type {kind}")
@@ -53,7 +54,7 @@ def embedded(parent: Step, kind: str) -> Step:
 
 
 class Timeline:
-    """The steps of one object. A step without any end lasts for `open_s`."""
+    """The scheduled faults and checks of one object. A step with no end lasts for `open_s`."""
 
     def __init__(self, namespace: str, now_s: float, open_s: float) -> None:
         self._namespace, self._now_s, self._open_s = namespace, now_s, open_s
@@ -64,7 +65,7 @@ class Timeline:
         self.warnings: dict[str, None] = {}
 
     def add(self, step: Step, start_s: float, limit_s: float) -> float:
-        """Raises ValueError."""
+        """Schedule a step at `start_s`, and return the time at which it ends. Raises ValueError."""
         self._count(step)
         if step.kind in CHAOS:
             return self._chaos(step, start_s, limit_s)
@@ -142,7 +143,7 @@ class Timeline:
         return end_s
 
     def _validate(self, step: Step) -> None:
-        """Report the errors of a step that does not run."""
+        """Validate a step that is skipped, so that its errors are still reported."""
         if step.kind in CHAOS:
             Chaos(step.kind, step.spec, self._namespace, step.at, self._warn).faults()
 

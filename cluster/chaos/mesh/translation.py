@@ -1,4 +1,4 @@
-"""Translates Chaos Mesh's objects to one Experiment. Pure."""
+"""Translates Chaos Mesh objects to one Experiment. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -52,8 +52,9 @@ def translate(
 ) -> Translation:
     """Return an Experiment in which all objects start together. Raises ValueError.
 
-    `duration_s` replaces the objects' durations, and cuts Workflows short. `limit_s` only cuts.
-    Without either, an endless step lasts for DEFAULT_S. `now_s` is the Unix time, for cron.
+    `duration_s` overrides the objects' durations, and cuts Workflows short. `limit_s` only shortens
+    them. Without either, a step with no end lasts for DEFAULT_S. `now_s` is the current Unix time,
+    for cron schedules.
     """
     faults: list[Object] = []
     checks, warnings, titles, end_s = [], [], [], 0.0
@@ -106,7 +107,7 @@ def _validated(given: Any) -> Object:
 
 
 def _folded(starts: Sequence[Start]) -> Iterator[Object]:
-    """Yield faults, and combine the occurrences of a fault that have a constant interval."""
+    """Yield Experiment faults, merging evenly spaced occurrences into one repeating fault."""
     series: list[list[Start]] = []
     latest: dict[tuple[int, float], list[Start]] = {}
     for start in sorted(starts, key=lambda each: each.after_s):

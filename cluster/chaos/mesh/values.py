@@ -1,4 +1,7 @@
-"""Parses the durations, rates and sizes of Chaos Mesh. Pure. Errors name the field `at`."""
+"""Parses Chaos Mesh's durations, rates and sizes. Error messages include the field path `at`.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ def bytes_per_second(text: str, at: str) -> str:
 
 
 def size(text: str, at: str) -> str:
-    """Convert a size such as 256MB or 1GiB to bytes. A percentage is kept."""
+    """Convert a size such as 256MB or 1GiB to bytes. A percentage is returned unchanged."""
     if re.fullmatch(r"[0-9]+%", text):
         return text
     match = re.fullmatch(r"([0-9]{1,18}(?:\.[0-9]+)?) ?(?:([kmgtp])(i?))?b?", text.lower())

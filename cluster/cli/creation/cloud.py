@@ -48,7 +48,10 @@ def nodes(options: UpOptions) -> tuple[int, bool]:
 
 
 def shares_resources(options: UpOptions) -> bool:
-    """Return whether to reserve in Ray. A private Ray head has no tasks to share with."""
+    """Return whether to reserve pods' resources in Ray.
+
+    The default is False with a private Ray head, because no other Ray tasks run there.
+    """
     given = options.share_resources
     return bool(options.ray_address if given is None else given)
 

@@ -1,7 +1,8 @@
-"""Reads `raykube up --config`: our own format, or the `Cluster` file of kind.
+"""Reads `raykube up --config`, which is in raykube's own format or is a kind `Cluster` file.
 
-Our format has no schema of its own. Each option of the command is a field, in camel case, and the
-option's type checks the value. Both formats become the options' defaults, so flags take precedence.
+raykube's format has no separate schema. Each option of the command is a field in camel case, and
+the option's type validates the value. Values from either format become the options' defaults, so
+flags take precedence.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ def _converted(settings: Mapping[str, Any], context: click.Context) -> dict[str,
 
 
 def _texts(option: click.Parameter, field: str, value: Any) -> Iterable[str]:
-    """Return the value as it would be typed, once for each use of the flag."""
+    """Convert a field's value to command-line strings, one for each occurrence of the flag."""
     if option.multiple and isinstance(value, dict):
         return [kind_file.pair(field, key, each) for key, each in value.items()]
     listed = value if option.multiple and isinstance(value, list) else [value]

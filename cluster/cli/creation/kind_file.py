@@ -1,7 +1,7 @@
-"""Translates the `Cluster` file of kind into the fields of our own file. Pure.
+"""Translates a kind `Cluster` file into the fields of raykube's config file.
 
-No setting is dropped silently. A setting that cannot be honoured is an error if ignoring it would
-change what programs in the cluster observe, and a warning otherwise.
+No setting is dropped silently. An unsupported setting is an error if ignoring it would change what
+programs in the cluster observe, and a warning otherwise. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -68,7 +68,10 @@ class Translation:
 
 
 def translate(document: Object) -> Translation:
-    """Raises a FieldError that names every unsupported setting."""
+    """Translate a kind `Cluster` document.
+
+    Raises a FieldError that lists all unsupported settings.
+    """
     config_files.check(document, _FIELDS, closed=True)
     result = Translation()
     for same in ("name", "featureGates", "runtimeConfig"):
@@ -120,7 +123,10 @@ def _nodes(nodes: list[Object], result: Translation) -> None:
 
 
 def pair(place: str, key: str, value: Any) -> str:
-    """Return an entry of a mapping as KEY=VALUE. Raises FieldError if YAML may have changed it."""
+    """Format a mapping entry as KEY=VALUE.
+
+    Raises FieldError if YAML parsing may have altered it.
+    """
     if isinstance(value, float | list | dict):  # YAML reads the version 1.10 as the number 1.1.
         raise FieldError(f"{place}.{key}", f"{place}.{key}: expected a string; put it in quotes")
     text = str(value).lower() if isinstance(value, bool) else "" if value is None else value
@@ -189,7 +195,7 @@ def _networking(given: Object, result: Translation) -> None:
 
 
 def _kubeadm_patches(owner: Object, prefix: str, at: str, result: Translation) -> None:
-    """Translate the patches of a node that only label or taint it, and reject all others."""
+    """Translate the kubeadm patches that only set node labels or taints, and reject all others."""
     if owner.get("kubeadmConfigPatchesJSON6902"):
         result.unsupported.append(
             (f"{prefix}kubeadmConfigPatchesJSON6902", "raykube does not use kubeadm")
@@ -225,7 +231,7 @@ def _leaves(value: Object, prefix: str = "") -> Iterator[tuple[str, Any]]:
 
 
 def _is_argument_list(value: Any) -> bool:
-    """Return whether this is the form that flags have since kubeadm's v1beta4."""
+    """Return whether a value is a list of name/value pairs, as kubeadm flags are since v1beta4."""
     return isinstance(value, list) and all(
         isinstance(each, dict) and set(each) == {"name", "value"} for each in value
     )

@@ -19,10 +19,10 @@ _CHECK_IPV6 = f"{_CHECK}_ipv6"
 
 
 def wanted(option: str, runtime: str) -> bool:
-    """Decide from the local host alone whether pods get their own networks.
+    """Decide whether pods get their own network namespaces, considering only the local host.
 
-    Container runtimes need CNI plugins for this, which the user must install, so it is not their
-    default. Raises CommandError if "own" was requested and is not possible.
+    With an external container runtime this is not the default, because the user must install CNI
+    plugins. Raises CommandError if "own" was requested and is not possible.
     """
     if option == "host" or (option == "auto" and runtime != "process"):
         return False

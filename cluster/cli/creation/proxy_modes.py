@@ -20,8 +20,8 @@ def wanted(option: str, runtime: str, *, pod_networks: bool) -> str:
     """Choose the proxy mode for the local host. Raises CommandError if the request is
     unsupported.
 
-    If a container runtime creates the pod networks, its bridge may let packets bypass the kernel
-    rules, so a kernel mode is not the default there.
+    A kernel mode is not the default if a container runtime creates the pod networks, because the
+    runtime's bridge may let packets bypass the kernel rules.
     """
     if option == USERSPACE or (option == "auto" and (runtime != "process" or not pod_networks)):
         return USERSPACE

@@ -69,7 +69,7 @@ def _read(
     *,
     lenient: bool = False,
 ) -> tuple[Object, Any]:
-    """Return the file's object and the result of calling `use` with the object."""
+    """Read a settings file, and return the parsed object and the result of passing it to `use`."""
     data = Path(path).read_bytes()
     try:
         return config_files.read(

@@ -135,7 +135,7 @@ def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:
 def _configure(
     cluster: compose.ClusterSpec, options: UpOptions, deadline: Deadline, progress: Progress
 ) -> None:
-    """Apply the options that need the API, so that even `--wait 0` waits for the cluster."""
+    """Apply the options that require the API server. If any is set, wait even with `--wait 0`."""
     if options.node_labels or options.node_taints or options.local_registry:
         from cluster.cli.nodes import real_nodes
 
@@ -153,7 +153,7 @@ def _configure(
 
 
 def _announce_registry(cluster: compose.ClusterSpec) -> None:
-    """Write the ConfigMap from which tools such as Tilt learn the registry (KEP-1755)."""
+    """Write the ConfigMap that lets tools such as Tilt discover the local registry (KEP-1755)."""
     from cluster.cli.nodes.simulated_nodes import with_api
 
     name, namespace = "local-registry-hosting", "kube-public"
@@ -170,7 +170,10 @@ def _announce_registry(cluster: compose.ClusterSpec) -> None:
 
 
 def _namespaces(options: UpOptions) -> Namespaces | None:
-    """Create the namespaces in which an ordinary user's pods get networks. Raises CommandError."""
+    """Create the namespaces that give a non-root user's pods their own networks.
+
+    Raises CommandError.
+    """
     may = options.runtime == "process" and not options.ray_address
     if not reexec.is_for_this_user() or not may or options.pod_network == "host":
         return None
@@ -257,7 +260,10 @@ def _api_features(options: UpOptions) -> dict[str, Any]:
 
 
 def _api_servers(option: int | str) -> int:
-    """Resolve `auto`. Each server uses a core, and its share of the store and clients the rest."""
+    """Return the number of API servers, deriving it from the number of CPU cores for `auto`.
+
+    Each server needs one core for itself, and further cores for the store and the clients.
+    """
     if option != AUTO:
         return int(option)
     return min(API_SERVERS_MAX, max(1, len(os.sched_getaffinity(0)) // CORES_PER_API_SERVER))

@@ -1,4 +1,4 @@
-"""Keeps the actors that were added to a running cluster: nodes and the experiment controller."""
+"""Maintains the specs of nodes and the experiment controller that were added at runtime."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from cluster.compose.adding import EXPERIMENT_CONTROLLER, experiment_controller
 
 
 def renew(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """Update the added actors for a cluster that starts again. Drop those that the plan has."""
+    """Rebuild the specs of added actors for a cluster restart, dropping any that are in the
+    plan.
+    """
     planned = {actor.name for actor in plan.actors}
     nodes = [s for s in added.read(cluster.folder) if s.kind == "node" and s.name not in planned]
     controllers = _controllers(cluster)

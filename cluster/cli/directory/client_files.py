@@ -64,5 +64,5 @@ def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
 
 
 def recorded(cluster: compose.ClusterSpec) -> Path:
-    """Return the file that records the path that `write_kubeconfig` wrote to."""
+    """Return the path of the file that records where `write_kubeconfig` wrote the kubeconfig."""
     return Path(cluster.path("kubeconfig-path"))

@@ -42,7 +42,7 @@ def folder(name: str) -> Path:
 
 
 def names() -> list[str]:
-    """Return the clusters whose supervisor belongs on this host."""
+    """Return the names of the clusters whose primary directory is on this host."""
     return sorted(path.parent.name for path in home().glob("*/cluster.json"))
 
 
@@ -60,7 +60,7 @@ def create(name: str, api_port: int | None = None, **counts: Any) -> ClusterSpec
     """
     if not NAME.fullmatch(name):
         raise CommandError(
-            f"{name!r} is no cluster name: lower-case letters, digits and dashes, at most 32",
+            f"{name!r} is not a valid name: lower-case letters, digits and dashes, at most 32",
             code=USAGE,
         )
     with _locked():
@@ -118,7 +118,10 @@ def load_copy(name: str) -> ClusterSpec:
 
 
 def directory_here(name: str) -> Path:
-    """Return the cluster's directory on any of its hosts. Raises CommandError on other hosts."""
+    """Return a cluster's directory on this host.
+
+    Raises CommandError if the cluster has none here.
+    """
     if not (folder(name) / HOME).exists():
         load(name)
     return folder(name)
@@ -194,9 +197,10 @@ _reservations: list[socket.socket] = []
 
 
 def _reserve(network: int) -> bool:
-    """Reserve a network against any concurrent `up` on this host. Return whether that succeeded.
+    """Reserve a network against concurrent `up` commands on this host, and return whether it
+    worked.
 
-    Ray would not detect the conflict: two Ray heads can share one port.
+    Ray would not detect the conflict, because two Ray heads can share one port.
     """
     reservation = socket.socket(socket.AF_UNIX)
     try:

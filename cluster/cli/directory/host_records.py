@@ -18,10 +18,10 @@ _FILE, _FORMER_FILE = "machines.json", "node-machines"
 
 @dataclass(frozen=True)
 class HostRecord:
-    """A recorded host.
+    """A host of the cluster, as recorded in the cluster directory.
 
-    `here` means that `raykube up` ran on this host, which holds the cluster directory. `came_later`
-    means that the host was not in the initial layout but now runs a store member.
+    `here` is true for the host where `raykube up` ran, which holds the cluster directory.
+    `came_later` is true for a host that was not in the initial layout but now runs a store member.
     """
 
     machine: Machine
@@ -70,7 +70,10 @@ def of_added(folder: str) -> list[HostRecord]:
 
 
 def _recall_former(folder: str) -> list[HostRecord]:
-    """Read the format of raykube 0.1.0: nodes by their host's label, with "" for the local host."""
+    """Read the host records in the format of raykube 0.1.0.
+
+    That format lists nodes by their host's label, with "" for the local host.
+    """
     try:
         found = json.loads(Path(folder, _FORMER_FILE).read_text(encoding="utf-8"))
     except FileNotFoundError:

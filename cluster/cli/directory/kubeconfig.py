@@ -1,4 +1,4 @@
-"""kubeconfig files: one context per cluster, merged without changing other entries."""
+"""Builds kubeconfig files, and merges a cluster's context without changing other entries."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def build(cluster: str, server: str, authority: bytes, admin: KeyPair) -> dict[s
 
 
 def read(path: Path) -> dict[str, Any]:
-    """Read a kubeconfig file. Raises OSError and ValueError."""
+    """Read a kubeconfig file. Raises OSError or ValueError."""
     fields: config_files.Fields = {"clusters": [{}], "users": [{}], "contexts": [{}]}
     return config_files.parse(path.read_bytes(), str(path), fields, lenient=True)
 
@@ -135,7 +135,10 @@ def dump(config: dict[str, Any]) -> str:
 
 @contextlib.contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """Hold kubectl's lock, which is the existence of `FILE.lock`. Raises CommandError."""
+    """Lock a kubeconfig as kubectl does, by creating `FILE.lock`.
+
+    Raises CommandError on timeout.
+    """
     path.parent.mkdir(parents=True, exist_ok=True)
     lock = path.with_name(path.name + ".lock")
     deadline_s = time.monotonic() + LOCK_TIMEOUT_S

@@ -1,4 +1,4 @@
-"""`raykube chaos`: options and help. The implementation, `chaos_commands`, is imported late."""
+"""The options and help of `raykube chaos`. The implementation is in `chaos_commands`."""
 
 from __future__ import annotations
 

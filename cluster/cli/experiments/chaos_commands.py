@@ -48,7 +48,10 @@ def run(
     name: str, experiment: str, duration: str | None, writes: float | None, seed: int | None,
     report: str | None, junit: str | None, output: str, dry_run: bool, baseline: bool, repeat: int,
 ) -> None:  # fmt: skip
-    """Raises CommandError unless every run passed."""
+    """Run an experiment `repeat` times and report the results.
+
+    Raises CommandError unless all passed.
+    """
     cluster, file = _running(name), files.find(experiment)
     found = files.read(file, duration, writes)
     found = replace(found, faults=()) if baseline else found
@@ -122,7 +125,10 @@ async def _display(progress: Progress, runner: Runner) -> None:
 
 
 def _until_stopped(work: Awaitable[T]) -> T:
-    """Run `work`, and cancel it on Ctrl-C and SIGTERM. Raises KeyboardInterrupt if that ends it."""
+    """Run `work`, and cancel it on Ctrl-C or SIGTERM.
+
+    Raises KeyboardInterrupt if the cancellation propagates out of `work`.
+    """
 
     async def main() -> T:
         task = asyncio.current_task()
@@ -139,7 +145,10 @@ def _until_stopped(work: Awaitable[T]) -> T:
 
 
 def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -> None:
-    """Raises CommandError if a fault has no target now or cannot work."""
+    """Print the current targets of each fault.
+
+    Raises CommandError if a fault cannot be injected.
+    """
     previews = asyncio.run(execution.preview(cluster.folder, found))
     rows = [("FAULT", "ACTION", "STARTS", "FOR", "TARGETS")]
     for fault, preview in zip(found.faults, previews, strict=True):
@@ -203,7 +212,7 @@ def _turn(cluster: ClusterSpec) -> Iterator[None]:
 
 
 def stop(name: str) -> None:
-    """End all runs, and remove the faults and objects of dead ones. Raises CommandError."""
+    """Stop all runs, and clean up the faults and objects of crashed runs. Raises CommandError."""
     if not (unfinished := runs.unfinished(clusters.load(name).folder)):
         raise CommandError(f"no experiment is running on {name}")
     cluster = _running(name)
@@ -242,7 +251,7 @@ def _count(value: int | None) -> str:
 
 
 def compare(name: str, one: str, other: str, report: str | None) -> None:
-    """Raises CommandError if a result does not exist."""
+    """Print two results side by side. Raises CommandError if either result does not exist."""
     results = [_result(name, run) for run in (one, other)]
     click.echo(lines(comparison.table(*results)))
     if report:
@@ -275,7 +284,10 @@ def _result(name: str, run: str) -> Row:
 
 
 def serve(name: str) -> None:
-    """Run applied experiments until interrupted. The cluster's own controller waits meanwhile."""
+    """Run applied experiments until interrupted.
+
+    The cluster's own controller pauses during this time.
+    """
     cluster = _running(name)
     if runs.is_locked(runs.directory(cluster.folder) / controller.SERVING):
         raise CommandError(f"`raykube chaos serve` is already running for {name}")
@@ -291,7 +303,7 @@ def enable(name: str, allow_commands: bool) -> None:
 
 
 def start_controller(cluster: ClusterSpec, allow_commands: bool) -> None:
-    """Wait until the controller is ready. Raises CommandError."""
+    """Start the experiment controller and wait until it is ready. Raises CommandError."""
     try:
         controller.start(cluster, allow_commands=allow_commands)
     except ActorError as error:
@@ -305,7 +317,7 @@ def start_controller(cluster: ClusterSpec, allow_commands: bool) -> None:
 
 
 def disable(name: str) -> None:
-    """Stop the experiment controller. Experiment objects and their results stay."""
+    """Stop the experiment controller. Experiment objects and their results are kept."""
     cluster = _running(name)
     if not controller.state(cluster.folder):
         _clean_up_after_controller(cluster)  # `chaos serve` may have been killed.

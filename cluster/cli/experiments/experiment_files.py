@@ -74,7 +74,7 @@ def read(
 
 @contextlib.contextmanager
 def as_experiment(file: Traversable) -> Iterator[Path]:
-    """Provide the path of a file with the Experiment, translated if necessary."""
+    """Yield the path of an Experiment file, translating a Chaos Mesh file first if necessary."""
     if translated := _translate(file, None):
         with tempfile.TemporaryDirectory() as directory:
             path = Path(directory, file.name)
@@ -86,7 +86,7 @@ def as_experiment(file: Traversable) -> Iterator[Path]:
 
 
 def _translate(file: Traversable, duration: str | None) -> Translation | None:
-    """Return None unless the file has objects of Chaos Mesh. Raises CommandError."""
+    """Translate a Chaos Mesh file, or return None for any other file. Raises CommandError."""
     try:
         if not (parts := mesh_files.documents(file.read_bytes(), str(file))):
             return None

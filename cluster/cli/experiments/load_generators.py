@@ -23,7 +23,10 @@ START_S, POLL_S = 120.0, 0.25
 
 @contextlib.contextmanager
 def running(cluster: ClusterSpec, watchers: int, progress: Progress) -> Iterator[list[str]]:
-    """Yield the names of the ready generators. There are none on a single host."""
+    """Run the load generators during the `with` block, and yield their names.
+
+    A single-host cluster uses no load generators.
+    """
     _remove(cluster)  # A killed run leaves its generators behind.
     try:
         if specs := _specs(cluster, watchers):

@@ -48,7 +48,7 @@ def run(
     faults: str | None, profile: str | None, config: str | None, overrides: Sequence[str],
     report: str | None, junit: str | None, output: str,
 ) -> None:  # fmt: skip
-    """Raises CommandError unless the verdict is Passed."""
+    """Run a stress test and print its result. Raises CommandError unless the verdict is Passed."""
     limits = _profile(profile or (profiles.FAULTS if faults else profiles.KUBERNETES))
     workload: runner.Workload
     if config:
@@ -121,7 +121,10 @@ def _config(file: str, overrides: Sequence[str], limits: profiles.Profile) -> co
 
 
 def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
-    """Return the experiment's command. The file is checked now, before the cluster is filled."""
+    """Return the command that runs the `--faults` experiment.
+
+    The experiment is validated here, so that errors appear before the cluster is filled.
+    """
     if faults is None:
         return []
     duration = f"{duration_s:.10g}s"
@@ -132,7 +135,9 @@ def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
 
 @contextlib.contextmanager
 def _own_run(cluster: ClusterSpec, progress: Progress) -> Iterator[str]:
-    """Yield the id of a new run. The objects of recorded runs are removed before and after it."""
+    """Yield the ID of a new run, and delete the objects of all recorded runs before and after
+    it.
+    """
     journal = Journal(Path(cluster.path(JOURNAL)))
 
     def remove(title: str) -> None:
@@ -156,7 +161,7 @@ async def _until_stopped(
     cluster: ClusterSpec, run_id: str, workload: runner.Workload, progress: Progress,
     record: runs.Run,
 ) -> Row:  # fmt: skip
-    """Ctrl-C ends the run with the measurements so far."""
+    """Run the workload. On Ctrl-C, stop early and return the measurements collected so far."""
     task = asyncio.current_task()
     assert task is not None
     for number in (signal.SIGINT, signal.SIGTERM):

@@ -1,4 +1,4 @@
-"""`raykube dashboard`: options and help. The implementation is imported late."""
+"""The options and help of `raykube dashboard`. The implementation is in `dashboard_commands`."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ _PROBLEMS = {
 def serve(
     name: str, ray_address: str, port: int, read_only: bool, open_browser: bool | None
 ) -> None:
-    """Raises CommandError."""
+    """Serve the dashboard until interrupted. Raises CommandError."""
     if open_browser is None:
         has_display = bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
         open_browser = has_display and sys.stdout.isatty()
@@ -90,7 +90,11 @@ async def _serve(
 async def _first_state(
     name: str, commands: Commands, directory: Path, *, is_directed: bool
 ) -> State:
-    """Start from this host's copy if there is one, so that a lost supervisor is no obstacle."""
+    """Return the dashboard's initial state.
+
+    This host's copy of the cluster directory is preferred, so the dashboard can start without a
+    supervisor.
+    """
     known, folder = State(), copies.best(str(clusters.folder(name)))
     if not is_directed:
         with contextlib.suppress(FileNotFoundError):
@@ -117,14 +121,17 @@ def _seams(name: str) -> Seams:
 
 
 def _open(url: str, directory: Path) -> None:
-    """Open the URL through a private file: other users can read a browser's command line."""
+    """Open the URL in a browser through a private redirect file.
+
+    The URL contains a token, and other users can read a browser's command line.
+    """
     file = directory / "open.html"
     file.write_text(f'<meta http-equiv="refresh" content="0;url={escape(url)}">', encoding="utf-8")
     webbrowser.open(file.as_uri())
 
 
 def print_feed(name: str, once: bool, run: str) -> None:
-    """Print until the reader closes the pipe. Raises CommandError."""
+    """Print the dashboard feed until the reader closes the pipe. Raises CommandError."""
     folder = clusters.load(name).folder
     if run:
         click.echo(feed.result(folder, run))
@@ -138,7 +145,10 @@ def print_feed(name: str, once: bool, run: str) -> None:
 
 
 def _report(name: str) -> Row:
-    """Raises CommandError once this host no longer has the cluster's directory."""
+    """Return the supervisor's part of the feed.
+
+    Raises CommandError if the cluster directory is gone.
+    """
     cluster = clusters.load(name)
     components, age_s, found = status.observe(cluster.folder, cluster)
     reported_s = round(time.time() - age_s) if age_s else None

@@ -1,4 +1,6 @@
-"""`raykube export logs`: collects what is needed to debug a cluster afterwards, as in CI."""
+"""`raykube export logs`: collects logs and state for debugging a cluster later, for example in
+CI.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,11 @@ _MAY_HOLD_PASSWORDS = ("proxies", "cloud_config", "kubelet", "registries")
 
 
 def run(name: str, directory: str | None) -> None:
-    """Export what can be read, and warn about the rest: a broken cluster needs its logs most."""
+    """Export a cluster's logs and state.
+
+    Anything that cannot be read causes only a warning, so that the export also works on a broken
+    cluster.
+    """
     cluster = clusters.load_copy(name)
     target = Path(directory or tempfile.mkdtemp(prefix=f"raykube-{name}-logs-"))
     if target.resolve().is_relative_to(clusters.folder(name).resolve()):
@@ -89,7 +95,9 @@ async def _remote_logs(client: Client, pod: Object, target: Path) -> None:
 
 
 def without_environment(pod: Object) -> Object:
-    """Return the pod without the values of its variables, which often hold passwords."""
+    """Return the pod without the values of its environment variables, which often hold
+    passwords.
+    """
     spec, metadata = dict(pod["spec"]), dict(pod["metadata"])
     for field in {"containers", "initContainers", "ephemeralContainers"} & set(spec):
         spec[field] = [

@@ -22,13 +22,17 @@ SILENCE_S = 60.0
 
 
 def run(name: str, component: str, follow: bool, tail: int) -> None:
-    """Raises CommandError."""
+    """Print a component's log. Raises CommandError."""
     for text in read(clusters.load_copy(name), component, follow, tail):
         click.echo(text, nl=False)
 
 
 def read(cluster: ClusterSpec, component: str, follow: bool, tail: int | None) -> Iterator[str]:
-    """Yield a component's log from its host; all of it if `tail` is None. Raises CommandError."""
+    """Yield a component's log from its host: the last `tail` lines, or all lines if `tail` is
+    None.
+
+    Raises CommandError.
+    """
     path = _path(cluster, component)
     try:
         if is_remote(cluster, component):
@@ -82,7 +86,10 @@ def _remote(
 
 
 def lines(path: str, follow: bool, tail: int | None, heartbeat: bool = False) -> Iterator[str]:
-    """Yield the last `tail` lines, then new ones. `heartbeat`: yield "" when there are none."""
+    """Yield the last `tail` lines of a file and, with `follow`, new lines as they appear.
+
+    With `heartbeat`, yield "" while there are no new lines.
+    """
     with open(path, encoding="utf-8", errors="replace") as log:
         yield "".join(collections.deque(log, maxlen=tail))
         while follow:

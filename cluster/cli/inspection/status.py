@@ -23,7 +23,10 @@ Picture = dict[str, Any]
 
 
 def run(name: str, output: str) -> None:
-    """Raises CommandError if the cluster is stopped, unhealthy or in an unknown state."""
+    """Print a cluster's status.
+
+    Raises CommandError if it is stopped, unhealthy or in an unknown state.
+    """
     folder, cluster = str(clusters.folder(name)), clusters.load_copy(name)
     picture, age_s, found = observe(folder, cluster)
     is_stale = found is state.State.STARTING
@@ -51,7 +54,10 @@ def run(name: str, output: str) -> None:
 
 
 def observe(folder: str, cluster: ClusterSpec) -> tuple[Picture, float, state.State]:
-    """Return the newest report, its age, and the state. STARTING means that the report is stale."""
+    """Return the supervisor's latest report, the report's age, and the cluster's state.
+
+    The state STARTING means that the report is stale.
+    """
     picture, age_s = discovery.read(cluster.folder), discovery.age_s(cluster.folder)
     if cluster.folder != folder:  # This host has a replica.
         if age_s is None:
@@ -75,7 +81,7 @@ def _without_report(folder: str) -> state.State:
 def problems(
     picture: Mapping[str, Any], *, is_stale: bool, disk_full: bool
 ) -> Iterator[tuple[str, str]]:
-    """Yield what makes the cluster unhealthy, each with the next step."""
+    """Yield each problem that makes the cluster unhealthy, with a hint on what to do."""
     full = {
         entry["host"].partition("=")[2]
         for entry in picture.values()
@@ -97,7 +103,7 @@ def problems(
 
 
 def _outdated(entry: dict[str, Any], phase: str) -> dict[str, Any]:
-    """Return the last published entry without the fields that may no longer hold."""
+    """Return a component's last published status, with the fields that may be stale cleared."""
     return entry | {"ready": False, "phase": phase, "pid": None, "detail": "", "facts": {}}
 
 

@@ -61,10 +61,10 @@ def _target(link: Path) -> str:
 
 
 def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
-    """Remove all of a cluster from a host other than the one where `raykube up` ran.
+    """Remove a cluster's pods and files from a host other than the one where `raykube up` ran.
 
-    Without `nodes`, clean up after an older cluster of the same name whose deletion this host may
-    have missed.
+    If `nodes` is None, remove the leftovers of an older cluster with the same name, whose deletion
+    this host may have missed.
     """
     if nodes is None:
         nodes = [path.name for path in Path(folder, "nodes").glob("*")]

@@ -17,7 +17,10 @@ T = TypeVar("T")
 
 
 def run(name: str, component: str, hold_s: float, release: bool, power_off: bool) -> None:
-    """Kill or release a component. Raises CommandError if there is no such component."""
+    """Kill a component, or restart one that is kept down.
+
+    Raises CommandError if it does not exist.
+    """
     cluster = clusters.load(name)
     folder = cluster.folder
     if release:

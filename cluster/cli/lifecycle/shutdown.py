@@ -31,7 +31,7 @@ EndPods = Callable[[str, Sequence[str]], None]
 def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool = False) -> None:
     """Stop the actors, the private Ray head if there is one, and the pods on all hosts.
 
-    Raises CommandError if a host cannot be reached, unless `force` is set. It may be repeated.
+    This is idempotent. Raises CommandError if a host cannot be reached, unless `force` is set.
     """
     with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
         control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
@@ -59,7 +59,10 @@ def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool 
 
 
 def _release_reservations(cluster: ClusterSpec) -> None:
-    """Return the pods' resources to Ray. The pods have stopped, so no GPU gets two owners."""
+    """Release the pods' resources in Ray.
+
+    Call this after the pods stop, so that no GPU is shared.
+    """
     if not cluster.share_resources or not (address := startup.ray_address_of(cluster)):
         return
     from actors.hosts import ray as ray_host

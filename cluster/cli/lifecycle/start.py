@@ -53,7 +53,7 @@ def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
 
 
 def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
-    """Start a stopped cluster for `raykube up`, changed by the given options."""
+    """Restart a stopped cluster for `raykube up`, applying the options that the user has given."""
     if options.restore:
         raise CommandError(
             f"cluster {options.name} exists, with a store of its own",
@@ -68,7 +68,7 @@ def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
 
 
 def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
-    """Return the stopped cluster with the settings of the given options. Raises CommandError."""
+    """Return a stopped cluster's spec with the given options applied. Raises CommandError."""
     fields = {_FIELDS.get(option, option) for option in options.given} & set(settings)
     if "nodes" in fields:
         fields = fields - {"nodes"} if settings["each_machine"] else fields
@@ -136,7 +136,9 @@ def with_added_fleets(cluster: ClusterSpec) -> ClusterSpec:
 
 
 def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
-    """Merge the new certificates into the kubeconfig. Return its path unless it is the default."""
+    """Merge the new certificates into the kubeconfig, and return its path if it is not the
+    default.
+    """
     noted = client_files.recorded(cluster)
     path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
     config = kubeconfig.read(Path(cluster.path("kubeconfig")))

@@ -38,7 +38,10 @@ LONGEST_S = 600.0
 
 
 class Deadline:
-    """The `--wait` timeout, shared by all startup phases. With 0, only mandatory steps wait."""
+    """The `--wait` timeout, which all startup phases share.
+
+    With a timeout of 0, the command waits only for steps that it cannot skip.
+    """
 
     def __init__(self, wait_s: float) -> None:
         self.wait_s = wait_s
@@ -66,8 +69,8 @@ def start(
 ) -> compose.ClusterSpec:
     """Start the cluster and return its updated spec.
 
-    With `must`, nothing starts unless pods can have their own networks. Raises HostUnavailable or
-    CommandError.
+    If `must` is true, the start fails unless pods can have their own network namespaces. Raises
+    HostUnavailable or CommandError.
     """
     namespaces.record(cluster.folder, os.environ)
     private = not ray_address
@@ -87,10 +90,10 @@ def start(
 
 
 def _start_head(cluster: compose.ClusterSpec, deadline: Deadline) -> ray_head.RayHead:
-    """Start the Ray head while importing Ray, which takes half a second, in a thread.
+    """Start the private Ray head, and import Ray concurrently because that takes half a second.
 
-    Ray reads its environment once, on import, so the variables must be set first. Otherwise the
-    head would reject this process as unauthenticated.
+    Ray reads its environment variables only once, on import, so they must be set first. Otherwise
+    the head would reject this process as unauthenticated.
     """
     os.environ.update(ray_head.client_environment(cluster.folder))
     threading.Thread(target=importlib.import_module, args=("ray",), daemon=True).start()
@@ -144,7 +147,9 @@ def _launch(
 
 
 def located(cluster: compose.ClusterSpec, own: Machine, address: str) -> compose.ClusterSpec:
-    """Add to the spec what commands on other hosts need to find a cluster on an external Ray."""
+    """Return the spec with the details that other hosts need to find the cluster on an external
+    Ray.
+    """
     from actors.hosts import ray_cluster
 
     if address == cluster.ray_address:
@@ -163,7 +168,9 @@ def _keys(
 
 
 def _has_started(cluster: compose.ClusterSpec) -> bool:
-    """Return whether a start has ever begun. If so, keys and possibly store data exist."""
+    """Return whether the cluster has ever been started, in which case keys and store data may
+    exist.
+    """
     return Path(cluster.path("store-members")).exists()
 
 

@@ -32,7 +32,7 @@ _TERMS = "cluster.compose.term_record:exchange"
 
 
 def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
-    """Record what the next supervisor runs, so that a successor can run the same."""
+    """Save the specs of the supervisor's actors, so that a successor can run the same actors."""
     for spec in _per_host(cluster):
         added.drop(cluster.folder, spec.name)
     for spec in per_host.actors(cluster, plan.layout):
@@ -64,7 +64,10 @@ def standby_names(cluster: ClusterSpec) -> list[str]:
 
 
 def starting_alone(cluster: ClusterSpec) -> AbstractContextManager[None]:
-    """Exclude other hosts that have a replica from starting a supervisor. Raises ActorError."""
+    """Return a lock that keeps other hosts from starting a supervisor concurrently.
+
+    Raises ActorError.
+    """
     return _exclusive(cluster.name) if standby_names(cluster) else nullcontext()
 
 
@@ -93,9 +96,10 @@ def follow_members(cluster: ClusterSpec, layout: Layout) -> None:
 def newest_copy(
     folder: str, hosts: Sequence[Machine], own: Machine, *, complete: bool
 ) -> tuple[Machine, replica.Version, bool] | None:
-    """Return the host with the newest copy, its version, and whether it is the primary copy.
+    """Return the host with the newest copy of the cluster directory.
 
-    With `complete`, raises HostUnavailable unless all hosts respond.
+    The result also includes the copy's version, and whether it is the primary copy. With
+    `complete`, raises HostUnavailable unless all hosts respond.
     """
     from actors.hosts import ray_takeover
 
@@ -112,7 +116,10 @@ def newest_copy(
 
 
 def hosts_of(folder: str, live: Sequence[Machine]) -> list[Machine]:
-    """Return the live hosts that may have a copy: all of them, unless this host knows better."""
+    """Return the live hosts that may have a copy of the cluster directory.
+
+    If this host has a copy, only the hosts recorded in it are considered.
+    """
     if copies.offer(folder) is None:
         return list(live)
     known = [each.machine for each in host_records.recall(copies.best(folder))]

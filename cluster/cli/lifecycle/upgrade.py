@@ -62,7 +62,7 @@ class Hosts:
 
 @contextlib.contextmanager
 def connected(cluster: compose.ClusterSpec) -> Iterator[Hosts]:
-    """Connect to the running cluster's Ray. Errors in the block become CommandError."""
+    """Connect to a running cluster's Ray. Errors in the `with` block are raised as CommandError."""
     address = Path(cluster.path("ray-address")).read_text(encoding="utf-8")
     private = not startup.ray_address_of(cluster)
     if private:  # Ray reads its environment once, when it is imported.
@@ -85,7 +85,7 @@ def connected(cluster: compose.ClusterSpec) -> Iterator[Hosts]:
 def replace_supervisor(
     cluster: compose.ClusterSpec, hosts: Hosts, deadline: Deadline
 ) -> compose.Plan:
-    """Save the cluster, and start a supervisor with its plan. Running actors are adopted."""
+    """Save the cluster spec, and start a new supervisor that adopts the running actors."""
     from actors.hosts import ray as ray_host
 
     cluster = clusters.save(startup.located(cluster, hosts.own, hosts.ray_address))

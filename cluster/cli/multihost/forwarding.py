@@ -30,9 +30,10 @@ Message = tuple[int | str, bytes]
 
 
 def forward(host: Machine, folder: str, paths: Mapping[str, bool], keeps_address: bool) -> int:
-    """Return the exit code. This process must be connected to Ray. Raises CommandError.
+    """Run this command on another host, and return its exit code. Raises CommandError.
 
-    `paths`: the files that the command line names, and for each whether the command reads it.
+    This process must be connected to Ray. `paths` maps each file on the command line to whether the
+    command reads it.
     """
     from actors.hosts import ray as ray_host
 
@@ -49,7 +50,7 @@ def forward(host: Machine, folder: str, paths: Mapping[str, bool], keeps_address
 
 
 def receive(messages: Iterator[Message], outputs: Mapping[str, str]) -> int:
-    """Print the output, and write the files once they are complete. Return the exit code."""
+    """Print a remote command's output, write its output files, and return its exit code."""
     parts: dict[str, Path] = {}
     try:
         for kind, data in messages:
@@ -72,7 +73,10 @@ def receive(messages: Iterator[Message], outputs: Mapping[str, str]) -> int:
 
 
 def _local_path(name: str, outputs: Mapping[str, str]) -> str:
-    """Also map companion files, whose names add a suffix: the keys of a backup."""
+    """Return the local path for a remote output file.
+
+    This also maps companion files whose names add a suffix, such as the keys of a backup.
+    """
     stem = max((each for each in outputs if name.startswith(each)), key=len, default=None)
     return "" if stem is None or "/" in name else outputs[stem] + name[len(stem) :]
 
@@ -96,7 +100,9 @@ def renamed(words: Sequence[str], names: Mapping[str, str]) -> list[str]:
 
 
 def without_option(words: Sequence[str]) -> list[str]:
-    """Remove --ray-address: the command finds the cluster in its directory there."""
+    """Remove --ray-address from a command line, because the remote host has the cluster
+    directory.
+    """
     kept: list[str] = []
     given = iter(words)
     for word in given:
@@ -108,7 +114,7 @@ def without_option(words: Sequence[str]) -> list[str]:
 
 
 def run(folder: str, words: Sequence[str], inputs: Mapping[str, bytes]) -> Iterator[Message]:
-    """Run the command in a process of its own, which is terminated if this worker dies."""
+    """Run a forwarded command in a subprocess, which is terminated if this Ray worker dies."""
     from cluster.kubelet.runtimes.helpers import linux
 
     own = {"RAYKUBE_HOME": str(Path(folder).parent), "RAYKUBE_NAME": Path(folder).name}
@@ -143,7 +149,7 @@ def _chunks(path: Path) -> Iterator[Message]:
 
 
 def _output(process: subprocess.Popen[bytes]) -> Iterator[Message]:
-    """Yield the process's output, and empty output as a heartbeat."""
+    """Yield the process's output. While there is none, yield empty chunks as a heartbeat."""
     streams: dict[int, Any] = {STDOUT: process.stdout, STDERR: process.stderr}
     with selectors.DefaultSelector() as waiting:
         for number, stream in streams.items():

@@ -1,4 +1,4 @@
-"""Chooses the host on which a command about a cluster runs. `forwarding` runs it there."""
+"""Chooses the host on which a cluster command must run. The module `forwarding` runs it there."""
 
 from __future__ import annotations
 
@@ -49,9 +49,10 @@ class _Target(NamedTuple):
 def route(
     name: str, ray_address: str, need: HostRequirement, paths: Mapping[str, bool]
 ) -> int | None:
-    """Run the command on another host and return its exit code, or return None to run it here.
+    """Run the command on another host and return its exit code, or return None to run it
+    locally.
 
-    `paths`: see `forwarding.forward`. Raises CommandError.
+    For `paths`, see `forwarding.forward`. Raises CommandError.
     """
     folder = str(clusters.folder(name))
     is_forwarded = os.environ.pop(forwarding.FORWARDED, None) is not None
@@ -87,12 +88,18 @@ def check_is_newest(name: str, ray_address: str) -> None:
 
 
 def _failure(error: ActorError) -> CommandError:
-    """A refusal says what to do by itself, and Ray's head is not lost."""
+    """Convert an error to a CommandError, with a hint on how to recover from a lost Ray head.
+
+    JoinRefused gets no hint, because the head is alive and the message already says what to do.
+    """
     return CommandError(str(error), hint="" if isinstance(error, JoinRefused) else _RECOVERY)
 
 
 def runs_here(folder: str, need: HostRequirement, *, is_directed: bool) -> bool:
-    """Decide from local files alone. `is_directed`: the user has given --ray-address."""
+    """Decide from local files whether the command can run on this host.
+
+    `is_directed` is true if the user passed --ray-address.
+    """
     if copies.is_primary(folder):
         if is_directed and copies.offer(folder) is None:
             return False  # The local cluster of this name has a private Ray head.
@@ -114,7 +121,10 @@ def _search(name: str, ray_address: str, need: HostRequirement) -> _Target:
 
 
 def _find(name: str, ray_address: str, need: HostRequirement) -> _Target:
-    """Stay connected to Ray if the target is another host. Raises ActorError, CommandError."""
+    """Search the Ray cluster for the host that should run the command.
+
+    If that is another host, this process stays connected to Ray. Raises ActorError or CommandError.
+    """
     from actors.hosts import ray as ray_host
 
     folder = str(clusters.folder(name))
@@ -139,7 +149,7 @@ def newest_term(folder: str) -> tuple[Term, str]:
 
 
 def _connect(name: str, ray_address: str) -> None:
-    """Try the Ray cluster that was recorded, then the one that runs on this host."""
+    """Connect to Ray, trying the recorded address first and then the Ray cluster on this host."""
     from actors.hosts import ray as ray_host
 
     recorded = Path(copies.best(str(clusters.folder(name))), "ray-address")

@@ -22,7 +22,7 @@ SERVER, NODE, STORES = "api-server", "node", store_access.KINDS
 
 
 def run(name: str, machine: str, wait: float) -> None:
-    """Move a lost host's components, except nodes, which are tied to it. Raises CommandError."""
+    """Move a lost host's components to other hosts. Nodes are not moved. Raises CommandError."""
     cluster, deadline, progress = clusters.load(name), Deadline(wait), Progress()
     lost = LostComponents.of(cluster, machine)
     if not lost.names:

@@ -46,9 +46,9 @@ def free_network(own: int, taken: set[int]) -> int:
 
 
 def networks(folder: str, below_10: bool) -> list[int]:
-    """Return the networks of this host's other clusters, running or stopped.
+    """Return the networks of this host's other clusters, whether running or stopped.
 
-    With `below_10`, also include the networks in 10.0.0.0/8 that have a route.
+    With `below_10`, also include the networks in 10.0.0.0/8 for which this host has a route.
     """
     siblings = [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
     notes = [each / name for each in siblings for name in ("cluster.json", HOME)]

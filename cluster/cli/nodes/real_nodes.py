@@ -1,7 +1,7 @@
 """Adds nodes to a running cluster, removes them, and sets their labels and taints.
 
-A change of nodes is a change of the cluster's plan. A new supervisor takes over with that plan, as
-in an upgrade, and restarts the components whose settings differ. Pods keep running.
+Changing the nodes changes the cluster's plan. As in an upgrade, a new supervisor takes over with
+the new plan and restarts the components whose settings differ. Pods keep running.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _CONFLICT_RETRIES = 20
 def add(
     name: str, count: int, labels: Sequence[Label], taints: Sequence[Taint], wait: float
 ) -> None:
-    """Raises CommandError."""
+    """Add `count` nodes to a running cluster, and print their names. Raises CommandError."""
     progress, deadline = Progress(), Deadline(wait)
     with _changing(name) as old:
         new = with_nodes(old, count)
@@ -106,7 +106,7 @@ def check_targets(options: Sequence[Any], nodes: Sequence[str]) -> None:
 
 @contextlib.contextmanager
 def _changing(name: str) -> Iterator[ClusterSpec]:
-    """Yield the running cluster, and exclude other changes of its plan."""
+    """Yield a running cluster's spec while holding a lock against concurrent changes."""
     with files.locked(clusters.load(name).folder):
         cluster = clusters.load(name)
         if state.of(cluster) is not state.State.RUNNING:
@@ -223,7 +223,10 @@ def configured(node: Object, labels: Sequence[Label], taints: Sequence[Taint]) -
 
 
 def must_be_evicted(pod: Object) -> bool:
-    """Pods of DaemonSets and static pods would come back, so they stop with their node."""
+    """Return whether a drain must evict this pod.
+
+    DaemonSet pods and static pods would be recreated, so they are stopped with their node instead.
+    """
     owner = meta.controller_of(pod) or {}
     return owner.get("kind") not in ("DaemonSet", "Node")
 
@@ -250,7 +253,7 @@ async def _pods_on(client: Client, names: Sequence[str]) -> list[Object]:
 
 
 async def _evict(client: Client, pod: Object) -> str:
-    """Request the eviction, and return why the pod may still exist."""
+    """Request a pod's eviction, and return the reason why the pod may still exist."""
     if not pod["metadata"].get("deletionTimestamp"):
         try:
             await pods.evict(client, meta.name(pod), meta.namespace(pod))

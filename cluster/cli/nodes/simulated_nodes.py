@@ -42,7 +42,7 @@ def simulate(
     rules: str | None,
     wait: float,
 ) -> None:
-    """Raises CommandError."""
+    """Add `count` simulated nodes to a running cluster. Raises CommandError."""
     cluster = clusters.load(name)
     model = Model(
         _amount(cpu, "--cpu"),
@@ -74,7 +74,7 @@ def _amount(text: str, option: str) -> str:
 def _label(text: str) -> tuple[str, str]:
     key, equals, value = text.partition("=")
     if not key or not equals:
-        raise CommandError(f"--label: {text!r} is no KEY=VALUE", code=USAGE)
+        raise CommandError(f"--label: expected KEY=VALUE, found {text!r}", code=USAGE)
     return key, value
 
 
@@ -164,7 +164,10 @@ def _put_rules(cluster: compose.ClusterSpec, path: str) -> None:
 
 
 def remove(name: str, nodes: Sequence[str], everything: bool) -> None:
-    """Remove simulated nodes. Raises CommandError, removing none, if a node is not simulated."""
+    """Remove simulated nodes.
+
+    If any node is not simulated, raise CommandError and remove nothing.
+    """
     cluster = clusters.load(name)
 
     async def work(client: Client) -> list[str]:

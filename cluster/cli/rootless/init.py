@@ -1,6 +1,6 @@
 """The init process of a cluster's namespaces. It keeps them alive and is the last to exit.
 
-It runs as a script without site packages, because it lives as long as the cluster.
+It runs for the cluster's whole lifetime, so it is kept small by running without site packages.
 """
 
 from __future__ import annotations

@@ -40,7 +40,10 @@ class Namespaces:
 
     @property
     def network_command(self) -> list[str]:
-        """The command prefix that enters only the network, so that it does not keep init alive."""
+        """The command prefix that enters only the user and network namespaces.
+
+        Such a process is outside the PID namespace, so it does not keep the init process alive.
+        """
         return ["nsenter", f"--target={self.pid}", "--user", "--net", "--preserve-credentials"]
 
     def command(self, words: Sequence[str]) -> list[str]:
@@ -53,7 +56,7 @@ class Namespaces:
 
 
 def make() -> Namespaces:
-    """Create the namespaces, mapping further users if `newuidmap` exists. Raises NoNamespaces."""
+    """Create the namespaces, mapping additional UIDs if `newuidmap` exists. Raises NoNamespaces."""
     ranges = [["--map-auto"]] if shutil.which("newuidmap") else []
     said = ""
     for more in [*ranges, []]:
@@ -95,6 +98,6 @@ def recorded(folder: Path) -> Namespaces | None:
 
 
 def record(folder: str, environment: Mapping[str, str]) -> None:
-    """Record the current namespaces in the cluster directory. Does nothing outside of them."""
+    """Record the current namespaces in the cluster directory, if this process runs inside any."""
     if text := environment.get(INSIDE):
         Path(folder, RECORD).write_text(text, encoding="utf-8")

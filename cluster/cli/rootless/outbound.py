@@ -19,7 +19,7 @@ class NoWayOut(Exception):
 
 
 def open_for(namespaces: Namespaces) -> subprocess.Popen[bytes]:
-    """Start the network process. Raises NoWayOut.
+    """Start pasta or slirp4netns for the namespaces. Raises NoWayOut.
 
     The process outlives the namespaces, so the caller must stop it.
     """

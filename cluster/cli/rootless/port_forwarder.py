@@ -1,8 +1,8 @@
-"""Forwards the host's connections into a cluster's namespaces: to API servers, NodePorts, load
-balancers, published ports and the local registry.
+"""Forwards connections from the host into a rootless cluster's namespaces.
 
-`python -m cluster.cli.rootless.port_forwarder DIRECTORY [PID...]` runs for as long as the
-namespaces exist. It then stops the given processes, which provide outbound connectivity.
+This covers API servers, NodePorts, load balancers, published ports and the local registry. `python
+-m cluster.cli.rootless.port_forwarder DIRECTORY [PID...]` runs for as long as the namespaces exist.
+It then stops the given processes, which provide outbound connectivity.
 """
 
 from __future__ import annotations
@@ -100,8 +100,8 @@ def node_addresses(nodes: Iterable[Any]) -> dict[str, str]:
 def take(address: str) -> socket.socket | None:
     """Bind an address without listening, so that other clusters see that it is in use.
 
-    Returns None if it cannot be bound yet: connections of an earlier cluster stay in TIME_WAIT for
-    a minute.
+    Returns None if the address cannot be bound yet, because connections of an earlier cluster stay
+    in TIME_WAIT for a minute.
     """
     host, _, port = address.rpartition(":")
     taken = socket.socket()
@@ -116,7 +116,9 @@ def take(address: str) -> socket.socket | None:
 
 
 def _first_server(cluster: ClusterSpec) -> str:
-    """Return the first API server's URL, which kubeconfigs from single-server clusters contain."""
+    """Return the first API server's URL, which is used by the kubeconfigs of single-server
+    clusters.
+    """
     return f"https://{api_address(cluster.network)}:{cluster.api_port}"
 
 

@@ -68,7 +68,11 @@ class InsideNetwork(SystemNetwork):
     async def listen_udp(
         self, host: str, port: int, factory: ProtocolFactory, *, reuse_port: bool = False
     ) -> asyncio.DatagramTransport:
-        """Listen on the host. Port 0 is a client's socket for a backend, so it is made inside."""
+        """Open a UDP socket on the host.
+
+        Port 0 requests a client socket for reaching a backend, which is created inside the
+        namespaces instead.
+        """
         if port:
             return await super().listen_udp(host, port, factory)
         loop, made = asyncio.get_running_loop(), self._make(socket.SOCK_DGRAM)
@@ -76,7 +80,10 @@ class InsideNetwork(SystemNetwork):
         return transport
 
     def _make(self, kind: socket.SocketKind) -> socket.socket:
-        """Get a socket from the helper. Blocking is safe: it responds at once or has exited."""
+        """Get a new socket from the helper process inside the namespaces.
+
+        This blocks only briefly, because the helper either responds immediately or has exited.
+        """
         self._asking.send(bytes([kind]))
         data, descriptors, _, _ = socket.recv_fds(self._asking, 1, 1)
         if not data:

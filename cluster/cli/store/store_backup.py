@@ -29,7 +29,7 @@ CHUNK_BYTES = 16 << 20
 
 
 def snapshot(name: str, file: str) -> None:
-    """Raises CommandError."""
+    """Save a backup of the cluster's store to `file`. Raises CommandError."""
     cluster = clusters.load_copy(name)
     try:
         with _reported(file):
@@ -49,14 +49,14 @@ def snapshot(name: str, file: str) -> None:
 
 
 def keys_of(file: str) -> str:
-    """Return the path of the file with the keys of a backup's Secrets."""
+    """Return the path of the file that holds a backup's Secret encryption keys."""
     return f"{file}{backups.KEYS}"
 
 
 def restore_folders(
     file: str, to: str, member: Sequence[str], bump_revision: int, skip_hash_check: bool
 ) -> None:
-    """Raises CommandError."""
+    """Create the data directories of a new store from a backup. Raises CommandError."""
     peers = dict(map(_member, member))
     folders = {name: f"{to}/{name}" for name in peers}
     restored = _restore(file, folders, peers, bump_revision, checked=not skip_hash_check)
@@ -66,7 +66,10 @@ def restore_folders(
 def restore_cluster(
     cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str
 ) -> None:
-    """Fill the members' directories on their hosts. Raises CommandError, HostUnavailable."""
+    """Restore a backup into the data directory of each member, on that member's host.
+
+    Raises CommandError or HostUnavailable.
+    """
     members, peers = plan.layout.members, plan.layout.addresses_of(MAIN, MAIN.peer_port)
     if cluster.aux_store:
         left_out = " and ".join(cluster.aux_store)
@@ -95,7 +98,10 @@ def _send(source: Path, host: Machine, target: str) -> None:
 
 
 def receive(directory: str, name: str, offset: int, chunk: bytes) -> None:
-    """Append a chunk durably to a file of a member. Raises OSError if the file was there before."""
+    """Durably append a chunk to a file in a member's data directory.
+
+    Raises OSError if this is the first chunk and the file already exists.
+    """
     for each in (os.path.dirname(directory), directory):
         os.makedirs(each, mode=0o700, exist_ok=True)
     flags = os.O_APPEND if offset else os.O_CREAT | os.O_EXCL
@@ -146,7 +152,7 @@ def _reported(file: str) -> Iterator[None]:
     try:
         yield
     except InvalidBackup as error:
-        raise CommandError(f"{file} is no backup that can be used: {error}") from error
+        raise CommandError(f"{file} is not a usable backup: {error}") from error
     except RangeTooSmall as error:
         hint = "give a larger --service-cluster-ip-range"
         raise CommandError(str(error), hint=hint, code=USAGE) from error

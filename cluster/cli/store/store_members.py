@@ -23,7 +23,7 @@ STATUS_COLUMNS = (
 
 
 def show_members(name: str, output: str, aux: bool = False) -> None:
-    """Raises CommandError."""
+    """Print the store's members. Raises CommandError."""
     known = store_client.run(
         clusters.load_copy(name), StoreClient.member_list, AUX if aux else MAIN
     )
@@ -34,7 +34,7 @@ def show_members(name: str, output: str, aux: bool = False) -> None:
 
 
 def show_status(name: str, output: str, aux: bool = False) -> None:
-    """Raises CommandError."""
+    """Print the status of each store member. Raises CommandError."""
     found = store_client.run(clusters.load_copy(name), StoreClient.status, AUX if aux else MAIN)
     if output == "json":
         click.echo(json.dumps([status._asdict() for status in found], indent=2))
@@ -57,7 +57,7 @@ def show_status(name: str, output: str, aux: bool = False) -> None:
 
 
 def move_leader(name: str, member: str) -> None:
-    """Raises CommandError."""
+    """Transfer the store's leadership to `member`. Raises CommandError."""
 
     async def move(client: StoreClient) -> None:
         found = find((await client.member_list()).members, member)

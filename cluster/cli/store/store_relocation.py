@@ -34,7 +34,10 @@ def move(cluster: ClusterSpec, member: str) -> ActorSpec:
 
 
 def move_per_host_actors(cluster: ClusterSpec) -> None:
-    """Run standbys and scheduled backups where the members are now. Raises CommandError."""
+    """Move the standbys and scheduled backups to the members' current hosts.
+
+    Raises CommandError.
+    """
     if not cluster.moved:
         return
     used = [each.machine for each in host_records.recall(cluster.folder) if not each.came_later]
@@ -46,7 +49,7 @@ def move_per_host_actors(cluster: ClusterSpec) -> None:
 
 @contextlib.contextmanager
 def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
-    """Connect to the cluster's Ray and yield the live hosts. Errors become CommandError."""
+    """Connect to the cluster's Ray and yield the live hosts. Errors are raised as CommandError."""
     from actors.hosts import ray as ray_host
 
     try:
@@ -74,7 +77,7 @@ def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSp
 def planned(
     cluster: ClusterSpec, used: Sequence[Machine], live: Sequence[Machine], *later: Machine
 ) -> compose.Plan:
-    """Plan the cluster and save the placement. `later` are hosts in addition to `used`."""
+    """Plan the cluster and save the placement. `later` lists hosts that were added after `used`."""
     from actors.hosts import ray as ray_host
 
     cluster = clusters.save(shared_hosts.with_ports(cluster, [*used, *later], is_new=False))

@@ -47,7 +47,7 @@ Configure = Callable[[dict[str, Any]], None]
 
 
 def replace_member(name: str, member: str, wait: float, if_foreign: bool = False) -> None:
-    """Raises CommandError."""
+    """Rebuild a store member from its peers, unless it is healthy. Raises CommandError."""
     cluster = clusters.load(name)
     places = store_access.all_places(cluster.folder)
     if member not in places:
@@ -101,7 +101,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
 
 
 async def _is_foreign(place: MemberAddresses, client: StoreClient) -> bool:
-    """Return whether the member responds with an id that a quorum of the store does not know."""
+    """Return whether the member reports an ID that is not in the store's member list."""
     known = {member.id for member in (await client.member_list()).members}
     async with client.member(place.client) as member:
         return (await member.status()).member_id not in known
@@ -128,8 +128,9 @@ def _set_aside(cluster: compose.ClusterSpec, member: str) -> Sequence[Path]:
 
 @dataclass
 class Replacement:
-    """The replacement of one member. `configure` makes the supervisor start it with new
-    settings.
+    """Replaces one store member.
+
+    `configure` asks the supervisor to restart the member with new settings.
     """
 
     client: StoreClient
@@ -143,8 +144,9 @@ class Replacement:
     """Whether the member itself reports that it must be replaced."""
 
     async def run(self) -> bool:
-        """Replace the member and return whether that was needed. Raises CommandError,
-        StoreError.
+        """Replace the member, and return whether that was necessary.
+
+        Raises CommandError or StoreError.
         """
         found = await self._found()
         if found is not None and await self._is_healthy(found):
@@ -213,7 +215,7 @@ class Replacement:
                 return added.member
 
     async def _is_healthy(self, found: Member) -> bool:
-        """Return whether the member responds in time with the identity that the store has for
+        """Return whether the member responds in time, with the ID that the store has recorded for
         it.
         """
         if not found.name:

@@ -1,1 +1,1 @@
-"""The provider-independent cloud controllers, under upstream's names."""
+"""The provider-independent cloud controllers, which have the same names as upstream's."""

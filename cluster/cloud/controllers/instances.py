@@ -1,4 +1,4 @@
-"""Applies instance metadata to Node objects. Pure."""
+"""Applies instance metadata to Node objects. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -49,7 +49,9 @@ def initialised(node: Object, found: InstanceMetadata) -> Object:
 
 
 def missing_labels(node: Object) -> dict[str, str]:
-    """Return the stable labels that differ from their deprecated equivalents, as upstream."""
+    """Return the stable labels that must be copied from their deprecated equivalents, as in
+    upstream.
+    """
     labels = node["metadata"].get("labels") or {}
     pairs = (_TYPE, _ZONE, _REGION)
     return {
@@ -79,7 +81,7 @@ def _is_ipv6(address: Object) -> bool:
 
 
 def _preferring(ips: Sequence[str], found: Sequence[Object]) -> list[Object]:
-    """Put these IPs first and drop other addresses of the same types."""
+    """Move the addresses in `ips` to the front, and drop other addresses of the same types."""
     chosen = [each for ip in ips for each in found if each["address"] == ip]
     if missing := set(ips) - {each["address"] for each in chosen}:
         text = "failed to get node address from cloud provider that matches ip"

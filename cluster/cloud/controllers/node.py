@@ -1,4 +1,4 @@
-"""Initializes new Nodes from their instances. Pods are not scheduled to them before that."""
+"""Initializes new Nodes from their cloud instances. Pods are not scheduled to them until then."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ LOOK_AGAIN_S = 300.0
 
 
 class CloudNodeController(Controller):
-    """Removes the taint `instances.UNINITIALIZED`, which kubelets register with."""
+    """Initializes Nodes, and removes the taint `instances.UNINITIALIZED` that kubelets register
+    with.
+    """
 
     name = "cloud-node"
     account = "node-controller"
@@ -50,7 +52,9 @@ class CloudNodeController(Controller):
         return self._later(key)
 
     async def _ask(self, node: Object) -> InstanceMetadata | None:
-        """Get a node's instance metadata. It is empty if the provider has no instances."""
+        """Get a node's instance metadata, which is empty if the provider does not support
+        instances.
+        """
         if self._instances is None:
             return InstanceMetadata("")
         found = await self._instances.metadata(node)

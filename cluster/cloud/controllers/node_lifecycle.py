@@ -15,7 +15,7 @@ LOOK_AGAIN_S = 5.0
 
 
 class CloudNodeLifecycleController(Controller):
-    """Queries the cloud only for nodes that are not ready."""
+    """Checks the cloud instance of each node that is not ready."""
 
     name = "cloud-node-lifecycle"
     account = "node-controller"

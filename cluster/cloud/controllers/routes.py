@@ -1,4 +1,7 @@
-"""Computes the missing and the surplus routes to a cluster's pods. Pure."""
+"""Computes which cloud routes to a cluster's pods must be added or removed.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,11 @@ def superfluous(
 
 
 def _is_within(cidr: str, clusters: Sequence[str]) -> bool:
-    """Test containment, not overlap: a default route overlaps every CIDR but is not ours."""
+    """Return whether `cidr` lies entirely within one of the cluster's CIDRs.
+
+    Overlap is not enough, because a default route overlaps every CIDR but does not belong to the
+    cluster.
+    """
     network = ipaddress.ip_network(cidr, strict=False)
     return any(
         network.network_address in cluster and network.broadcast_address in cluster

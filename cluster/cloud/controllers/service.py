@@ -169,7 +169,10 @@ class ServiceLbController(Controller):
             await self._patch(service, {"status": status}, kind="merge")
 
     async def _patch(self, service: Object, patch: Object, kind: str = "strategic") -> None:
-        """Patch the status subresource, which is all that the account may change, as upstream."""
+        """Patch a Service's status subresource.
+
+        As in upstream, the account may change nothing else.
+        """
         metadata = service["metadata"]
         patch = {**patch, "metadata": {**patch.get("metadata", {}), "uid": metadata["uid"]}}
         name, namespace = metadata["name"], metadata["namespace"]

@@ -1,4 +1,4 @@
-"""Derives a load balancer's inputs from its Service and the nodes. Pure."""
+"""Derives a load balancer's inputs from its Service and the nodes. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ def has_finalizer(service: Object) -> bool:
 
 
 def needs_load_balancer(service: Object) -> bool:
-    """Whether a Service wants a load balancer and is not waiting for its cleanup."""
+    """Whether a Service requests a load balancer and is not being deleted with cleanup pending."""
     return wants_load_balancer(service) and not (
         service["metadata"].get("deletionTimestamp") and has_finalizer(service)
     )
 
 
 def facts(service: Object) -> Object:
-    """Return the fields that a load balancer depends on. Only their changes need an update."""
+    """Return the Service fields that affect its load balancer. Other changes require no update."""
     metadata, spec = service["metadata"], service["spec"]
     found = {name: spec[name] for name in _FIELDS if spec.get(name)}
     return found | {"uid": metadata["uid"], "annotations": metadata.get("annotations") or {}}

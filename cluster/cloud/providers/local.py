@@ -50,7 +50,10 @@ class Addresses:
         return self._ingress(kept)
 
     def _families(self, service: Object) -> list[str]:
-        """Return the Service's IP families that the pool has, primary first. Raises CloudError."""
+        """Return the Service's IP families that are in the pool, primary first.
+
+        Raises CloudError if none.
+        """
         own = service["spec"].get("ipFamilies") or [IPV4]
         found = [family for family in own if self._pool.has(family)]
         if not found:
@@ -67,7 +70,10 @@ class Addresses:
         return ip_families.first(usable, family)
 
     def _ingress(self, addresses: Sequence[str]) -> Ingress:
-        """Build the status. The address for clients on the host comes first, as most are there."""
+        """Build the load balancer's `ingress` status.
+
+        The address that is reachable from the host comes first, because most clients run there.
+        """
         inner = ip_families.among(addresses, IPV4) if self._doorway else ()
         outer = [self._doorway + address.split(".", 2)[2] for address in inner]
         return [{"ip": each, "ipMode": "VIP"} for each in (*outer, *addresses)]
@@ -85,7 +91,10 @@ class Addresses:
         return [each["metadata"]["name"] for each in found]
 
     async def _take(self, service: Object, family: str, wanted: str) -> str:
-        """Allocate an address. Raises CloudError if none, or not the `wanted` one, is free."""
+        """Allocate the `wanted` address, or any free one.
+
+        Raises CloudError if it is not available.
+        """
         found = (await self._client.list(ADDRESSES, metadata_only=True))["items"]
         taken = {each["metadata"]["name"] for each in found}
         try:
@@ -97,7 +106,7 @@ class Addresses:
         except ApiError as error:
             if error.code != 409:
                 raise
-            raise CloudError(f"{address} has just been taken: another one is tried") from error
+            raise CloudError(f"{address} was just allocated elsewhere; retrying") from error
         return address
 
     async def _release(self, address: str) -> None:

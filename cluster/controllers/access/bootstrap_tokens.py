@@ -1,7 +1,7 @@
-"""Signs cluster-info with bootstrap tokens, and deletes expired tokens.
+"""Signs the `cluster-info` ConfigMap with bootstrap tokens, and deletes expired tokens.
 
-A joining node knows only a token and an address. It reads `cluster-info` without credentials and
-trusts it because of the token's signature.
+A joining node knows only a token and an address. It reads `cluster-info` without credentials, and
+uses the token to verify the signature.
 """
 
 from __future__ import annotations

@@ -30,7 +30,8 @@ class CertificateApprover(Controller):
     """Approves kubelet certificates.
 
     A client certificate is approved if the requester is authorized. A serving certificate is
-    approved if it contains only the Node's own names; upstream leaves that to the cloud provider.
+    approved if it contains only the Node's own names. Upstream leaves serving certificates to the
+    cloud provider.
     """
 
     name = "certificatesigningrequest-approving"
@@ -40,7 +41,9 @@ class CertificateApprover(Controller):
         return [Watch(REQUESTS), Watch("nodes", self._of_node)]
 
     def _of_node(self, node: Object) -> Iterable[str]:
-        """Yield a node's pending requests, which may arrive before its addresses are known."""
+        """Yield the keys of a node's pending CSRs, which may be created before the node has
+        addresses.
+        """
         user = f"{rules.NODE_PREFIX}{node['metadata']['name']}"
         for found in self.informers.of(REQUESTS).list():
             spec = found["spec"]
@@ -130,7 +133,7 @@ class CertificateSigner(Controller):
 
 
 class CertificateCleaner(Controller):
-    """Deletes requests an hour after approval or denial, and pending requests after a day."""
+    """Deletes CSRs an hour after they are approved or denied, and pending CSRs after a day."""
 
     name = "certificatesigningrequest-cleaner"
     account = "certificate-controller"

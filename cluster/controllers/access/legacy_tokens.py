@@ -1,7 +1,8 @@
-"""Invalidates unused legacy service account tokens, and deletes their Secrets later.
+"""Invalidates unused legacy service account tokens, and later deletes their Secrets.
 
-This applies only to auto-generated tokens (those that their account lists) that no pod mounts. The
-API server records the day of each token's last use, and the day on which tracking began.
+This applies only to auto-generated tokens, which are listed in their ServiceAccount, and only if no
+pod mounts them. The API server records the date of each token's last use, and the date on which
+tracking began.
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ LOOK_S = 86400.0
 
 
 class LegacyTokenCleaner(Controller):
-    """The clean-up period is `config["legacy_token_period_s"]`, one year by default."""
+    """Cleans up unused legacy tokens after `config["legacy_token_period_s"]`, by default one
+    year.
+    """
 
     name = "legacy-serviceaccount-token-cleaner"
     account = "legacy-service-account-token-cleaner"

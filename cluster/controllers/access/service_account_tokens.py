@@ -20,7 +20,10 @@ NAME, UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account
 
 
 class ServiceAccountTokens(Controller):
-    """Signs with the key file `config["service_account_key"]` and adds `root_ca` to the Secret."""
+    """Adds a token and `root_ca` to each service account token Secret.
+
+    Tokens are signed with the key in the file `config["service_account_key"]`.
+    """
 
     name = "serviceaccount-token"
     account = ""  # As upstream, it uses the manager's own credentials.

@@ -1,4 +1,7 @@
-"""The rules of the built-in Kubernetes signers, and the identity behind a request. Pure."""
+"""The rules by which the built-in Kubernetes signers accept CertificateSigningRequests.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ ALWAYS = frozenset({"digital signature", "key encipherment"})
 
 
 def request_of(obj: Object) -> x509.CertificateSigningRequest:
-    """Parse the request. Raises ValueError if it is malformed or has an invalid signature."""
+    """Parse the X.509 request in a CSR. Raises ValueError if it is malformed or wrongly signed."""
     request = x509.load_pem_x509_csr(base64.b64decode(obj["spec"]["request"]))
     if not request.is_signature_valid:
         raise ValueError("the request is not signed by its own key")
@@ -27,13 +30,13 @@ def request_of(obj: Object) -> x509.CertificateSigningRequest:
 
 
 def common_name(request: x509.CertificateSigningRequest) -> str:
-    """Return the common name, or "" unless there is exactly one."""
+    """Return the request's common name, or "" if it has none or several."""
     found = request.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(found[0].value) if len(found) == 1 else ""
 
 
 def problem(obj: Object) -> str:
-    """Return why the requested signer refuses this request, or "" if it would sign."""
+    """Return the reason why the requested signer rejects this CSR, or "" if it is acceptable."""
     spec = obj["spec"]
     signer, usages = spec["signerName"], frozenset(spec.get("usages") or ())
     try:
@@ -46,7 +49,7 @@ def problem(obj: Object) -> str:
         return _usages(usages, "client auth") or _node(request) or _no_names(request)
     if signer == KUBELET_SERVING:
         if spec.get("username") != common_name(request):
-            return "requested by another user than the common name"
+            return "the requesting user does not match the common name"
         return _usages(usages, "server auth") or _node(request) or _server_names(request)
     return ""
 

@@ -1,7 +1,7 @@
-"""Computes the desired replica count from metrics, and limits the scaling rate. Pure.
+"""Computes the desired replica count from metrics, and limits the scaling rate.
 
 This follows upstream's replica calculator and the scaling rules of autoscaling/v2. Amounts are in
-milli-units.
+milli-units. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -100,11 +100,12 @@ def by_target(
     missing_percent: int,
     tolerance: Tolerance = TOLERANCE,
 ) -> tuple[int, int]:
-    """Return (replicas, usage). Usage is the sum of samples as a percentage of the weights.
+    """Return the desired replicas and the current usage for a per-pod metric.
 
-    For a utilization target, the weights are the pods' requests. For an average value they are 100
-    each, so that usage is the mean. Pods without samples dampen the change: they count as idle when
-    scaling up, and as using `missing_percent` of their weight when scaling down.
+    Usage is the sum of the samples as a percentage of the weights. For a utilization target, the
+    weights are the pods' requests. For an average value target, each weight is 100, so that usage
+    is the mean. Pods without samples dampen the change: they count as idle when scaling up, and as
+    using `missing_percent` of their weight when scaling down.
     """
     used = {name: samples[name].milli for name in groups.ready}
     if not used:
@@ -152,7 +153,11 @@ def by_average_value(
 
 @dataclass
 class Memory:
-    """An autoscaler's history: (time, replicas) of recommendations, (time, change) of scalings."""
+    """An autoscaler's recent history.
+
+    Recommendations are stored as (time, replicas), and scaling events as (time, change in
+    replicas).
+    """
 
     recommended: list[tuple[float, int]] = field(default_factory=list)
     changes: list[tuple[float, int]] = field(default_factory=list)
@@ -197,7 +202,11 @@ def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float)
 
 
 def _stabilize(behaviour: Object, current: int, wanted: int, memory: Memory, now_s: float) -> int:
-    """Scale up to at most the window's lowest recommendation, and down to at least its highest."""
+    """Apply the stabilization windows to a recommendation.
+
+    A scale-up is limited to the lowest recommendation in its window, and a scale-down to the
+    highest.
+    """
     windows = {
         name: float((behaviour.get(name) or {}).get("stabilizationWindowSeconds", default))
         for name, default in STABILIZATION_S.items()
@@ -221,7 +230,10 @@ def _bound(
     memory: Memory,
     now_s: float,
 ) -> int:
-    """Return the bound of the most permissive policy, or the strictest with selectPolicy Min."""
+    """Return the replica limit that the scaling policies allow.
+
+    The most permissive policy applies, unless `selectPolicy` is Min.
+    """
     select = rules.get("selectPolicy") or "Max"
     if select == "Disabled":
         return current

@@ -42,7 +42,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Advice:
-    """One metric's recommendation: replicas, a name for messages and a `currentMetrics` entry."""
+    """The recommendation from one metric: a replica count, a name and a `currentMetrics` entry."""
 
     replicas: int
     name: str
@@ -87,7 +87,10 @@ class HorizontalPodAutoscalerController(Controller):
         return Result(self._period_s)
 
     def _too_early_s(self, key: str, scaler: Object) -> float:
-        """Return the time until the next sync. Only a spec change triggers an earlier one."""
+        """Return the time until the next periodic sync.
+
+        A spec change makes the sync due immediately.
+        """
         generation, now_s = int(scaler["metadata"].get("generation") or 0), self.clock.now()
         before, at_s = self._looked.get(key, (-1, 0.0))
         if generation == before and now_s < at_s + self._period_s:
@@ -190,7 +193,7 @@ class HorizontalPodAutoscalerController(Controller):
     async def _advise(self, scaler: Object, target: Target, now_s: float) -> Advice | None:
         """Return the highest recommendation of all metrics, or set a condition and return None.
 
-        While any metric is unavailable, the others may only scale up.
+        While any metric is unavailable, the remaining metrics cannot cause a scale-down.
         """
         found: list[Advice] = []
         failed: tuple[str, str] | None = None

@@ -1,10 +1,10 @@
-"""The garbage collector. It deletes dependents according to their owner's propagation policy.
+"""The garbage collector, which deletes dependents according to their owner's propagation policy.
 
-Background: dependents are deleted after the owner. Foreground: the owner waits for its blocking
-dependents. Orphan: owner references are removed before the owner is deleted.
+With Background, dependents are deleted after the owner. With Foreground, the owner waits for its
+blocking dependents. With Orphan, owner references are removed before the owner is deleted.
 
-The graph only finds candidates. Owners are checked with the API server, and an object is deleted
-only in the version that was examined.
+The ownership graph is used only to find candidates. Owners are then checked with the API server,
+and each deletion has the examined resource version as a precondition.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Owners:
 
 
 class GarbageCollector(Controller):
-    """The garbage collector. Its keys are UIDs."""
+    """The garbage collector. Its work queue is keyed by object UID."""
 
     name = "garbage-collector"
     account = "generic-garbage-collector"
@@ -73,7 +73,10 @@ class GarbageCollector(Controller):
         return []
 
     async def background(self) -> None:
-        """Watch all served resources, including new ones. Collection waits for the first sync."""
+        """Watch all served resources, including new ones.
+
+        Nothing is deleted before the first sync.
+        """
         try:
             while True:
                 try:
@@ -88,7 +91,7 @@ class GarbageCollector(Controller):
                 await informer.stop()
 
     async def _until_news(self) -> None:
-        """Wait until the next discovery, which is sooner after an unknown owner kind was seen."""
+        """Wait until discovery is due again. An unknown owner kind shortens the wait."""
         await self.clock.sleep(MIN_DISCOVERY_S)
         with contextlib.suppress(TimeoutError):
             async with timeout(self.clock, self.discovery_s):
@@ -123,9 +126,10 @@ class GarbageCollector(Controller):
     async def _synced(self) -> None:
         """Wait for the informers to sync, with a timeout.
 
-        A kind that cannot be listed, for example because its conversion webhook is down, does not
-        block the deletion of orphans, whose owners are checked with the API server. Owners that
-        wait for their dependents do stay blocked, because some dependents may be of that kind.
+        A kind may be impossible to list, for example because its conversion webhook is down. This
+        does not block the deletion of orphans, because their owners are checked with the API
+        server. It does block owners that are waiting for their dependents, because some dependents
+        may be of that kind.
         """
         self._complete = False
         with contextlib.suppress(TimeoutError):
@@ -142,7 +146,10 @@ class GarbageCollector(Controller):
             self._graph.remove(obj["metadata"]["uid"])
 
     def _begin(self) -> None:
-        """Start collecting. Before the first sync, every unlisted owner would look deleted."""
+        """Start garbage collection after the first sync.
+
+        Before it, unlisted owners would look deleted.
+        """
         if self._ready:
             return
         self._ready = True
@@ -183,7 +190,9 @@ class GarbageCollector(Controller):
         await self._drop_finalizer(owner, ORPHAN)
 
     async def _finish_foreground(self, owner: Node) -> None:
-        """Remove the foreground finalizer if nothing blocks it, or enqueue the blockers."""
+        """Remove the foreground finalizer if no dependent blocks it, or enqueue the blocking
+        dependents.
+        """
         blocking = [n for n in self._graph.dependents(owner.uid) if n.blocks(owner.uid)]
         if not blocking:
             await self._drop_finalizer(owner, FOREGROUND)
@@ -192,7 +201,9 @@ class GarbageCollector(Controller):
                 self.queue.add(dependent.uid)
 
     async def _judge(self, node: Node) -> None:
-        """Collect an object if needed, using the graph's version or else the latest one."""
+        """Delete an object if it is garbage, retrying with the live object if the cached one is
+        stale.
+        """
         if await self._judged(node):
             return
         latest = await self._live(node)
@@ -202,7 +213,10 @@ class GarbageCollector(Controller):
             self.queue.add_rate_limited(node.uid)
 
     async def _judged(self, node: Node) -> bool:
-        """Examine one version of an object. Return False, deleting nothing, if it is stale."""
+        """Check one version of an object, and delete it if it is garbage.
+
+        Returns False, without deleting anything, if that version is stale.
+        """
         if not node.owners or node.deleting:
             return True
         owners = await self._classify(node)
@@ -261,7 +275,8 @@ class GarbageCollector(Controller):
     async def _delete(self, node: Node, owners: Owners) -> bool:
         """Delete an object. Return False if its UID or resource version has changed.
 
-        Its own finalizers select the propagation policy, unless an owner waits for its subtree.
+        The object's finalizers determine the propagation policy, unless an owner in foreground
+        deletion is waiting for the object's dependents.
         """
         dependents = self._graph.dependents(node.uid)
         if owners.waiting and dependents:
@@ -287,7 +302,9 @@ class GarbageCollector(Controller):
         return True
 
     async def _break_cycles(self, node: Node, dependents: Sequence[Node]) -> None:
-        """Unblock a dependent that itself waits for this object, which would be a deadlock."""
+        """Clear `blockOwnerDeletion` if a dependent is also in foreground deletion, to avoid a
+        deadlock.
+        """
         for dependent in dependents:
             if dependent.deletes_dependents:
                 references = [{**r, "blockOwnerDeletion": False} for r in node.owners]

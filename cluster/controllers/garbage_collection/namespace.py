@@ -63,7 +63,7 @@ class NamespaceController(Controller):
         return None
 
     async def _empty(self, namespace: str) -> Progress:
-        """Delete the contents, starting with the pods (OrderedNamespaceDeletion).
+        """Delete a namespace's contents, starting with the pods (OrderedNamespaceDeletion).
 
         Nothing else is deleted until the pods are gone, so running pods keep their policies and
         Secrets.
@@ -86,7 +86,10 @@ class NamespaceController(Controller):
     async def _tolerantly_empty(
         self, resource: Resource, namespace: str, progress: Progress
     ) -> None:
-        """Delete one resource's objects, and record a failure instead of blocking the others."""
+        """Delete all objects of one resource.
+
+        A failure is recorded, and does not stop other resources.
+        """
         try:
             await self._empty_of(resource, namespace, progress)
         except ApiError as error:

@@ -1,4 +1,4 @@
-"""The ownership graph of all objects, built from their metadata. Pure."""
+"""The ownership graph of all objects, built from their metadata. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ class Node:
 
     @property
     def deletes_dependents(self) -> bool:
-        """Whether it is in foreground deletion and waits for its blocking dependents."""
+        """Whether the object is in foreground deletion and is waiting for its blocking
+        dependents.
+        """
         return self.deleting and FOREGROUND in self.finalizers
 
     @property
@@ -58,7 +60,7 @@ class Node:
 
 
 class OwnershipGraph:
-    """Objects by UID, and the dependents of each owner, including owners that are not known."""
+    """Indexes objects by UID, and dependents by their owner's UID, even if the owner is unknown."""
 
     def __init__(self) -> None:
         self._nodes: dict[str, Node] = {}

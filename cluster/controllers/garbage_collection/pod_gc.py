@@ -100,7 +100,9 @@ class PodGarbageCollector(Controller):
 
 
 def surplus(finished: Iterable[Object], kept: int) -> list[Object]:
-    """Return the finished pods above the threshold: evicted pods first, then the oldest."""
+    """Return the finished pods to delete so that `kept` remain: evicted pods first, then the
+    oldest.
+    """
 
     def order(pod: Object) -> tuple[bool, str]:
         evicted = (pod.get("status") or {}).get("reason") == "Evicted"

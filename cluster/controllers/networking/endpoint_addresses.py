@@ -1,4 +1,4 @@
-"""Addresses and ports of the pods behind a Service. Pure."""
+"""Computes the addresses and ports of the pods behind a Service. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ HEADLESS = "service.kubernetes.io/headless"
 
 
 def has_own_endpoints(service: Object) -> bool:
-    """Whether controllers manage the Service's endpoints: it has a selector and is no alias."""
+    """Whether controllers manage a Service's endpoints: it has a selector and is not
+    ExternalName.
+    """
     spec = service.get("spec") or {}
     return bool(spec.get("selector")) and spec.get("type") != "ExternalName"
 
@@ -52,7 +54,7 @@ def candidates(service: Object, known: Iterable[Object]) -> list[Object]:
 
 
 def ports_of(service: Object, pod: Object) -> PortSet:
-    """Resolve the Service's target ports for a pod. Names that the pod lacks are omitted."""
+    """Resolve the Service's target ports for a pod, omitting named ports that the pod lacks."""
     result = []
     for port in service["spec"].get("ports") or ():
         number = _target(port, pod)

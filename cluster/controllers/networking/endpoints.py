@@ -87,9 +87,10 @@ def wanted(service: Object, members: Sequence[Object]) -> Object:
 
 
 def truncate(subsets: list[Object]) -> bool:
-    """Truncate to 1,000 addresses in place, like upstream's truncateEndpoints.
+    """Truncate the subsets to 1,000 addresses in place, like upstream's truncateEndpoints.
 
-    Ready addresses come first, and each subset keeps its share. Returns whether any were dropped.
+    Ready addresses have priority, and subsets shrink proportionally. Returns whether any address
+    was dropped.
     """
     counts = {part: [len(subset.get(part) or ()) for subset in subsets] for part in PARTS}
     ready, waiting = (sum(counts[part]) for part in PARTS)
@@ -124,7 +125,7 @@ def _subset(service: Object, ports: addresses.PortSet, members: Sequence[Object]
 
 
 def _address(service: Object, pod: Object) -> Object:
-    """Return a pod's address in the Service's primary family. EndpointSlices have all."""
+    """Build a pod's Endpoints address, which uses only the Service's primary IP family."""
     ip = ip_families.of_pod(pod, addresses.families(service)[0])
     address: Object = {"ip": ip, "hostname": addresses.hostname(service, pod)}
     address |= {"nodeName": pods.node_name(pod), "targetRef": addresses.target_ref(pod)}

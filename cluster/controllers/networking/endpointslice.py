@@ -118,7 +118,7 @@ def _of_family(
 def _chunks(
     names: Sequence[str], group: Sequence[Object], current: Mapping[str, Object]
 ) -> list[list[Object]]:
-    """Distribute pods over the slices."""
+    """Distribute pods over the slices, keeping each pod in its current slice where possible."""
     waiting = {pod["metadata"]["uid"]: pod for pod in group}
     chunks: list[list[Object]] = [[] for _ in names]
     for name, chunk in zip(names, chunks, strict=True):

@@ -23,7 +23,10 @@ MAX_PER_SUBSET = 1000
 
 
 class EndpointSliceMirroring(Controller):
-    """The mirroring controller. Its keys are those of the Endpoints and their Services."""
+    """Mirrors Endpoints to EndpointSlices.
+
+    Its queue keys are the namespace and name of a Service.
+    """
 
     name = "endpointslice-mirroring"
     account = "endpointslicemirroring-controller"
@@ -45,7 +48,7 @@ class EndpointSliceMirroring(Controller):
 
 
 def mirrored(endpoints: Object, service: Object) -> list[Object]:
-    """Return the slices for these Endpoints, or none if they must not be mirrored."""
+    """Return the EndpointSlices for an Endpoints object, or an empty list if it is not mirrored."""
     labels = endpoints["metadata"].get("labels") or {}
     annotations = endpoints["metadata"].get("annotations") or {}
     skipped = labels.get(SKIP_MIRROR) == "true" or LEADER in annotations
@@ -65,7 +68,10 @@ def mirrored(endpoints: Object, service: Object) -> list[Object]:
 
 
 def _endpoints_of(subset: Object, family: str) -> list[Object]:
-    """Convert a subset's addresses, ready ones first so that truncation keeps them."""
+    """Convert a subset's addresses to endpoints.
+
+    Ready ones come first, so truncation keeps them.
+    """
     both = [(each, True) for each in subset.get("addresses") or ()]
     both += [(each, False) for each in subset.get("notReadyAddresses") or ()]
     chosen = [pair for pair in both[:MAX_PER_SUBSET] if _family(pair[0]["ip"]) == family]

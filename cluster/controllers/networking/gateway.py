@@ -21,7 +21,9 @@ _KEY = "all Gateways"
 
 
 class GatewayController(Controller):
-    """Uses a single key, because a route can belong to several Gateways."""
+    """Reconciles all Gateway API objects under one key, because a route can have several
+    Gateways.
+    """
 
     name = "gateway"
     account = "gateway-controller"
@@ -53,7 +55,7 @@ class GatewayController(Controller):
         return None
 
     async def _tell(self, world: Snapshot) -> None:
-        """Write every status that has changed."""
+        """Write the status of each Gateway API object whose status has changed."""
         found, now_s = attach(world), self.clock.wall()
         writes = [(CLASSES, c, statuses.of_class(c, now_s)) for c in filter(is_ours, world.classes)]
         for each in world.own_gateways:

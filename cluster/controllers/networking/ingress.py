@@ -1,6 +1,6 @@
-"""Reports the addresses and the problems of Ingresses of raykube's class.
+"""Reports addresses and errors for the Ingresses that use raykube's IngressClass.
 
-The nodes serve the traffic (`cluster.ingress`).
+The traffic is served by the nodes (see `cluster.ingress`).
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class IngressController(Controller):
         return [*self._ingresses.keys()]
 
     def _beside(self, changed: Object) -> Iterable[str]:
-        """Yield the Ingresses in the namespace of a changed object."""
+        """Yield the keys of the Ingresses in the namespace of a changed object."""
         return map(meta.key, self._ingresses.by_index("namespace", meta.namespace(changed)))
 
     def _of_service(self, service: Object) -> Iterable[str]:
@@ -107,7 +107,10 @@ def _addresses(ingress: Object) -> list[Object]:
 
 
 def _failing_ports(report: Report) -> list[Object]:
-    """The addresses stay, because other nodes may serve the Ingress."""
+    """Return the port statuses that report a node's failure to serve an Ingress.
+
+    The Ingress keeps its addresses, because other nodes may still serve it.
+    """
     entries = [ingresses.HTTPS] if report.secrets else ingresses.ENTRIES
     error = f"raykube.dev/{report.reason}"
     return [{"port": each.port, "protocol": "TCP", "error": error} for each in entries]

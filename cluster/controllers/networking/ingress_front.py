@@ -1,7 +1,7 @@
-"""Manages raykube's IngressClass and the Services in front of Ingresses and Gateways.
+"""Manages raykube's IngressClass and the Services that expose Ingresses and Gateways.
 
-Such a Service exists only while there is something to serve. Each serving node has one
-EndpointSlice in it (`cluster.ingress.registration`), and unready nodes get no traffic.
+Each Service exists only while it has an Ingress or Gateway to serve. Every serving node registers
+one EndpointSlice for it (see `cluster.ingress.registration`), and unready nodes get no traffic.
 """
 
 from __future__ import annotations

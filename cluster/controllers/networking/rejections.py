@@ -1,4 +1,4 @@
-"""Gives controllers the nodes' reports about objects that cannot be programmed."""
+"""Reads the nodes' reports about objects that they failed to program, for use by controllers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ class NodeRejections:
         return rejection_reports.about(self._config_maps.get(self._key), obj)
 
     def keys(self, config_map: Object, *kinds: str) -> list[str]:
-        """Return the keys of the objects of these kinds that a changed ConfigMap reports."""
+        """Return the keys of the objects that are listed in a changed rejection report
+        ConfigMap.
+        """
         if meta.key(config_map) != self._key:
             return []
         reports = rejection_reports.read(config_map).values()

@@ -31,7 +31,7 @@ class ServiceCidrController(Controller):
         return [Watch(CIDRS, self._overlapping), Watch(ADDRESSES, self._around)]
 
     def _overlapping(self, cidr: Object) -> Iterable[str]:
-        """Yield the key of a ServiceCIDR and of those that overlap it."""
+        """Yield the keys of a ServiceCIDR and of all ServiceCIDRs that overlap it."""
         mine = networks(cidr)
         for other in self.informers.of(CIDRS).list():
             if any(_overlap(net, own) for net in networks(other) for own in mine):

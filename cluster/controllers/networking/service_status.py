@@ -1,4 +1,4 @@
-"""Gives a Service a condition while some node cannot program it. Other Services have none."""
+"""Sets a status condition on a Service while any node fails to program it."""
 
 from __future__ import annotations
 

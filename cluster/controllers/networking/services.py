@@ -11,7 +11,7 @@ from cluster.machinery.meta import Object
 
 
 class ServiceController(Controller):
-    """Base class of controllers whose keys are Services."""
+    """The base class of controllers that reconcile Services."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

@@ -38,7 +38,7 @@ def name(owner: Object, text: str) -> str:
 
 
 async def replace(client: Client, wanted: Sequence[Object], current: Iterable[Object]) -> None:
-    """Create, update and delete slices until a Service has the desired ones."""
+    """Create, update and delete EndpointSlices so that `current` matches `wanted`."""
     left = {item["metadata"]["name"]: item for item in current}
     for new in wanted:
         await _write(client, new, left.pop(new["metadata"]["name"], None))

@@ -1,6 +1,7 @@
-"""Zone hints for `topology-mode: Auto`, which assigns endpoints in proportion to CPU. Pure.
+"""Computes zone hints for `topology-mode: Auto`, in proportion to each zone's CPU.
 
-As upstream, an endpoint serves its own zone unless another zone would have too few.
+As in upstream, an endpoint serves its own zone unless another zone would have too few endpoints.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ _CONTROL_PLANE = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes
 
 
 class NoHints(Exception):
-    """The reason why no hints can be given, so that all zones use all endpoints."""
+    """Zone hints cannot be assigned, so all zones use all endpoints.
+
+    The message gives the reason.
+    """
 
 
 def is_auto(service: Object) -> bool:
@@ -64,12 +68,16 @@ def _wanted(zones: Sequence[str], share: Mapping[str, float]) -> dict[str, float
     even = {zone: part * len(zones) for zone, part in share.items()}
     least = {zone: ceil(count * _LEAST) for zone, count in even.items()}
     if sum(least.values()) > len(zones):
-        raise NoHints(f"for {len(share)} zones there are too few endpoints ({len(zones)})")
+        raise NoHints(f"too few endpoints ({len(zones)}) for {len(share)} zones")
     return {zone: max(count, least[zone]) for zone, count in even.items()}
 
 
 def _moves(surplus: dict[str, float]) -> Iterator[tuple[str, str]]:
-    """Yield moves from the largest surplus to the largest deficit while they improve balance."""
+    """Yield (from, to) zone pairs that move endpoints from the largest surplus to the largest
+    deficit.
+
+    Stops when another move would not improve the balance.
+    """
     while True:
         giver, taker = max(surplus, key=surplus.__getitem__), min(surplus, key=surplus.__getitem__)
         more, less = surplus[giver], -surplus[taker]

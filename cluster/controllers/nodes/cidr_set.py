@@ -1,4 +1,4 @@
-"""Divides a network into subnets of equal size and allocates them. Pure."""
+"""Divides a network into subnets of equal size, and allocates them. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ class CidrSet:
     """Allocates subnets round-robin, so that a released subnet is reused as late as possible."""
 
     def __init__(self, network: Network, mask: int) -> None:
-        """Raises ValueError if the mask does not fit the network."""
+        """Create an allocator of /`mask` subnets.
+
+        Raises ValueError if the mask does not fit the network.
+        """
         bits = mask - network.prefixlen
         if not 0 <= bits <= MAX_BITS or mask > network.max_prefixlen:
             raise ValueError(
@@ -42,7 +45,10 @@ class CidrSet:
         return ipaddress.ip_network((start, self.mask))
 
     def occupy(self, other: Network) -> None:
-        """Mark all subnets that overlap a network as used. It may have any size or position."""
+        """Mark every subnet that overlaps the network `other` as used.
+
+        `other` may have any size.
+        """
         for index in self._parts(other):
             self._taken[index] += 1
 

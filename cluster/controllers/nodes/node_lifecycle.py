@@ -32,7 +32,10 @@ class _Sign:
 
 
 class NodeLifecycleController(Controller):
-    """`config["node_grace_s"]` corresponds to upstream's --node-monitor-grace-period."""
+    """Marks nodes that stop sending heartbeats as unreachable, and taints them.
+
+    `config["node_grace_s"]` corresponds to upstream's --node-monitor-grace-period.
+    """
 
     name = "node-lifecycle"
     account = "node-controller"
@@ -84,8 +87,9 @@ class NodeLifecycleController(Controller):
         return Result(min(left_s, LOOK_AGAIN_S) if left_s > 0 else LOOK_AGAIN_S)
 
     def _silent_s(self, node: Object, lease: Object | None) -> float:
-        """Return the time since the last heartbeat. Remote timestamps are only checked for
-        change.
+        """Return the time since a node's last heartbeat, measured on the local clock.
+
+        The node's own timestamps are only checked for changes, so clock skew has no effect.
         """
         name = node["metadata"]["name"]
         renewed = str(((lease or {}).get("spec") or {}).get("renewTime") or "")

@@ -1,7 +1,8 @@
-"""Rate limits for evicting pods from unready nodes, per zone. Pure.
+"""Per-zone rate limits for evicting pods from unready nodes.
 
-When many nodes are unreachable at once, a network failure is more likely than node failures.
-Evicted pods might then still be running, and would have no other node to run on.
+When many nodes are unreachable at the same time, a network failure is more likely than node
+failures. Evicted pods might then still be running, and would have no other node to run on.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def nodes_per_s(ready: int, not_ready: int) -> float:
 
 
 class Evictions:
-    """Grants evictions one node at a time."""
+    """Rate-limits evictions by allowing them for one node at a time."""
 
     def __init__(self) -> None:
         self._counted_s = float("-inf")
@@ -56,7 +57,9 @@ class Evictions:
 
     @property
     def stopped(self) -> bool:
-        """Whether no node is ready, which points to a problem with the control plane."""
+        """Whether evictions are suspended because no node is ready, which suggests a control plane
+        fault.
+        """
         return not self._ready
 
     def grant(self, node: Object, now_s: float) -> bool:

@@ -1,4 +1,4 @@
-"""Evicts pods that do not tolerate a NoExecute taint of their node, or no longer do."""
+"""Evicts pods that do not tolerate a NoExecute taint on their node, or whose toleration expired."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from cluster.machinery.status import ApiError
 
 
 class TaintEvictionController(Controller):
-    """If set, `config["eviction_toleration_s"]` caps how long pods tolerate a dead node."""
+    """Evicts pods from nodes with NoExecute taints.
+
+    If `config["eviction_toleration_s"]` is set, it limits how long pods tolerate a dead node.
+    """
 
     name = "taint-eviction"
     account = "node-controller"
@@ -60,7 +63,9 @@ class TaintEvictionController(Controller):
         return taints.evict_at_s(pod, present, seen_s, self._limit_s)
 
     async def _is_due(self, pod: Object, seen_s: float) -> bool:
-        """Confirm with the API server, because the cache may have missed the node's recovery."""
+        """Check with the API server that an eviction is due, in case the cache missed a node's
+        recovery.
+        """
         node = await self.informers.ask("nodes", pods.node_name(pod)) or {}
         present = (node.get("spec") or {}).get("taints") or []
         due_s = taints.evict_at_s(pod, present, seen_s, self._limit_s)
@@ -68,7 +73,7 @@ class TaintEvictionController(Controller):
 
 
 async def evict(controller: Controller, pod: Object, event: str, manager: str) -> None:
-    """Delete a pod because of a taint. `manager` is named in the pod's condition."""
+    """Delete a pod because of a taint. `manager` is the controller name for the pod's condition."""
     metadata, text = pod["metadata"], f"Marking for deletion Pod {meta.key(pod)}"
     controller.events.event(pod, "Normal", event, text)
     reason = f"DeletionBy{manager.title().replace(' ', '')}"

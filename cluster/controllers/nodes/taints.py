@@ -1,4 +1,7 @@
-"""Derives taints from node conditions, and computes how long a pod tolerates them. Pure."""
+"""Derives taints from node conditions, and computes how long a pod tolerates them.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,11 @@ _EVICTING = {NOT_READY, UNREACHABLE}
 
 
 def wanted(node: Object, now_s: float, evicting: bool) -> list[Object]:
-    """Return a node's taints with the condition-based ones updated, keeping their timestamps.
+    """Return a node's taints, updated to match its conditions.
 
-    `evicting` says whether an unready node gets NoExecute taints.
+    Existing taints keep their timestamps.
+
+    An unready node gets NoExecute taints only if `evicting` is true.
     """
     spec = node.get("spec") or {}
     current = spec.get("taints") or []
@@ -65,10 +70,10 @@ def _is_ours(taint: Object) -> bool:
 def evict_at_s(
     pod: Object, taints: Sequence[Object], seen_s: float, limit_s: float | None
 ) -> float | None:
-    """Return when a pod must be evicted from a node with these taints, or None for never.
+    """Return the time at which a pod must be evicted from a node with these taints, or None.
 
-    `seen_s` is used for taints without `timeAdded`, such as those from kubectl. `limit_s` caps how
-    long not-ready and unreachable nodes are tolerated.
+    `seen_s` is the start time for taints without `timeAdded`, such as those added by kubectl.
+    `limit_s` limits how long not-ready and unreachable nodes are tolerated.
     """
     times = []
     for taint in taints:

@@ -1,4 +1,6 @@
-"""Type-checks the expressions of ValidatingAdmissionPolicies and reports in their status."""
+"""Type-checks the expressions of ValidatingAdmissionPolicies, and writes warnings to their
+status.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
 class AdmissionPolicyStatus(Controller):
-    """Checks a policy again when it changes and when the served kinds change."""
+    """Type-checks a policy whenever the policy or the set of served kinds changes."""
 
     name = "validatingadmissionpolicy-status"
     account = "validatingadmissionpolicy-status-controller"

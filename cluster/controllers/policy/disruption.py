@@ -104,7 +104,7 @@ class DisruptionController(Controller):
         return None
 
     async def _custom(self, mine: Sequence[Object]) -> dict[str, Object | None]:
-        """Return the Scale of each pod controller of another kind, by UID.
+        """Return the Scale objects of the pods' controllers that have no informer here, by UID.
 
         Raises ApiError for a kind without a scale subresource.
         """
@@ -141,15 +141,17 @@ def _resource_of(reference: Object) -> str | None:
 
 
 def _names(error: ApiError, reference: Object) -> bool:
-    """Whether a 404 is about this object, and not about its kind or the scale subresource."""
+    """Whether a 404 means that this object is missing, rather than its kind or scale
+    subresource.
+    """
     details = error.status.get("details") or {}
     return error.code == 404 and details.get("name") == reference["name"]
 
 
 def stale_in_s(pod: Object, now_s: float) -> float | None:
-    """Return the time until a pod's DisruptionTarget condition is stale, or None.
+    """Return the time until a pod's DisruptionTarget condition becomes stale, or None.
 
-    A termination by the kubelet may take any time and never becomes stale.
+    A condition with the reason TerminationByKubelet never becomes stale.
     """
     told = meta.condition(pod, "DisruptionTarget") or {}
     if told.get("status") != "True" or told.get("reason") == "TerminationByKubelet":
@@ -200,7 +202,9 @@ def expected_scale(mine: Iterable[Object], find: Find) -> int:
 
 
 def expected(budget: Object, mine: Sequence[Object], find: Find) -> tuple[int, int]:
-    """Return the expected number of pods and the desired number of healthy pods, as upstream."""
+    """Return the expected number of pods and the desired number of healthy pods, as upstream
+    does.
+    """
     spec = budget["spec"]
     if spec.get("maxUnavailable") is not None:
         total = expected_scale(mine, find)
@@ -229,7 +233,10 @@ def disrupted(
 def status_of(
     budget: Object, mine: Sequence[Object], find: Find, now_s: float
 ) -> tuple[Object, float | None]:
-    """Return the status and the delay before the next sync. Raises LookupError."""
+    """Compute a PodDisruptionBudget's status, and the delay before its next sync.
+
+    Raises LookupError.
+    """
     kept, again_s = disrupted(budget, mine, now_s)
     total, needed = expected(budget, mine, find)
     healthy = sum(

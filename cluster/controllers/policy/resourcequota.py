@@ -1,6 +1,7 @@
-"""The ResourceQuota controller. It recomputes usage, for example after deletions.
+"""The ResourceQuota controller, which recomputes quota usage.
 
-The API server charges quotas at admission. This controller corrects what admission cannot see.
+The API server increases usage at admission. This controller corrects it for changes that admission
+does not see, such as deletions.
 """
 
 from __future__ import annotations
@@ -52,7 +53,10 @@ class ResourceQuotaController(Controller):
         return Result(OTHERS_S if others else RESYNC_S)
 
     async def _others(self, hard: Iterable[str]) -> list[Resource]:
-        """Discover the counted custom and aggregated resources. Missing ones keep their usage."""
+        """Discover the custom and aggregated resources that a quota counts.
+
+        Resources that are not found keep their previous usage.
+        """
         names = unknown(hard)
         if not names:
             return []
@@ -62,10 +66,10 @@ class ResourceQuotaController(Controller):
         ]
 
     async def _repair(self, found: Object, counted: Sequence[Resource]) -> None:
-        """Recount from the API server and write the result if the quota has not changed.
+        """Recount usage from the API server, and write it if the quota has not changed since.
 
-        Every counted write also updates the quota. The caches may be older than that, and writing
-        their counts would admit more than the limit.
+        Admission updates the quota on every counted write. The caches may lag behind those updates,
+        and writing counts from the caches would let the namespace exceed its limit.
         """
         namespace = meta.namespace(found)
         lists = [(await self.client.list(kind, namespace))["items"] for kind in counted]
@@ -112,7 +116,7 @@ def status_of(
     objects: Callable[[Resource, str], Iterable[Object]],
     classes: Mapping[str, str] = MappingProxyType({}),
 ) -> Object:
-    """Return the quota's limits and usage. Resources that are not counted keep their usage.
+    """Compute a quota's status. Resources that are not in `counted` keep their previous usage.
 
     `classes` maps each DeviceClass to its extended resource.
     """

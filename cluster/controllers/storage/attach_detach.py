@@ -1,9 +1,9 @@
 """The attach/detach controller. It keeps a VolumeAttachment for each volume a node's pods need.
 
-This controller decides what to attach where, and the volume's CSI driver attaches it. A volume is
-detached once it leaves the node's `status.volumesInUse`. It is force-detached immediately if the
-node is deleted or out of service, and after `force_detach_s` if the node is unresponsive, like
-upstream's maxWaitForUnmountDuration.
+This controller decides which volume to attach to which node, and the volume's CSI driver performs
+the attachment. A volume is detached once it is no longer in the node's `status.volumesInUse`. It is
+force-detached immediately if the node is deleted or out of service. If the node is unresponsive, it
+is force-detached after `force_detach_s`, like upstream's maxWaitForUnmountDuration.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Attachable:
 
 
 class AttachDetach(Controller):
-    """The attach/detach controller. Its keys are node names."""
+    """The attach/detach controller. Its work queue is keyed by node name."""
 
     name = "persistentvolume-attach-detach"
     account = "attachdetach-controller"
@@ -190,7 +190,10 @@ class AttachDetach(Controller):
         return csi_names.unique_name(str(csi.get("driver")), str(csi.get("volumeHandle")))
 
     async def _report(self, node: Object, kept: Iterable[Object]) -> None:
-        """Update `volumesAttached`. A volume leaves that list before it is detached."""
+        """Update a node's `status.volumesAttached`.
+
+        A volume is removed from it before being detached.
+        """
         names = sorted(
             self._unique_name(attachment)
             for attachment in kept

@@ -23,7 +23,10 @@ _WAIT_S = 2.0
 
 
 class CsiAttacher(Controller):
-    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
+    """Reconciles VolumeAttachments by calling CSI drivers.
+
+    It is enabled by `config["csi_folder"]`, the directory that contains the drivers' sockets.
+    """
 
     name = "csi-attacher"
     account = "csi-controller"
@@ -152,7 +155,9 @@ class CsiAttacher(Controller):
         return json.loads(noted) if noted else None
 
     async def _say(self, attachment: Object, field: str, message: str, code: int = 0) -> None:
-        """Record an error unless it is unchanged, since each status write triggers a retry."""
+        """Write an error to the attachment's status only if it changed, since each write causes a
+        retry.
+        """
         status = attachment.get("status") or {"attached": False}
         if (status.get(field) or {}).get("message") != message:
             told: Object = {"message": message, "time": meta.format_time(self.clock.wall())}

@@ -27,7 +27,7 @@ _POLL_S = 60.0
 
 
 class CsiCapacity(Controller):
-    """The capacity controller. Its keys are StorageClass names."""
+    """Maintains CSIStorageCapacity objects. Its work queue is keyed by StorageClass name."""
 
     name = "csi-capacity"
     account = "csi-controller"

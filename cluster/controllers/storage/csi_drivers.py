@@ -1,7 +1,7 @@
-"""The CSI drivers that this manager can reach, each through `NAME.sock` in one directory.
+"""Finds and connects to CSI drivers, each of which has a socket `NAME.sock` in one directory.
 
-A driver's controller service runs on the manager's host and puts its socket in that directory. The
-manager plays the role of upstream's sidecar containers.
+A driver's controller service runs on the controller manager's host and creates the socket. The
+controller manager takes the place of upstream's sidecar containers.
 """
 
 from __future__ import annotations
@@ -55,7 +55,9 @@ class CsiDrivers:
             await self._meet(new)
 
     async def _meet(self, new: set[Socket]) -> None:
-        """Connect to new sockets. gRPC is imported here because most clusters have no driver."""
+        """Connect to newly found driver sockets. gRPC is imported lazily, as most clusters have no
+        driver.
+        """
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError, Driver
 
@@ -106,7 +108,7 @@ def about_claim(volume: str, claim: Object) -> dict[str, str]:
 
 
 def marks_of_claim(volume: str, claim: Object) -> dict[str, str]:
-    """Return the values of the ${NAME} variables in a class's Secret references."""
+    """Return the values for the `${...}` variables in a StorageClass's Secret references."""
     metadata = claim["metadata"]
     notes = metadata.get("annotations") or {}
     return {
@@ -138,7 +140,9 @@ def marks_of_snapshot(content: Object) -> dict[str, str]:
 
 
 def secret_ref(parameters: dict[str, str], use: str, marks: Mapping[str, str]) -> Object | None:
-    """Return the Secret reference that a class gives for `use`, such as `node-stage`."""
+    """Return the Secret reference in a class's parameters for an operation, such as
+    `node-stage`.
+    """
     name = parameters.get(f"{_PREFIX}{use}-secret-name")
     namespace = parameters.get(f"{_PREFIX}{use}-secret-namespace")
     if not name or not namespace:

@@ -21,7 +21,10 @@ _RETRY_S, _INFEASIBLE_RETRY_S = 5.0, 300.0
 
 
 class CsiModifier(Controller):
-    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
+    """Applies VolumeAttributesClass changes by calling CSI drivers.
+
+    It is enabled by `config["csi_folder"]`, the directory that contains the drivers' sockets.
+    """
 
     name = "csi-modifier"
     account = "csi-controller"
@@ -143,7 +146,9 @@ class CsiModifier(Controller):
 
 
 def target_of(claim: Object) -> str:
-    """Return the class that still has to be applied to the volume, or ""."""
+    """Return the name of the VolumeAttributesClass that is still to be applied to a claim, or
+    "".
+    """
     wanted = claim["spec"].get("volumeAttributesClassName") or ""
     status = claim.get("status") or {}
     reached = wanted == (status.get("currentVolumeAttributesClassName") or "")

@@ -37,7 +37,10 @@ _RESCHEDULED = ("RESOURCE_EXHAUSTED",)
 
 
 class CsiProvisioner(Provisioner):
-    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
+    """Provisions and deletes volumes by calling CSI drivers.
+
+    It is enabled by `config["csi_folder"]`, the directory that contains the drivers' sockets.
+    """
 
     name = "csi-provisioner"
     account = "csi-controller"
@@ -52,7 +55,10 @@ class CsiProvisioner(Provisioner):
         return [*super().watches(), *(Watch(kind, lambda _: ()) for kind in (CSI_NODES, "nodes"))]
 
     def serves(self, driver: str) -> bool:
-        """Whether the name can be a CSI driver's. Unknown drivers fail at provisioning."""
+        """Whether `driver` is a possible CSI driver name.
+
+        A missing driver causes an error later.
+        """
         return bool(driver) and "/" not in driver
 
     async def is_here(self, driver: str) -> bool:
@@ -129,7 +135,11 @@ class CsiProvisioner(Provisioner):
         return found.get("parameters") or {}
 
     async def _topology(self, driver: str, node: str, storage_class: Object, volume: str) -> Any:
-        """Return the topology of the selected node, else the class's, else every segment."""
+        """Return the topology requirement for a new volume.
+
+        It comes from the selected node if there is one, or else from the StorageClass. Without
+        either, all of the driver's segments are allowed.
+        """
         from cluster.csi import csi_pb2
 
         if node:
@@ -184,12 +194,10 @@ async def content_source(client: Client, claim: Object) -> Any:
         other = await client.get("persistentvolumeclaims", name, namespace)
         volume = other["spec"].get("volumeName")
         if (other.get("status") or {}).get("phase") != "Bound":
-            raise ProvisioningError(
-                f"claim {name}, which is to be cloned, is not bound", after_s=2.0
-            )
+            raise ProvisioningError(f"the source claim {name} is not bound", after_s=2.0)
         spec = (await client.get("persistentvolumes", volume))["spec"]
         if "csi" not in spec:
-            raise ProvisioningError(f"claim {name}, which is to be cloned, has no CSI volume")
+            raise ProvisioningError(f"the source claim {name} has no CSI volume")
         found.volume.volume_id = spec["csi"]["volumeHandle"]
         return found
     if source["kind"] == "VolumeSnapshot" and source.get("apiGroup") == _SNAPSHOT_GROUP:
@@ -245,7 +253,7 @@ def _secrets(parameters: dict[str, str], marks: dict[str, str]) -> Object:
 
 
 def _size(made: str, asked: str) -> str:
-    """Return the volume's size, in the claim's notation if it is equal."""
+    """Return the provisioned size, using the claim's notation if it equals the requested size."""
     return asked if quantity.parse(made) == quantity.parse(asked) else made
 
 

@@ -11,7 +11,10 @@ from cluster.machinery.meta import Object
 
 
 class CsiResizer(VolumeExpander):
-    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
+    """Expands volumes by calling CSI drivers.
+
+    It is enabled by `config["csi_folder"]`, the directory that contains the drivers' sockets.
+    """
 
     name = "csi-resizer"
     account = "csi-controller"

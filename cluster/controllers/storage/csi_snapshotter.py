@@ -40,7 +40,10 @@ class Problem(Exception):
 
 
 class CsiSnapshotter(Controller):
-    """The snapshot controller. Its keys are snapshot keys and "content:NAME"."""
+    """The snapshot controller.
+
+    Its queue holds VolumeSnapshot keys, and "content:NAME" for contents.
+    """
 
     name = "csi-snapshotter"
     account = "csi-controller"
@@ -121,13 +124,15 @@ class CsiSnapshotter(Controller):
         reference = content["spec"]["volumeSnapshotRef"]
         metadata = snapshot["metadata"]
         if (reference["namespace"], reference["name"]) != (metadata["namespace"], metadata["name"]):
-            raise Problem(f"VolumeSnapshotContent {name} is of another snapshot")
+            raise Problem(f"VolumeSnapshotContent {name} belongs to another snapshot")
         if not reference.get("uid"):
             new = copy.deepcopy(content)
             new["spec"]["volumeSnapshotRef"]["uid"] = metadata["uid"]
             await self.client.update(CONTENTS, new)
         elif reference["uid"] != metadata["uid"]:
-            raise Problem(f"VolumeSnapshotContent {name} is of an earlier snapshot of this name")
+            raise Problem(
+                f"VolumeSnapshotContent {name} belongs to an earlier snapshot of this name"
+            )
         await self._tell(snapshot, content)
 
     async def _tell(self, snapshot: Object, content: Object) -> None:
@@ -189,7 +194,7 @@ class CsiSnapshotter(Controller):
             raise Problem(f"claim {name} is not bound")
         volume = await self.client.find("persistentvolumes", claim["spec"]["volumeName"])
         if volume is None or "csi" not in volume["spec"]:
-            raise Problem(f"the volume of claim {name} is not of a CSI driver")
+            raise Problem(f"the volume of claim {name} is not a CSI volume")
         return volume
 
     async def _class(self, name: str, driver: str) -> Object:
@@ -213,7 +218,7 @@ class CsiSnapshotter(Controller):
         return chosen[0]
 
     async def _end(self, snapshot: Object) -> Result | None:
-        """Finalize a snapshot. Content with the Delete policy is deleted first."""
+        """Finalize a deleted VolumeSnapshot, first deleting its content if the policy is Delete."""
         if BOUND not in meta.finalizers(snapshot):
             return None
         name = (snapshot.get("status") or {}).get("boundVolumeSnapshotContentName")

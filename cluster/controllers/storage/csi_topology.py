@@ -1,4 +1,7 @@
-"""Computes the topology segments in which a CSI driver may create a volume. Pure."""
+"""Computes the topology segments in which a CSI driver may create a volume.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ def of_nodes(
 
 
 def allowed(storage_class: Object) -> set[Segments]:
-    """Return the segments in a class's allowedTopologies. Terms and values are alternatives."""
+    """Return every topology segment that a StorageClass's allowedTopologies permits."""
     found = set()
     for term in storage_class.get("allowedTopologies") or ():
         expressions = term.get("matchLabelExpressions") or ()
@@ -39,7 +42,10 @@ def allowed(storage_class: Object) -> set[Segments]:
 
 
 def in_turn(parts: Iterable[Segments], volume: str) -> Sequence[Mapping[str, str]]:
-    """Order segments by preference, rotated by volume name so that retries are stable."""
+    """Order segments by preference for a volume.
+
+    The order is rotated by a hash of the volume's name, so it is the same for every retry.
+    """
     ordered = [dict(sorted(part)) for part in sorted(parts, key=sorted)]
     start = zlib.crc32(volume.encode()) % len(ordered) if ordered else 0
     return [*ordered[start:], *ordered[:start]]

@@ -48,7 +48,9 @@ class EphemeralVolumeController(Controller):
             raise
 
     def _refuse(self, pod: Object, claim: Object) -> None:
-        """Report that the claim's name is taken. The pod must not get another owner's data."""
+        """Report that an existing claim is not owned by the pod, which therefore must not use
+        it.
+        """
         name = claim["metadata"]["name"]
         message = f"PVC {name} was not created for pod {meta.key(pod)} (pod is not owner)"
         self.events.event(pod, "Warning", "FailedCreate", message)

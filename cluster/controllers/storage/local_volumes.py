@@ -1,7 +1,7 @@
 """The built-in provisioner `raykube.io/local`, for volumes on the disks of nodes.
 
-This controller chooses the node. That node's kubelet creates and removes the volume and lists it on
-the Node object (`machinery.local_volumes`). Deleting a node also loses its volumes.
+This controller chooses the node. That node's kubelet creates and removes the volume, and lists it
+on the Node object (see `machinery.local_volumes`). If a node is deleted, its volumes are lost.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class LocalVolumeProvisioner(Provisioner):
         return driver == local_volumes.PROVISIONER
 
     def _keys_of_node(self, node: Object) -> Iterable[str]:
-        """Yield the volumes that the node may have removed."""
+        """Yield the keys of the volumes that a node may have removed."""
         released = local_volumes.names_in(node, local_volumes.RELEASED)
         ending = [
             meta.name(volume)
@@ -82,10 +82,10 @@ class LocalVolumeProvisioner(Provisioner):
         modes = set(claim["spec"].get("accessModes") or ())
         if not modes <= _SINGLE_NODE:
             text = ", ".join(sorted(modes - _SINGLE_NODE))
-            hint = "name a class that nodes share, for instance one with provisioner raykube.io/nfs"
+            hint = "use a class with shared storage, such as one with provisioner raykube.io/nfs"
             raise _never(f"volumes of one node cannot be {text}: {hint}")
         if claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef"):
-            raise _never("volumes of this class start out empty: no dataSource")
+            raise _never("volumes of this class do not support a dataSource")
         if claim["spec"].get("selector"):
             raise _never("a claim with a selector is not provisioned")
         chosen = self._node(claim, storage_class, node)
@@ -100,7 +100,9 @@ class LocalVolumeProvisioner(Provisioner):
         return ProvisionedVolume({"csi": csi}, size, {"required": {"nodeSelectorTerms": terms}})
 
     def _node(self, claim: Object, storage_class: Object, name: str) -> Object:
-        """Return the scheduler's node or, with immediate binding, pick a schedulable node."""
+        """Return the node selected by the scheduler or, with immediate binding, choose a
+        schedulable one.
+        """
         nodes = self.informers.of("nodes")
         if name:
             node = nodes.get(name)
@@ -116,7 +118,9 @@ class LocalVolumeProvisioner(Provisioner):
         return max(found, key=lambda n: _rank(uid, meta.name(n)))
 
     async def unmake(self, volume: Object) -> bool:
-        """Ask the volume's node to remove it. Return True once the node reports that it has."""
+        """Ask the volume's node to delete it, and return True once the node reports the
+        deletion.
+        """
         handle, hostname = local_volumes.handle_of(volume), local_volumes.node_of(volume)
         page = await self.client.list(
             "nodes", label_selector=f"{local_volumes.HOSTNAME}={hostname}"
@@ -140,7 +144,10 @@ class LocalVolumeProvisioner(Provisioner):
 
 
 def _never(reason: str) -> ProvisioningError:
-    """Return an error that no node can fix. The scheduler reports it on the pod."""
+    """Return a provisioning error that would occur on every node.
+
+    The scheduler reports it on the pod.
+    """
     return ProvisioningError(reason, reschedule=True, after_s=300.0)
 
 
@@ -150,7 +157,9 @@ def _hostname(node: Object) -> str:
 
 
 def _rank(uid: str, node: str) -> bytes:
-    """Rank a node for a claim. Claims spread over nodes, and retries pick the same node."""
+    """Return a hash that ranks a node for a claim, so that claims spread out and retries are
+    stable.
+    """
     return hashlib.sha256(f"{uid}/{node}".encode()).digest()
 
 

@@ -55,7 +55,9 @@ class NfsVolumeProvisioner(Provisioner):
         return ProvisionedVolume({"nfs": source}, spec["resources"]["requests"]["storage"])
 
     async def unmake(self, volume: Object) -> bool:
-        """Remove a volume's directory, but only if its path is still the one that `make` chose."""
+        """Remove a volume's directory, but only if its path is still the one that `make`
+        created.
+        """
         source, name = volume["spec"]["nfs"], volume["metadata"]["name"]
         share, folder = os.path.split(source["path"])
         if folder != name:

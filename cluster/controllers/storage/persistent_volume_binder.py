@@ -1,8 +1,8 @@
 """Binds PersistentVolumeClaims to PersistentVolumes, and releases volumes.
 
-The volume's claimRef is written first and is authoritative. All other writes follow from it, so the
-next reconciliation repairs a crash between two writes. Provisioners create the volumes, based on
-annotations that this controller adds to the claim.
+The volume's claimRef is written first and is authoritative. All other writes are derived from it,
+so the next reconciliation recovers from a crash between two writes. Provisioners create volumes
+based on the annotations that this controller adds to the claim.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ OLD_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 
 
 class PersistentVolumeBinder(Controller):
-    """The volume binder. Its keys are claim keys and "volume:NAME".
+    """The volume binder. Its queue holds claim keys, and "volume:NAME" for volumes.
 
-    A single worker prevents two claims from racing for a volume within this process. Between
-    processes, the volume's resource version decides.
+    It uses a single worker, so that two claims cannot race for a volume within this process. Races
+    between processes are resolved by the volume's resource version.
     """
 
     name = "persistentvolume-binder"
@@ -53,7 +53,7 @@ class PersistentVolumeBinder(Controller):
         return [meta.key(claim), *([f"volume:{volume}"] if volume else [])]
 
     def _keys_of_volume(self, volume: Object) -> list[str]:
-        """Return a volume's key and its claim's, or those of all pending claims if it is
+        """Return the keys of a volume and its claim, or of all pending claims if the volume is
         unbound.
         """
         keys = [f"volume:{meta.name(volume)}"]
@@ -133,7 +133,9 @@ class PersistentVolumeBinder(Controller):
             self.events.event(claim, "Normal", "FailedBinding", message)
 
     def _default_class(self, claim: Object) -> str:
-        """Return the class for a claim that was created before there was a default, or ""."""
+        """Return the default StorageClass to assign retroactively to a claim without a class, or
+        "".
+        """
         if not default_classes.lacks_storage_class(claim):
             return ""
         return default_classes.newest(self._classes.list(), default_classes.STORAGE)

@@ -32,7 +32,10 @@ class ProvisioningError(Exception):
     """The driver cannot create the volume now. The error becomes an event and is retried."""
 
     def __init__(self, message: str, *, reschedule: bool = False, after_s: float = 15.0) -> None:
-        """With `reschedule`, the scheduler is asked to select another node."""
+        """Create the error.
+
+        If `reschedule` is true, the scheduler is asked to select another node.
+        """
         super().__init__(message)
         self.reschedule = reschedule
         self.after_s = after_s
@@ -49,7 +52,10 @@ class ProvisionedVolume:
 
 
 class Provisioner(Controller):
-    """Base class. Its keys are claim keys and "volume:NAME". `serves` selects the drivers."""
+    """The base class of provisioners. `serves` selects the drivers that a subclass handles.
+
+    The queue holds claim keys, and "volume:NAME" for volumes.
+    """
 
     finalizer: str
 
@@ -63,7 +69,10 @@ class Provisioner(Controller):
         raise NotImplementedError
 
     async def is_here(self, driver: str) -> bool:
-        """Whether this controller can reach the driver. If not, a sidecar may serve its claims."""
+        """Whether this controller can reach the driver.
+
+        If not, an external sidecar may serve it.
+        """
         return True
 
     async def make(
@@ -73,7 +82,10 @@ class Provisioner(Controller):
         raise NotImplementedError
 
     async def unmake(self, volume: Object) -> bool:
-        """Delete a volume's storage. Return False to be called again after the next change."""
+        """Delete a volume's storage. Return False if the deletion has not finished yet.
+
+        In that case, the method is called again after the next change.
+        """
         raise NotImplementedError
 
     def watches(self) -> Sequence[Watch]:

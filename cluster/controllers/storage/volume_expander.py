@@ -33,7 +33,10 @@ class NotExpanded(Exception):
     """The expansion failed. The error becomes an event and is retried."""
 
     def __init__(self, text: str, *, is_infeasible: bool = False) -> None:
-        """`is_infeasible` means that the volume can never reach this size."""
+        """Create the error.
+
+        `is_infeasible` means that the volume can never reach the requested size.
+        """
         super().__init__(text)
         self.is_infeasible = is_infeasible
 
@@ -136,7 +139,11 @@ def _is_at(claim: Object, size: str, step: str) -> bool:
 
 
 def is_due(claim: Object, volume: Object) -> bool:
-    """Whether the claim requests more than the volume has, or less after an infeasible resize."""
+    """Whether a claim needs a resize.
+
+    This is the case if it requests more than the volume has, or has lowered its request after an
+    infeasible resize.
+    """
     wanted = quantity.parse(claim["spec"]["resources"]["requests"]["storage"])
     has = quantity.parse(volume["spec"]["capacity"]["storage"])
     statuses = (claim.get("status") or {}).get("allocatedResourceStatuses") or {}

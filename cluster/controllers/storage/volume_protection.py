@@ -117,6 +117,9 @@ def claims_of(pod: Object) -> Iterable[str]:
 
 
 def _uses(pod: Object) -> bool:
-    """Whether a pod holds its claims. Finished pods and deleted unscheduled pods do not."""
+    """Whether a pod counts as using its claims.
+
+    Finished pods and deleted unscheduled pods do not.
+    """
     waits = pods.is_deleting(pod) and not pods.node_name(pod)
     return not pods.is_terminated(pod) and not waits

@@ -1,1 +1,1 @@
-"""The workload controllers, one per kind, each with its pure decision logic next to it."""
+"""The workload controllers, one for each kind. Their decision logic is in separate modules."""

@@ -73,7 +73,10 @@ async def claim(
 
 
 async def _still_there(client: Client, owner: Object) -> None:
-    """Confirm with the API server that the owner exists, or adopting could undo an orphaning."""
+    """Check with the API server that the owner still exists before it adopts anything.
+
+    With a stale cache, a deleted owner could adopt pods that were just orphaned.
+    """
     resource = resource_for(owner)
     metadata = owner["metadata"]
     fresh = await client.get(resource, metadata["name"], metadata.get("namespace", ""))

@@ -1,6 +1,7 @@
-"""Computes the owners of a StatefulSet's claims from its retention policy. Pure.
+"""Computes the owner references of a StatefulSet's claims from its retention policy.
 
 Deleting an owner also deletes the claim and its data, so unknown references are left unchanged.
+This module does no I/O.
 """
 
 from __future__ import annotations

@@ -187,7 +187,9 @@ def due_at_s(cronjob: Object, schedule: cron.Schedule, zone: tzinfo, now_s: floa
 
 
 def has_missed_many(cronjob: Object, schedule: cron.Schedule, zone: tzinfo, now_s: float) -> bool:
-    """Estimate from the first interval, as upstream does, whether many runs were missed."""
+    """Estimate whether too many runs were missed, from the schedule's first interval as upstream
+    does.
+    """
     first_s = cron_times.next_after(schedule, _earliest_s(cronjob, now_s), zone)
     second_s = first_s and cron_times.next_after(schedule, first_s, zone)
     return bool(first_s and second_s and (now_s - first_s) / (second_s - first_s) >= MAX_MISSED)

@@ -1,6 +1,6 @@
-"""Decides where a DaemonSet's pods run and which pods an update replaces. Pure.
+"""Decides where a DaemonSet's pods run and which pods an update replaces.
 
-This follows upstream's podsShouldBeOnNode and rollingUpdate.
+This follows upstream's podsShouldBeOnNode and rollingUpdate. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -102,7 +102,10 @@ def limits(owner: Object, desired: int) -> tuple[int, int]:
 def placement(
     owner: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now_s: float
 ) -> PodChanges:
-    """Plan one pod (two in a surge) on each eligible node and none on other nodes."""
+    """Plan the changes that leave one pod on each eligible node and none on other nodes.
+
+    During a surge update, a node may have two pods.
+    """
     changes = PodChanges()
     surges = limits(owner, len(nodes))[0] > 0
     for node in nodes:

@@ -155,7 +155,9 @@ class DeploymentController(Controller):
         return made
 
     async def _refresh(self, deployment: Object, new: Object, sets: Sequence[Object]) -> Object:
-        """Give the new ReplicaSet the highest revision, which also applies after a rollback."""
+        """Give the new ReplicaSet the highest revision number, even if it is reused by a
+        rollback.
+        """
         number = max((facts.revision(s) for s in facts.find_old(new, sets)), default=0) + 1
         given = new["metadata"].get("annotations") or {}
         annotations = facts.with_revision(facts.copied_annotations(deployment, given), number)
@@ -198,10 +200,11 @@ class DeploymentController(Controller):
         return made
 
     async def _existing(self, deployment: Object, new: Object, taken: ApiError) -> Object:
-        """Handle a ReplicaSet name conflict.
+        """Handle a name conflict when creating a ReplicaSet.
 
-        Return the existing ReplicaSet if it is ours and the cache missed it. Otherwise increment
-        the collision count, which changes the next name, and raise `taken`.
+        If the existing ReplicaSet belongs to this Deployment and the cache missed it, return it.
+        Otherwise increment the collision count, which changes the next name, and raise the error
+        `taken`.
         """
         found = await self.client.get(SETS, _name(new), new["metadata"]["namespace"])
         reference = meta.controller_of(found) or {}
@@ -224,7 +227,10 @@ class DeploymentController(Controller):
         await self._write(deployment, status)
 
     async def _resize(self, deployment: Object, item: Object, size: int | None) -> Object:
-        """Update a ReplicaSet's size and size annotations. None keeps the size."""
+        """Update a ReplicaSet's replica count and size annotations.
+
+        If `size` is None, keep the count.
+        """
         before = facts.wanted(item)
         after = before if size is None else size
         annotations = item["metadata"].get("annotations") or {}

@@ -1,4 +1,7 @@
-"""Reads revisions, templates and sizes from a Deployment and its ReplicaSets. Pure."""
+"""Reads revisions, templates and sizes from a Deployment and its ReplicaSets.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ def is_rolling(deployment: Object) -> bool:
 
 
 def surge_and_unavailable(deployment: Object) -> tuple[int, int]:
-    """Return maxSurge (rounded up) and maxUnavailable (down), like ResolveFenceposts."""
+    """Return maxSurge (rounded up) and maxUnavailable (rounded down), like ResolveFenceposts."""
     if not is_rolling(deployment):
         return 0, 0
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
@@ -118,13 +121,15 @@ def active(sets: Iterable[Object]) -> list[Object]:
 
 
 def copied_annotations(deployment: Object, old: Mapping[str, str]) -> dict[str, str]:
-    """Copy the Deployment's annotations, such as change-cause, onto its new ReplicaSet's."""
+    """Return a ReplicaSet's annotations merged with its Deployment's, such as the change cause."""
     given = deployment["metadata"].get("annotations") or {}
     return {**old, **{k: v for k, v in given.items() if k not in _OWN_ANNOTATIONS}}
 
 
 def with_revision(annotations: Mapping[str, str], number: int) -> dict[str, str]:
-    """Raise the revision annotation and add the previous revision to the history."""
+    """Set the revision annotation to a higher number, and add the previous number to the
+    history.
+    """
     result = dict(annotations)
     old = result.get(REVISION, "")
     if old.isdigit() and int(old) >= number:

@@ -1,6 +1,7 @@
-"""Computes the next size of each ReplicaSet of a Deployment. Pure.
+"""Computes the next size of each ReplicaSet of a Deployment.
 
-The rules are upstream's: k8s.io/kubernetes/pkg/controller/deployment (rolling.go, sync.go).
+The rules follow k8s.io/kubernetes/pkg/controller/deployment (rolling.go, sync.go).
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -45,7 +46,10 @@ def new_set_size(deployment: Object, new: Object | None, sets: Sequence[Object])
 
 
 def shrink_old(deployment: Object, new: Object, old: Sequence[Object]) -> Sizes:
-    """Scale down old ReplicaSets: unavailable pods first, then spare available ones."""
+    """Return new sizes for the old ReplicaSets.
+
+    Unavailable pods are removed first, and then as many available pods as maxUnavailable allows.
+    """
     if total(old) == 0:
         return {}
     _, unavailable = surge_and_unavailable(deployment)
@@ -81,7 +85,10 @@ def is_saturated(deployment: Object, new: Object | None) -> bool:
 
 
 def scale(deployment: Object, new: Object | None, old: Sequence[Object]) -> Sizes:
-    """Return the sizes after `spec.replicas` changed, proportional if several sets are active."""
+    """Return the ReplicaSets' sizes after `spec.replicas` has changed.
+
+    If several ReplicaSets are active, they are scaled proportionally.
+    """
     if (only := _active_or_latest(new, old)) is not None:
         change = wanted(only) != wanted(deployment)
         return {only["metadata"]["name"]: wanted(deployment)} if change else {}

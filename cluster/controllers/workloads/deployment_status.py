@@ -1,6 +1,7 @@
-"""Computes the status and conditions of a Deployment. Pure.
+"""Computes the status and conditions of a Deployment.
 
-The rules are upstream's: pkg/controller/deployment (progress.go, sync.go, util).
+The rules follow upstream's pkg/controller/deployment (progress.go, sync.go, util).
+This module does no I/O.
 """
 
 from __future__ import annotations

@@ -18,7 +18,9 @@ class _Expected:
 
 
 class Expectations:
-    """For each key, the names of pending creations and the UIDs of pending deletions."""
+    """Tracks, for each owner key, the names of pending creations and the UIDs of pending
+    deletions.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -62,7 +62,9 @@ class JobController(Controller):
         return [Watch(JOBS), Watch("pods", self._keys_of_pod)]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Map a pod to its Job, plus an orphan key if its tracking finalizer has no Job."""
+        """Return the key of a pod's Job, plus an orphan key if the pod has a finalizer but no
+        Job.
+        """
         keys = list(self._control.keys_of_pod(pod))
         return [*keys, ORPHAN + meta.key(pod)] if self._is_stray(pod) else keys
 
@@ -162,7 +164,10 @@ class JobController(Controller):
         return await self._create(key, view, now_s)
 
     async def _remove(self, key: str, job: Object, surplus: Sequence[Object]) -> None:
-        """Delete surplus pods that are unchanged. A pod that has finished since must be counted."""
+        """Delete surplus pods, skipping any that have changed since they were cached.
+
+        A pod that has finished in the meantime must still be counted.
+        """
         tracked = [pod for pod in surplus if is_tracked(pod)]
         untracked = await self._untrack_all(tracked, ("uid", "resourceVersion"))
         others = [pod for pod in surplus if not is_tracked(pod)]
@@ -247,7 +252,11 @@ class JobController(Controller):
     async def _untrack_all(
         self, chosen: Sequence[Object], same: Sequence[str]
     ) -> list[Object | None]:
-        """Remove finalizers. Return each pod, or None if it is gone or its `same` fields differ."""
+        """Remove the tracking finalizer from pods, and return the updated pods.
+
+        The result for a pod is None if it is gone, or if a metadata field listed in `same` has
+        changed.
+        """
         untracking = (self._untrack(pod, same) for pod in chosen)
         results = await asyncio.gather(*untracking, return_exceptions=True)
         raise_first(results)
@@ -276,13 +285,17 @@ class JobController(Controller):
             await self._release_of(owner, [pod])
 
     async def _release_all(self, key: str) -> None:
-        """Release the pods of a deleted Job, including orphans that no longer refer to it."""
+        """Remove the tracking finalizer from a deleted Job's pods, including orphaned pods."""
         orphans = self._control.pods.by_index("controller", f"orphan/{key.partition('/')[0]}")
         await self._release_of(None, filter(self._is_stray, orphans))
         await self._release_of(key, filter(self._is_stray, self._control.pods.by_index("job", key)))
 
     async def _release_of(self, key: str | None, strays: Iterable[Object]) -> None:
-        """Release stray pods after checking the API server: a released pod is never counted."""
+        """Remove the tracking finalizer from pods that no longer belong to a Job.
+
+        The Job is first checked with the API server, because a pod without the finalizer is never
+        counted.
+        """
         found = list(strays)
         job = await self.informers.ask(JOBS, key) if key and found else None
         await self._release(p for p in found if job is None or not may_have(job, p))

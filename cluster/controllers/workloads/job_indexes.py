@@ -1,4 +1,7 @@
-"""The completion indexes of an Indexed Job, as sets and as text ("1,3-5,7"). Pure."""
+"""Converts the completion indexes of an Indexed Job between sets and text ("1,3-5,7").
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ def parse(text: str | None, limit: int) -> set[int]:
 
 
 def text_of(indexes: Iterable[int]) -> str:
-    """Format indexes. Two consecutive ones are written "1,2", and more of them "1-3"."""
+    """Format indexes as text. Three or more consecutive indexes become a range, such as "1-3"."""
     runs: list[list[int]] = []
     for index in sorted(indexes):
         if runs and runs[-1][1] + 1 == index:
@@ -45,7 +48,7 @@ def of(pod: Object, completions: int) -> int | None:
 
 
 def failures(pod: Object) -> int:
-    """Return the number of counted failures of this pod's index before the pod."""
+    """Return how many counted failures this pod's index had before the pod was created."""
     text = _annotation(pod, FAILURES)
     return int(text) if text.isdigit() else 0
 

@@ -1,6 +1,6 @@
-"""Evaluates a Job's podFailurePolicy and successPolicy. Pure.
+"""Evaluates a Job's podFailurePolicy and successPolicy.
 
-As upstream, the first matching rule decides.
+As in upstream, the first matching rule applies. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -15,7 +15,11 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Verdict:
-    """Whether a failure `counts` towards the limits. With a `message`, the Job fails at once."""
+    """The result of applying a podFailurePolicy to a failed pod.
+
+    `counts` is whether the failure counts towards the back-off limits. If `message` is set, the Job
+    fails immediately.
+    """
 
     counts: bool = True
     action: str = ""
@@ -23,7 +27,7 @@ class Verdict:
 
 
 def failure_verdict(job: Object, pod: Object) -> Verdict:
-    """Apply the Job's podFailurePolicy to a failed pod. Without a policy, it counts."""
+    """Apply the Job's podFailurePolicy to a failed pod. Without a policy, every failure counts."""
     policy = job["spec"].get("podFailurePolicy") or {}
     for number, rule in enumerate(policy.get("rules") or ()):
         what = _exit_code(rule, pod) or _pod_condition(rule, pod)
@@ -75,7 +79,10 @@ def replaces_failed_only(job: Object) -> bool:
 
 
 def has_failed(job: Object, pod: Object) -> bool:
-    """Whether a pod has failed. A terminating pod has, unless only failed pods are replaced."""
+    """Whether a pod counts as failed.
+
+    A terminating pod also counts, unless the Job replaces pods only after they have failed.
+    """
     phase = pods.phase(pod)
     if phase == "Failed":
         return True

@@ -1,4 +1,4 @@
-"""Builds a Job's status in steps that count each pod exactly once. Pure."""
+"""Builds a Job's status in steps that count each pod exactly once. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ def settle(status: Object, tracked: Collection[str]) -> bool:
 
 
 def count(view: View, status: Object, end: End | None) -> tuple[list[Object], bool]:
-    """Record finished pods as uncounted, or their indexes directly.
+    """Add finished pods to `uncountedTerminatedPods`, or record their completion indexes.
 
-    Returns the pods to release, and whether they include all finished pods.
+    Returns the pods whose finalizer can be removed, and whether these are all of the finished pods.
     """
     status.setdefault("uncountedTerminatedPods", {})
     release: list[Object] = []

@@ -1,8 +1,8 @@
-"""Counts a Job's active, succeeded and failed pods, and decides whether it has finished. Pure.
+"""Counts a Job's active, succeeded and failed pods, and decides whether it has finished.
 
 As in upstream's syncJob, pods have a finalizer until they are counted. Their UIDs are written to
-`uncountedTerminatedPods`, the finalizer is removed, and the UIDs become counts. Each pod is
-therefore counted exactly once, even if the controller crashes.
+`uncountedTerminatedPods`, the finalizer is removed, and the UIDs are converted to counts. Each pod
+is therefore counted exactly once, even if the controller crashes. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ BACKOFF_S = (10.0, 600.0)
 
 @dataclass(frozen=True)
 class End:
-    """Why a Job finishes. `type` is SuccessCriteriaMet or FailureTarget."""
+    """The reason why a Job is finishing. `type` is SuccessCriteriaMet or FailureTarget."""
 
     type: str
     reason: str
@@ -55,7 +55,10 @@ def is_suspended(job: Object) -> bool:
 
 
 class View:
-    """A Job, its pods, and the UIDs of released pods whose finalizer the cache still shows."""
+    """A snapshot of a Job and its pods.
+
+    It also holds the UIDs of pods whose finalizer was removed but still appears in the cache.
+    """
 
     def __init__(self, job: Object, mine: Sequence[Object], untracked: Collection[str]) -> None:
         self.job, self.spec = job, job["spec"]
@@ -78,7 +81,10 @@ class View:
 
     @cached_property
     def valid(self) -> list[Object]:
-        """The tracked pods that count. In an Indexed Job they must have a valid index."""
+        """The tracked pods that count towards the Job.
+
+        In an Indexed Job, they need a valid index.
+        """
         return [p for p in self.tracked if not self.indexed or self.index(p) is not None]
 
     @cached_property
@@ -123,8 +129,8 @@ class View:
     def kept_per_index(self) -> dict[int, Object]:
         """The last failed pod of each index.
 
-        It keeps its finalizer until its replacement is observed, because it holds the failure
-        count.
+        Such a pod holds the index's failure count, so it keeps its finalizer until its replacement
+        is observed.
         """
         if not self.per_index:
             return {}

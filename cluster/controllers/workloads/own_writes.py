@@ -1,8 +1,8 @@
-"""Tracks a controller's own writes until its cache shows them.
+"""Tracks a controller's own writes until they appear in its cache.
 
-Acting on a stale cache would repeat a write or exceed a limit, for example by missing a ReplicaSet
-that was just created or scaled up. Resource versions suffice for objects with deterministic names.
-Pods use `expectations` instead.
+Acting on a stale cache could repeat a write or exceed a limit, for example by missing a ReplicaSet
+that was just created or scaled up. This module compares resource versions, which works for objects
+with deterministic names. For pods, use `expectations` instead.
 """
 
 from __future__ import annotations

@@ -26,7 +26,9 @@ ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def when_available(owner: Object, every: Iterable[Object], now_s: float) -> Result | None:
-    """Return a requeue for when the first ready pod becomes available, or None."""
+    """Return a Result that requeues the owner when its next ready pod becomes available, or
+    None.
+    """
     min_ready_s = pods.min_ready_s(owner)
     waits = [pods.available_in_s(pod, min_ready_s, now_s) for pod in every]
     known = [wait for wait in waits if wait is not None]
@@ -77,7 +79,10 @@ class PodControl:
         return await adoption.claim(self._controller.client, owner, candidates, "pods")
 
     def name(self, prefix: str) -> str:
-        """Generate a name like the API server does. Choosing it here makes retries safe."""
+        """Generate a pod name as the API server would.
+
+        Choosing it here makes creation safe to retry.
+        """
         return prefix[:58] + "".join(self._choose(ALPHABET) for _ in range(5))
 
     def names(self, prefix: str, count: int) -> list[str]:
@@ -157,9 +162,9 @@ class PodControl:
     ) -> None:
         """Delete pods concurrently.
 
-        Unless `whatever_they_do` is set, a pod is deleted only if it is unchanged, because the
-        cache may be stale and an unready pod may have become ready. Changed pods are reconsidered
-        later.
+        By default, a pod is deleted only if it has not changed, because the cache may be stale and
+        an unready pod may have become ready. Changed pods are reconsidered later. Set
+        `whatever_they_do` to delete the pods unconditionally.
         """
         self.expected.expect_deletions(key, {pod["metadata"]["uid"] for pod in chosen})
 

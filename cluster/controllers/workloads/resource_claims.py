@@ -91,7 +91,10 @@ class ResourceClaimController(Controller):
             await patch_status(self.client, pod, {"resourceClaimStatuses": told})
 
     async def _made(self, pod: Object, wanted: Object) -> str:
-        """Return a claim's name, creating it if needed. It is found by owner, not by pod status."""
+        """Return the name of a pod's claim for a template, creating the claim if necessary.
+
+        An existing claim is found by its owner reference, not through the pod's status.
+        """
         for claim in self._claims.by_index("owner", pod["metadata"]["uid"]):
             annotations = claim["metadata"].get("annotations") or {}
             if annotations.get(POD_CLAIM_NAME) == wanted["name"]:
@@ -127,7 +130,10 @@ class ResourceClaimController(Controller):
             await self._delete_of_done_pod(claim)
 
     async def _is_done(self, claim: Object, holder: Object) -> bool:
-        """Whether a pod no longer needs the claim. Other kinds of consumers are never done."""
+        """Whether a claim's consumer no longer needs it.
+
+        This is always False for consumers other than pods.
+        """
         if holder.get("resource") != "pods" or holder.get("apiGroup"):
             return False
         namespace, name = meta.namespace(claim), holder["name"]

@@ -70,7 +70,7 @@ def surplus(owner: Object, revisions: Sequence[Object], live: Collection[str]) -
 
 
 class History:
-    """Reads and writes the revisions of one owner at a time."""
+    """Reads and writes the ControllerRevisions of DaemonSets and StatefulSets."""
 
     def __init__(self, client: Client) -> None:
         self._client = client

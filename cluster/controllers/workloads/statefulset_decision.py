@@ -1,7 +1,8 @@
-"""Computes the identities of a StatefulSet's pods and the next step to take. Pure.
+"""Computes the identities of a StatefulSet's pods, and the next step to take.
 
-As in upstream's defaultStatefulSetControl, pods are created from the lowest ordinal, and deleted
-and updated from the highest. They change one at a time unless the policy is Parallel.
+As in upstream's defaultStatefulSetControl, pods are created starting at the lowest ordinal, and are
+deleted and updated starting at the highest. They change one at a time unless the policy is
+Parallel. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -54,7 +55,9 @@ def partition(owner: Object) -> int:
 
 
 def uses_current(owner: Object, ordinal: int, replicas_of_current: int) -> bool:
-    """Whether a new pod with this ordinal gets the current revision instead of the update."""
+    """Whether a new pod with this ordinal uses the current revision rather than the update
+    revision.
+    """
     if strategy(owner).get("type", "RollingUpdate") != "RollingUpdate":
         return False
     rolling = strategy(owner).get("rollingUpdate")
@@ -75,7 +78,10 @@ class Step:
 
 
 def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: float) -> Step:
-    """Return the next step, which is empty while the set has to wait."""
+    """Return the pods to create and delete next.
+
+    The step is empty while the StatefulSet must wait.
+    """
     result = Step()
     one_by_one = not is_parallel(owner)
     wanted = ordinals(owner)
@@ -91,7 +97,7 @@ def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: fl
 
 
 def _bring_up(owner: Object, pod: Object | None, ordinal: int, result: Step, now_s: float) -> bool:
-    """Plan the creation of one ordinal. Return whether the next ordinal must wait."""
+    """Plan the creation of the pod with this ordinal. Return whether higher ordinals must wait."""
     if pod is None:
         result.create.append(ordinal)
         return True
@@ -108,7 +114,7 @@ def _is_available(owner: Object, pod: Object, now_s: float) -> bool:
 
 
 def _take_down(owner: Object, by_ordinal: Mapping[int, Object], result: Step, now_s: float) -> bool:
-    """Plan the deletion of surplus pods, highest first. Return whether there are any."""
+    """Plan the deletion of surplus pods, highest ordinal first. Return whether there are any."""
     wanted = ordinals(owner)
     condemned = sorted((n for n in by_ordinal if n not in wanted), reverse=True)
     unhealthy = [n for n in sorted(by_ordinal) if not is_healthy(by_ordinal[n])]

@@ -56,7 +56,7 @@ def _sources(page: Page) -> Iterator[Html]:
 
 
 def _actions(page: Page) -> Iterator[Html]:
-    """Show what the recent actions have done. The last one stays if it has failed."""
+    """Render the results of recent actions. The latest action stays visible if it has failed."""
     for each in (started := page.commands.started):
         has_failed = bool(each.exit_code) and each is started[-1]
         if each.exit_code is None:

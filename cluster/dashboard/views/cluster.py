@@ -95,7 +95,7 @@ def _problems(page: Page) -> Html:
 
 
 def _find_problems(page: Page) -> Iterator[Content]:
-    """Yield causes before their symptoms."""
+    """Yield the cluster's current problems, listing causes before their symptoms."""
     state, now_s = page.state, page.now_s
     if state.supervisor.is_current(now_s):
         yield from _active_faults(page)
@@ -115,7 +115,7 @@ def _find_problems(page: Page) -> Iterator[Content]:
 
 
 def _active_faults(page: Page) -> Iterator[Content]:
-    """Yield one line per kind of fault. A partition affects every component that it separates."""
+    """Yield one line for each kind of active fault, naming the components that it affects."""
     affected: dict[str, list[str]] = defaultdict(list)
     for name, entry in sorted(page.state.components.items()):
         for fault in _faults(entry):
@@ -156,7 +156,10 @@ def _hosts(page: Page) -> Iterator[Content]:
 
 
 def _usage(entry: Entry) -> tuple[str, str]:
-    """Components of older releases, and those that are down, report no usage."""
+    """Format a component's CPU and memory usage.
+
+    The values are empty for a component that is down or runs an older release.
+    """
     known = entry.get("facts", {})
     cpu, memory = known.get("cpu_percent"), known.get("memory_bytes")
     return "" if cpu is None else f"{cpu} %", "" if memory is None else size(memory)

@@ -1,4 +1,4 @@
-"""Draws the links between components and the heat map of nodes, as SVG. Pure."""
+"""Draws the links between components and the heat map of nodes, as SVG. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _CLIENTS = ("controller-manager", "scheduler", "node", "fleet")
 
 
 def impaired_links(components: Components, peers: Mapping[str, str]) -> dict[Link, str]:
-    """Return "cut" or "slow" for each pair of components that a fault in either of them names."""
+    """Return "cut" or "slow" for each pair of components whose link is affected by a fault."""
     owners: dict[str, set[str]] = defaultdict(set)
     for name, entry in components.items():
         for each in (*entry.get("addresses", ()), peers.get(name, "")):
@@ -38,7 +38,10 @@ def impaired_links(components: Components, peers: Mapping[str, str]) -> dict[Lin
 
 
 def _communicate(one: str, other: str) -> bool:
-    """Members talk to each other. Everything else talks only to the API servers."""
+    """Return whether components of these two kinds communicate.
+
+    Store members connect to each other. All other links have an API server at one end.
+    """
     kinds = {one, other}
     return kinds == {"store"} or (len(kinds) == 2 and "api-server" in kinds)
 
@@ -107,7 +110,10 @@ def heat(share: float, *, ready: bool, unhealthy: bool) -> str:
 
 
 def heat_map(cells: Sequence[str]) -> Html:
-    """Draw one square for each node, with one path for each colour so that the page stays small."""
+    """Draw one square per node.
+
+    Squares of the same colour share one SVG path to keep the page small.
+    """
     columns = max(24, math.ceil(math.sqrt(3 * len(cells))))
     runs: dict[str, list[str]] = defaultdict(list)
     for row in range(rows := math.ceil(len(cells) / columns)):

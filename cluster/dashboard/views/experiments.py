@@ -92,7 +92,10 @@ def _progress(page: Page, row: Row) -> Content:
 
 
 def run(page: Page) -> Content:
-    """Show a run. Without an id, wait for the run that the last action starts."""
+    """Render a run.
+
+    Without an `id` parameter, wait for the run that the latest action has started.
+    """
     state, wanted = page.state, page.parameter("id")
     if not wanted:
         running = next((row for row in state.runs if row["verdict"] == "Running"), None)

@@ -1,4 +1,7 @@
-"""Builds HTML. Every string is escaped unless it is `Html`, so users' text stays text. Pure."""
+"""Builds HTML. Every string is escaped unless it is `Html`, which prevents markup injection.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -34,9 +37,9 @@ def _render(part: Content) -> str:
 
 
 def tag(selector: str, /, *content: Content, **attributes: object) -> Html:
-    """Return an element. `selector` is its name with its classes: `p.soft`.
+    """Return an HTML element. `selector` gives its tag name and classes, as in `p.soft`.
 
-    In attribute names, `_` becomes `-`. An attribute that is None or False is left out.
+    In attribute names, `_` becomes `-`. An attribute that is None or False is omitted.
     """
     name, *classes = selector.split(".")
     pairs = {"class": " ".join(filter(None, classes)) or None, **attributes}.items()
@@ -62,7 +65,7 @@ def button(text: str, view: str, /, **parameters: str) -> Html:
 
 
 def badge(text: str, tone: str) -> Html:
-    """`tone` is good, warn, bad or unknown."""
+    """Return a coloured label. `tone` is "good", "warn", "bad" or "unknown"."""
     return tag(f"span.badge.{tone}", text)
 
 
@@ -71,7 +74,7 @@ def soft(*content: Content) -> Html:
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[Content]], total: int = 0) -> Html:
-    """Return a table, or nothing without rows. `total` counts the rows that were left out too."""
+    """Return an HTML table, or nothing if there are no rows. `total` includes omitted rows."""
     lines = [
         tag("tr", (tag("td", cell, data_name=name) for name, cell in zip(head, row, strict=True)))
         for row in rows

@@ -1,4 +1,4 @@
-"""What a view is rendered from, and the parts that several views share."""
+"""The context for rendering a view, and the page elements that several views share."""
 
 from __future__ import annotations
 
@@ -49,7 +49,9 @@ class Page:
         return self.section(title, content, source=found.freshness)
 
     def action(self, text: str, action: str, target: str = "", seconds: int = 10) -> Html:
-        """Return a button that leads to the confirmation; nothing on a read-only dashboard."""
+        """Return a button that opens an action's confirmation page, or nothing in read-only
+        mode.
+        """
         if self.settings.read_only:
             return Html()
         then = self.parameter("view") if action != "run" else "run"

@@ -62,7 +62,9 @@ def _unhealthy(pods: Collection[Pod]) -> list[Pod]:
 
 
 def _urgency(pod: Pod) -> tuple[bool, bool, bool, float, str]:
-    """Put pods with a known cause first, and among them those that have waited longest."""
+    """Return a sort key that puts unhealthy pods first, preferring a known cause and then older
+    pods.
+    """
     return pod.healthy, pod.finished, not pod.cause, pod.created_s, pod.key
 
 
@@ -187,7 +189,10 @@ def pod(page: Page) -> Content:
 
 
 def _containers(key: str, obj: Object) -> Html:
-    """Environment variables and commands are left out: they often contain credentials."""
+    """Render a pod's containers, omitting environment variables and commands.
+
+    Those fields often contain credentials.
+    """
     statuses = {each["name"]: each for each in objects.containers(obj)}
     rows = []
     for container in (*obj["spec"].get("initContainers", ()), *obj["spec"]["containers"]):
@@ -215,7 +220,7 @@ def _log(page: Page, key: str, obj: Object) -> Html:
 
 @lru_cache(maxsize=1 << 15)
 def _natural(name: str) -> list[str]:
-    """Sort node-2 before node-10."""
+    """Return a natural sort key, so that node-2 sorts before node-10."""
     return [part.zfill(12) if part.isdigit() else part for part in re.split(r"(\d+)", name)]
 
 
@@ -224,7 +229,10 @@ def _in_order(page: Page) -> list[Node]:
 
 
 def nodes(page: Page) -> Content:
-    """List the nodes. Many nodes get a heat map, and only those that matter most are listed."""
+    """Render the node list.
+
+    A large cluster gets a heat map, and only some of its nodes are listed.
+    """
     every, totals = _in_order(page), page.state.objects.requested()
     head = ("Node", "Status", "Pods", "CPU requested", "Memory requested")
     if len(every) <= NODES_LISTED:

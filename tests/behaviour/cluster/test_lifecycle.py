@@ -85,7 +85,7 @@ def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small
     backup.write_bytes(backup.read_bytes()[:-1])
     refused = up(small, "--restore", str(backup), check=False)
     assert refused.returncode == 1
-    assert "no backup that can be used" in refused.stderr
+    assert "not a usable backup" in refused.stderr
     assert not small.folder.exists()
     shutil.rmtree(kept_logs(refused))
 

@@ -50,7 +50,7 @@ def test_what_makes_no_sense_is_refused_and_changes_nothing(cluster: Any) -> Non
     for options, said in (
         (("simulate", "1", "--behaviour", "{redy: 1s}"), "unknown key 'redy'"),
         (("simulate", "1", "--cpu", "many"), "--cpu"),
-        (("simulate", "1", "--label", "x"), "is no KEY=VALUE"),
+        (("simulate", "1", "--label", "x"), "expected KEY=VALUE"),
         (("remove", "node-0", "node-9"), "no node named node-9"),
     ):
         done = cluster.raykube("nodes", *options, check=False)

@@ -43,7 +43,7 @@ def test_without_zones_or_endpoints_enough_there_are_no_hints() -> None:
         topology_hints.shares([node("a"), node("a")])
     with pytest.raises(NoHints, match="no zone"):
         topology_hints.shares([node("a"), node("")])
-    with pytest.raises(NoHints, match="for 2 zones there are too few endpoints"):
+    with pytest.raises(NoHints, match=r"too few endpoints .* for 2 zones"):
         topology_hints.given(["a"], EVEN)
     with pytest.raises(NoHints, match="without a zone"):
         topology_hints.given(["a", ""], EVEN)

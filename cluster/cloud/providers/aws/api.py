@@ -20,7 +20,7 @@ CONNECT_S, ANSWER_S = 10.0, 60.0
 
 @dataclass(frozen=True)
 class Settings:
-    """The contents of `--cloud-config`. Credentials come from boto3's usual sources."""
+    """The settings from `--cloud-config`. Credentials come from boto3's default sources."""
 
     region: str = ""
     """The default comes from boto3's configuration."""

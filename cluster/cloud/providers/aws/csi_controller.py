@@ -1,4 +1,4 @@
-"""The controller service of the CSI driver `ebs.csi.aws.com`. It runs next to each manager.
+"""The controller service of the CSI driver `ebs.csi.aws.com`, run with each controller manager.
 
 Its names, StorageClass parameters and topology keys match upstream's driver.
 """
@@ -49,7 +49,10 @@ _ABOUT = {
 
 
 class EbsController:
-    """The service's component. Config: socket, cluster_name, cloud_config (see `Settings`)."""
+    """The component that serves the EBS CSI controller service.
+
+    Its config has `socket`, `cluster_name` and `cloud_config` (see `Settings`).
+    """
 
     address: str | None = None
 

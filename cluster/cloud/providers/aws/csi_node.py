@@ -24,10 +24,11 @@ VOLUMES_MAX = 25
 
 
 class EbsNode:
-    """The service's component. It registers with the kubelet once the node has a provider ID.
+    """The component that serves the EBS CSI node service.
 
-    Config: node_name, client, socket (in the node's plugin registration directory), and optionally
-    devices (the host's device directory).
+    It registers with the kubelet once the node has a provider ID. Its config has `node_name`,
+    `client`, `socket` (in the node's plugin registration directory), and optionally `devices` (the
+    host's device directory).
     """
 
     address: str | None = None

@@ -24,7 +24,7 @@ def find(folder: str, volume_id: str, device: str) -> str:
             if os.path.exists(path):
                 return os.path.realpath(path)
         time.sleep(_LOOK_S)
-    raise OSError(errno.ENXIO, f"{volume_id} is attached, and its device does not appear")
+    raise OSError(errno.ENXIO, f"{volume_id} is attached, but its device did not appear")
 
 
 def bind(source: str, target: str, *, read_only: bool) -> None:

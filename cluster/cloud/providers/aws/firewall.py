@@ -1,4 +1,4 @@
-"""Security groups that control access to a load balancer and from it to the nodes."""
+"""Manages the security groups for traffic to a load balancer, and from it to the nodes."""
 
 from __future__ import annotations
 
@@ -36,10 +36,12 @@ class Rule(NamedTuple):
 
 
 def covering(ports: Sequence[tuple[str, int]], sources: Sequence[str]) -> set[Rule]:
-    """Return one rule for each protocol and source, from the lowest port to the highest.
+    """Return one rule per protocol and source, covering the range from the lowest to the highest
+    port.
 
-    AWS allows 60 rules per group by default. The ports in between expose nothing, because a load
-    balancer listens only on its listeners and connects only to its targets.
+    Ranges are used because AWS allows only 60 rules per group by default. The extra ports expose
+    nothing, because a load balancer accepts traffic only on its listeners and connects only to its
+    targets.
     """
     rules = set()
     for protocol in {each for each, _ in ports}:
@@ -65,7 +67,9 @@ class Firewall:
     async def admit(
         self, group_id: str, targets: Sequence[Target], instances: Iterable[Object]
     ) -> None:
-        """Allow a load balancer to reach the node ports, in each instance's first group."""
+        """Allow a load balancer to reach the node ports, using each instance's first security
+        group.
+        """
         ports = [(p, t.node_port) for t in targets for p in protocols(t)]
         ports += [("tcp", int(t.health_port)) for t in targets if t.health_port.isdigit()]
         wanted = covering(ports, [group_id])
@@ -114,7 +118,11 @@ class Firewall:
         return str(made["GroupId"])
 
     async def _change(self, group_id: str, old: set[Rule], new: set[Rule]) -> None:
-        """Add rules before removing any, so that traffic continues, unless the group is full."""
+        """Update a security group's rules.
+
+        New rules are added before old ones are removed so that traffic is not interrupted, unless
+        the group is full.
+        """
         try:
             await self._authorize(group_id, new - old)
         except AwsError as error:
@@ -149,7 +157,7 @@ def protocols(target: Target) -> list[str]:
 
 
 def rules_of(group: Object) -> set[Rule]:
-    """Return the rules that we manage: single ports, and port ranges with our description."""
+    """Return the rules that raykube manages: single ports, and port ranges with its description."""
     return {
         Rule(given["IpProtocol"], given["FromPort"], given["ToPort"], source[key])
         for given in group.get("IpPermissions") or ()

@@ -28,7 +28,7 @@ def addresses_of(machines: Mapping[str, Mapping[str, Any]]) -> dict[str, Sequenc
 
 
 def instance_id(provider_id: str) -> str:
-    """Extract the instance ID from a provider ID, `aws:///ZONE/ID` as upstream."""
+    """Extract the instance ID from a provider ID of the form `aws:///ZONE/ID`."""
     return provider_id.rpartition("/")[2] if provider_id.startswith(SCHEME) else ""
 
 
@@ -58,7 +58,10 @@ class Ec2Instances:
         return found
 
     async def exists(self, node: Object) -> bool:
-        """Whether the instance exists. Other nodes, such as simulated ones, always do."""
+        """Return whether a node's instance exists.
+
+        Non-AWS nodes, such as simulated ones, always exist.
+        """
         provider_id = (node.get("spec") or {}).get("providerID") or ""
         return not provider_id.startswith(SCHEME) or await self.of(node) is not None
 
@@ -94,7 +97,7 @@ class Ec2Instances:
 
 
 def _addresses(node: Object, instance: Object) -> list[Object]:
-    """Return a node's addresses. With pod networking it has its own address in the instance."""
+    """Return a node's addresses. With pod networking, its address differs from the instance's."""
     private = instance.get("PrivateIpAddress") or ""
     own = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP) or private
     outer = instance.get("PublicIpAddress") or (private if own != private else "")

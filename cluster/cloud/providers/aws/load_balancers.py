@@ -1,6 +1,6 @@
-"""One Network Load Balancer per Service, with a listener and a target group per port.
+"""Manages one Network Load Balancer per Service, with a listener and a target group per port.
 
-Every resource is tagged with the Service's UID, which is how it is found for deletion.
+Every resource is tagged with the Service's UID, so that it can be found and deleted.
 """
 
 from __future__ import annotations
@@ -53,7 +53,9 @@ class NetworkLoadBalancers:
         return [{"hostname": balancer["DNSName"]}]
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
-        """Reconcile everything, because security groups also depend on the nodes."""
+        """Reconcile the whole load balancer, because its security groups also depend on the
+        nodes.
+        """
         await self.ensure(service, nodes)
 
     async def ensure_deleted(self, service: Object) -> None:
@@ -78,7 +80,10 @@ class NetworkLoadBalancers:
         return next(iter(found["LoadBalancers"]), None)
 
     async def _find_with_scheme(self, service: Object) -> Object | None:
-        """Find the load balancer, but delete one with the wrong scheme, which AWS cannot change."""
+        """Find a Service's load balancer.
+
+        If it has the wrong scheme, delete it, because AWS cannot change the scheme.
+        """
         scheme, found = ports.scheme(service), await self._find(service)
         if found is None or found["Scheme"] == scheme:
             return found

@@ -30,7 +30,10 @@ OBJECTS: dict[str, dict[str, Any]] = {
 
 
 class EbsObjects(Controller):
-    """Creates the objects once at startup. Users may change them afterwards."""
+    """Creates the EBS CSIDriver and StorageClass once at startup.
+
+    Users may change them afterwards.
+    """
 
     name = "ebs-objects"
     account = ""  # Uses the manager's own credentials.

@@ -1,4 +1,4 @@
-"""Translates a Service's ports to Network Load Balancer targets. Pure."""
+"""Translates a Service's ports to Network Load Balancer targets. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def _target(service: Object, ports: list[Object]) -> Target:
 
 
 def balancer_name(service: Object) -> str:
-    """Return the load balancer's name, derived from the UID as upstream."""
+    """Return the load balancer's name, which is derived from the Service's UID as in upstream."""
     uid: str = service["metadata"]["uid"]
     return ("a" + uid.replace("-", ""))[:NAME_MAX]
 
@@ -89,9 +89,10 @@ def scheme(service: Object) -> str:
 
 
 def sources(service: Object) -> list[str]:
-    """Return the allowed IPv4 client ranges in the canonical form in which AWS stores them.
+    """Return the allowed IPv4 client ranges, in the canonical form that AWS stores.
 
-    The field takes precedence over the annotation, as in Kubernetes. Raises CloudError.
+    As in Kubernetes, `spec.loadBalancerSourceRanges` takes precedence over the annotation. Raises
+    CloudError.
     """
     annotation = _annotation(service, SOURCE_RANGES) or "0.0.0.0/0"
     given = service["spec"].get("loadBalancerSourceRanges") or annotation.split(",")

@@ -82,8 +82,9 @@ def tables_of(
 ) -> builtins.list[Object]:
     """Return the route tables to manage.
 
-    These are the tables of the subnets, which default to the VPC's main table, and tables that
-    already have pod routes, since a subnet may have lost its last node.
+    These are the tables of the nodes' subnets, where a subnet without its own table uses the VPC's
+    main table. Tables that already have pod routes are included too, because a subnet may have lost
+    its last node.
     """
     own = {
         association["SubnetId"]: table
@@ -102,7 +103,7 @@ def tables_of(
 
 
 def routes_in(tables: Sequence[Object], nodes: Sequence[Object]) -> Iterator[Route]:
-    """Yield the routes to instances. A valid route is omitted while any table lacks it."""
+    """Yield the routes that target instances. A valid route is omitted if any table lacks it."""
     found = Counter(
         (cidr, entry.get("InstanceId") or "", entry.get("State") == "blackhole")
         for table in tables

@@ -118,7 +118,10 @@ class Volumes:
         return int(grown["Size"])
 
     async def _until(self, volume_id: str, holds: Callable[[Object], bool]) -> Object:
-        """Poll a volume until a condition holds. Raises CloudError on timeout; CSI retries."""
+        """Poll a volume until `holds` is true.
+
+        Raises CloudError on timeout, and the CSI caller retries.
+        """
         ends_s = self._clock.now() + _LIMIT_S
         while not holds(volume := await self.get(volume_id)):
             if volume["State"] == "error" or self._clock.now() > ends_s:
@@ -138,7 +141,7 @@ class Volumes:
                 TagSpecifications=[{"ResourceType": "snapshot", "Tags": marked}],
             )  # fmt: skip
         if found[0]["VolumeId"] != volume_id:
-            raise Conflict(f"snapshot {name} is one of {found[0]['VolumeId']}")
+            raise Conflict(f"snapshot {name} already exists for volume {found[0]['VolumeId']}")
         return found[0]
 
     async def delete_snapshot(self, snapshot_id: str) -> None:

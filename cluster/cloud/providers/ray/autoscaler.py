@@ -1,7 +1,8 @@
 """Adds nodes for unschedulable pods, and removes idle nodes so that Ray can stop their hosts.
 
-Each added node is an actor on a host that had no node. If no such host has room, Ray's autoscaler
-is asked for one. Events use the reasons of Kubernetes' cluster autoscaler.
+Each added node is an actor on a host that had no node. If no such host has enough resources, a new
+host is requested from Ray's autoscaler. Events use the same reasons as the Kubernetes cluster
+autoscaler.
 """
 
 from __future__ import annotations
@@ -77,7 +78,10 @@ class RayAutoscaler(MachinesController):
             await self._grow(waiting, actors)
 
     async def _is_missing_one(self, actors: Sequence[str]) -> bool:
-        """Whether an added node has yet to register. Nodes that exceed START_S are removed."""
+        """Return whether an added node has not registered yet.
+
+        Remove any that take longer than START_S.
+        """
         missing = [name for name in actors if self._is_added(name) and not self._nodes.get(name)]
         now_s = self.clock.now()
         late = [name for name in missing if now_s - self._busy_s.setdefault(name, now_s) > START_S]
@@ -106,7 +110,10 @@ class RayAutoscaler(MachinesController):
         await self._demand.set(shapes, [machine.node_id for machine in live])
 
     def _helps(self, machine: Machine, free: Mapping[str, float] | None, pod: Object) -> bool:
-        """Return whether the pod could run on a node there. `free`: see `scaling.fits`."""
+        """Return whether the pod could run on a new node on this host.
+
+        For `free`, see `scaling.fits`.
+        """
         room = scaling.fits(machine, scaling.bundle(pod), free)
         return room and scaling.helps(machine.labels, pod, self._volumes_of(pod))
 

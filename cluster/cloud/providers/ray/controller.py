@@ -15,7 +15,10 @@ ALL = "machines"
 
 
 class MachinesController(Controller):
-    """Polls every `look_s`. For `config["growth"]`, see `compose.cloud`."""
+    """The base class of controllers that poll Ray's hosts every `look_s` seconds.
+
+    For `config["growth"]`, see `compose.cloud`.
+    """
 
     account = ""  # Uses the manager's own credentials.
     workers = 1

@@ -33,7 +33,9 @@ class Hosts:
         return [{"ip": address, "ipMode": "VIP"} for address in addresses]
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
-        """Request a call to `ensure`, because different hosts mean different addresses."""
+        """Raise RetryLater so that `ensure` runs again, because the addresses depend on the
+        hosts.
+        """
         raise RetryLater("its addresses are to be looked up again", 0.0)
 
     async def ensure_deleted(self, service: Object) -> None:

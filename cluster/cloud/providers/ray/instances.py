@@ -16,10 +16,11 @@ _NOT_TOLD = ("ray.io/node-id", ZONE, REGION, GROUP)
 
 
 class RayInstances:
-    """`machines` lists the live Ray hosts, and `placed` maps each node to its original host.
+    """Presents Ray hosts as cloud instances.
 
-    With `come_back`, a host with the label `host` is expected to return, and counts as shut down
-    while it is missing. Any other host is gone once Ray has lost it.
+    `machines` lists the live Ray hosts, and `placed` maps each node to its original host. With
+    `come_back`, a missing host that has the label `host` is expected to return, and counts as shut
+    down. Any other host counts as deleted once it leaves the Ray cluster.
     """
 
     def __init__(
@@ -50,7 +51,10 @@ class RayInstances:
         return next((machine for machine in live if machine.address == address), None)
 
     async def exists(self, node: Object) -> bool:
-        """Whether the instance exists. Other nodes, such as simulated ones, always do."""
+        """Return whether a node's host exists.
+
+        Non-Ray nodes, such as simulated ones, always exist.
+        """
         known = self._placed.get(node["metadata"]["name"])
         comes_back = self._come_back and known is not None and bool(known.host)
         return comes_back or not self._is_ours(node) or await self.of(node) is not None

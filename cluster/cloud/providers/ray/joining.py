@@ -19,10 +19,10 @@ RETURN_S = 86400.0
 
 
 class MachineNodes(MachinesController):
-    """Adds nodes for new hosts.
+    """Adds a node for each host that joins the Ray cluster.
 
-    `cloud-node-lifecycle` deletes the Nodes of missing hosts. Their actors wait for the host and
-    then register again.
+    `cloud-node-lifecycle` deletes the Node of a missing host. The node's actor waits for the host
+    to return, and then registers the Node again.
     """
 
     name = "machine-nodes"
@@ -65,7 +65,9 @@ class Away:
         self._since_s: dict[str, float] = {}
 
     def lost(self, nodes: Iterable[str], now_s: float) -> list[str]:
-        """Return those of the missing `nodes` whose hosts did not return in time."""
+        """Given the nodes whose hosts are missing, return those that have been missing for too
+        long.
+        """
         self._since_s = {name: self._since_s.get(name, now_s) for name in nodes}
         return [name for name, since_s in self._since_s.items() if now_s - since_s > RETURN_S]
 

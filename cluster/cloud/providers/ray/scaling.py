@@ -1,4 +1,7 @@
-"""Decides when a cluster needs another host and when it can release one. Pure."""
+"""Decides when a cluster needs another host and when it can release one.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -40,16 +43,20 @@ def _is_unschedulable(pod: Object) -> bool:
 
 
 def bundle(pod: Object) -> Bundle:
-    """Return the pod's requests as a node would reserve them. Ray refuses an empty bundle."""
+    """Convert a pod's requests to a Ray resource bundle.
+
+    The bundle is never empty, as Ray requires.
+    """
     requests = ray_resources.reservable(admission.requests(pod))
     return ray_resources.to_ray({name: n for name, n in requests.items() if n}) or {"CPU": 0.001}
 
 
 def demand(pods: Iterable[Object], hosts_max: int) -> list[tuple[Bundle, dict[str, str]]]:
-    """Return the (bundle, host labels) pairs to ask Ray's autoscaler for.
+    """Return the (bundle, host labels) pairs to request from Ray's autoscaler.
 
-    Each pair starts at most one host, so `hosts_max` limits their number. Every shape gets at least
-    one pair, so that a shape that fits no host type does not block the others.
+    Each pair starts at most one host, so `hosts_max` limits the number of pairs. Every distinct
+    pair is included at least once, so that a request that fits no host type does not block the
+    others.
     """
     shapes: dict[str, list[tuple[Bundle, dict[str, str]]]] = {}
     for pod in pods:
@@ -61,7 +68,7 @@ def demand(pods: Iterable[Object], hosts_max: int) -> list[tuple[Bundle, dict[st
 
 
 def label_selector(pod: Object) -> dict[str, str]:
-    """Return the part of the pod's node selector that Ray knows, such as the type of GPU."""
+    """Return the entries of a pod's node selector that are Ray labels, such as the GPU type."""
     wanted = pod["spec"].get("nodeSelector") or {}
     return {name: value for name, value in wanted.items() if name.startswith(ray_resources.PREFIX)}
 
@@ -77,7 +84,10 @@ def helps(labels: Mapping[str, str], pod: Object, volumes: Iterable[Object]) -> 
 
 
 def fits(machine: Machine, wanted: Bundle, free: Mapping[str, float] | None = None) -> bool:
-    """Return whether a host has room. `free`: what Ray has left there, if resources are shared."""
+    """Return whether a host has the resources in `wanted`.
+
+    `free` holds the host's unused Ray resources, or is None if resources are not shared with Ray.
+    """
     if free is None:
         free = {**machine.resources, "memory": machine.resources.get("memory", 0) / _MEMORY_SHARE}
     return all(free.get(name, 0) >= amount for name, amount in wanted.items())
@@ -91,7 +101,9 @@ def free_machines(live: Iterable[Machine], used: Iterable[Machine]) -> list[Mach
 
 
 def is_idle(pods: Iterable[Object]) -> bool:
-    """Whether a node's pods are only those that run on every node."""
+    """Whether all of a node's pods are of the kind that runs on every node, such as DaemonSet
+    pods.
+    """
     return all(map(_is_everywhere, pods))
 
 
