@@ -35,7 +35,7 @@ class Trouble:
 
 
 def steady_s(ran_s: float) -> float:
-    """Return how long a loop must run after a failure before that failure is forgotten."""
+    """Return how long a restarted loop must run before its last failure is no longer reported."""
     return min(STEADY_S + 2 * ran_s, STEADY_MAX_S)
 
 

@@ -31,7 +31,10 @@ class Publisher:
             self._timer = self._clock.call_later(_NUMBERS_S, self._publish_now)
 
     def probed(self, before: dict[str, Any], after: dict[str, Any]) -> None:
-        """Like `changed`, but cheaper if only the counters in one health report have changed."""
+        """Handle a probe result.
+
+        This is a cheaper form of `changed` for when only counters differ.
+        """
         if _no_numbers(before) != _no_numbers(after):
             self.changed()
         elif before != after and self._timer is None:

@@ -167,7 +167,7 @@ class Supervisor:
         charge.wake.set()
 
     async def restart(self, name: str) -> None:
-        """Stop an actor gracefully. It is then started again."""
+        """Stop an actor gracefully, so that the supervisor starts it again."""
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
@@ -295,7 +295,7 @@ class Supervisor:
             probing.cancel()
 
     async def _started(self, handle: ActorHandle, name: str) -> Mapping[str, Any]:
-        """Start the actor's components. Raises ActorError, also if the start times out."""
+        """Start the actor's components. Raises ActorError if the start fails or times out."""
         starting = self._tasks.run("start", handle.start(), name, expected=ActorError)
         left_s = self._policy.start_timeout_s
         try:

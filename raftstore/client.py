@@ -291,7 +291,10 @@ class StoreClient(StoreCalls):
                         self._session = None
 
     async def _write_in(self, session: _Session, packed: bytes) -> Any:
-        """Write in a session. After SessionExpired, it is safe to retry in a new session."""
+        """Execute a write in a session.
+
+        After SessionExpired, it is safe to retry in a new session.
+        """
         sequence = session.begin()
         try:
             return await self._until_answered(

@@ -158,11 +158,11 @@ class RoleNotGranted(AuthError):
 
 
 class RootRoleMissing(AuthError):
-    """The user root must have the role root before authentication is enabled."""
+    """Authentication cannot be enabled, because the user `root` does not have the role `root`."""
 
 
 class RootUserMissing(AuthError):
-    """The user root must exist before authentication is enabled."""
+    """Authentication cannot be enabled, because the user `root` does not exist."""
 
 
 class UserEmpty(AuthError):

@@ -87,7 +87,9 @@ class Watcher:
         self._notify()
 
     def reset(self) -> None:
-        """Continue from the history after a snapshot has replaced the state."""
+        """Make the watcher catch up from the history, because a snapshot has replaced the store's
+        state.
+        """
         if self._synced:
             self._synced = False
         self._notify()

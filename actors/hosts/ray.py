@@ -615,7 +615,7 @@ def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | No
 
 
 def end_namespace(cluster: str) -> None:
-    """Kill every actor of a cluster whose supervisor can no longer stop them."""
+    """Kill all of a cluster's actors directly, for use when the supervisor cannot stop them."""
     for entry in ray.util.list_named_actors(all_namespaces=True):
         if entry["namespace"] == namespace(cluster):
             with contextlib.suppress(RayError, ValueError):  # The actor may have exited meanwhile.

@@ -189,7 +189,9 @@ class Demand:
             self._groups.append((bundle, labels, group))
 
     async def available(self) -> dict[str, Bundle]:
-        """Return the free resources by Ray's node ID, counting this demand's groups as free."""
+        """Return the free resources by Ray node ID, counting this object's placement groups as
+        free.
+        """
         return await self._calls.run(self._available)
 
     def _available(self) -> dict[str, Bundle]:

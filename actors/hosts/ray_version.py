@@ -31,7 +31,7 @@ def is_known(version: str) -> bool:
 
 
 def can_be_lean(version: str) -> bool:
-    """Return whether the lean head and the worker zygote have been verified with this version."""
+    """Return whether `ray_lean` and the worker zygote have been verified with this Ray version."""
     release = _release(version)
     return release is not None and OLDEST_LEAN <= release <= NEWEST_KNOWN
 

@@ -1,4 +1,4 @@
-"""Makes a running process's disk slow, full, failing or corrupting for a limited time."""
+"""Injects temporary disk faults into a process: slow syncs, a full disk, errors and corruption."""
 
 from __future__ import annotations
 

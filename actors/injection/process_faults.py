@@ -243,7 +243,7 @@ class ProcessGroup:
                     yield fields
 
     def kill(self) -> None:
-        """Send SIGTERM to the leader, `timeout`, which forwards it to the group."""
+        """Terminate the process group. SIGTERM goes to the leader, `timeout`, which forwards it."""
         if self._handle is not None:
             with contextlib.suppress(ProcessLookupError):
                 syscalls.pidfd_send_signal(self._handle, signal.SIGTERM)

@@ -100,7 +100,10 @@ def find_head() -> Daemon | None:
 
 
 def local_head() -> Daemon:
-    """Return Ray's head. Raises ActorError if it is on another host or would lose its data."""
+    """Return the Ray head on this host.
+
+    Raises ActorError if the head runs on another host, or if killing it would lose its data.
+    """
     if (head := find_head()) is None:
         address = own_raylet().option("--gcs-address")
         raise ActorError(f"Ray's head is at {address}, not on this host")

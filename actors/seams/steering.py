@@ -16,9 +16,9 @@ _FIRST, _NONE = 0, 0xFFFFFFFF
 
 
 def steer(shared: socket.socket, *, to_one: bool) -> None:
-    """Send all traffic to one socket while it is open, or distribute it over all sockets.
+    """Send all traffic for a shared port to one socket, or distribute it over all its sockets.
 
-    Kernels without this feature always distribute the traffic.
+    Kernels without SO_ATTACH_REUSEPORT_CBPF always distribute the traffic.
     """
     code = ctypes.create_string_buffer(
         struct.pack("HBBI", _RETURN, 0, 0, _FIRST if to_one else _NONE)

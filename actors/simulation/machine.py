@@ -56,7 +56,10 @@ class Machine:
             self.fabric.heal()
 
     def touch_disk(self, process: Process, operation: str, facts: tuple[Any, ...]) -> None:
-        """Count a disk operation. Raises OSError if the process is dead or the power fails now."""
+        """Count a disk operation towards a scheduled power failure.
+
+        Raises OSError if the process is dead, or if the power fails at this operation.
+        """
         if process.alive and self.operations_left is not None:
             self.operations_left -= 1
             if self.operations_left < 0:

@@ -177,7 +177,9 @@ def _lane(title: str, detail: str, content: str, kind: str) -> str:
 
 
 def _round_up(value: float, steps: Sequence[float]) -> float:
-    """Return the first step that is at least `value`, or a multiple of the last step."""
+    """Round `value` up to the next of `steps`, or to a multiple of the last step if it exceeds
+    all.
+    """
     return next((step for step in steps if step >= value), steps[-1] * math.ceil(value / steps[-1]))
 
 

@@ -52,7 +52,7 @@ class StoreHistory:
             self._changes.setdefault(write.name, []).append(write)
 
     def at(self, name: str, revision: int) -> Write | None:
-        """Return the latest write to a name at a revision, or None before its first write."""
+        """Return the latest write to an object as of `revision`, or None if there is none."""
         changes = self._changes.get(name, [])
         position = bisect_right(changes, revision, key=lambda write: write.revision)
         return changes[position - 1] if position else None
@@ -62,14 +62,14 @@ class StoreHistory:
         return write is not None and write.value is not None
 
     def within(self, name: str, low: int, high: float) -> list[bool]:
-        """Return one flag for each state of an object from revision `low` to `high`: whether it
-        exists.
+        """Return whether an object exists at revision `low` and after each later write up to
+        `high`.
         """
         changes = [w.value is not None for w in self.changes(name, low, high)]
         return [self.exists(name, low), *changes]
 
     def changes(self, name: str, low: int, high: float) -> list[Write]:
-        """Return the writes to a name after `low`, up to and including `high`."""
+        """Return the writes to an object after revision `low`, up to and including `high`."""
         return [w for w in self._changes.get(name, []) if low < w.revision <= high]
 
     def state(self, revision: int) -> dict[str, int]:

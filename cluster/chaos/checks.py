@@ -1,4 +1,4 @@
-"""Probes a check before, during and after the faults, and records its outages."""
+"""Probes an application's health check before, during and after the faults, and records outages."""
 
 from __future__ import annotations
 

@@ -104,7 +104,9 @@ class ComponentActions:
     def _observe_processes(
         self, names: Collection[str], before: Picture, *, silence: bool = False
     ) -> None:
-        """Watch the supervisor's reports for exits and, with `silence`, for failed probes."""
+        """Observe whether the components exit and, if `silence` is true, whether they stop
+        responding.
+        """
 
         async def observer() -> Mapping[str, Evidence]:
             if not (now := self._components.picture()):

@@ -43,8 +43,9 @@ class PodSelector:
 
 @dataclass(frozen=True)
 class Target:
-    """Selects pods, or components by kind, name or zone. `count` and `percent` sample the
-    matches.
+    """The target of a fault: pods, or components selected by kind, name or zone.
+
+    `count` and `percent` limit how many of the matches are chosen.
     """
 
     kind: str = ""

@@ -1,4 +1,4 @@
-"""Sends the injections of one occurrence of a fault to components, and observes their effects."""
+"""Sends a fault's injection requests to components, and observes their effects."""
 
 from __future__ import annotations
 

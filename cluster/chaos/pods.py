@@ -79,7 +79,10 @@ class Pods:
                 await self._delete_one()
 
     async def _delete_one(self) -> None:
-        """Delete a ready pod. Deleting a stuck pod would hide the problem."""
+        """Delete one ready pod.
+
+        Unready pods are left alone, so that a stuck pod is still noticed.
+        """
         found = await self._client.list("pods", self._namespace, label_selector=f"app={NAME}")
         alive = [p for p in found["items"] if not p["metadata"].get("deletionTimestamp")]
         ready = sorted(meta.name(pod) for pod in alive if meta.condition_is(pod, "Ready"))

@@ -69,7 +69,7 @@ class Observations:
 
 
 def judge(experiment: Experiment, seen: Observations) -> Row:
-    """Return the result: the verdict with its reasons, measurements, and the data for a report."""
+    """Build a run's result, with the verdict, its reasons, the measurements and the report data."""
     calls = [call.since(seen.begun_s) for call in seen.calls]
     wrong = wrong_answers(calls, seen.writes, seen.watched) if seen.writes is not None else []
     figures = _figures(seen)
@@ -146,7 +146,7 @@ def _broken(experiment: Experiment, seen: Observations, figures: Row) -> Iterabl
 
 
 def objective(name: str, measured: float | None, limit: float, unit: str = "s") -> Row:
-    """Return an objective's row. `met` is None if there is no measurement."""
+    """Build the result entry for one objective. `met` is None if there is no measurement."""
     met = None if measured is None else measured <= limit
     return {"name": name, "measured": measured, "limit": limit, "unit": unit, "met": met}
 
@@ -154,7 +154,7 @@ def objective(name: str, measured: float | None, limit: float, unit: str = "s") 
 def _objectives(
     experiment: Experiment, seen: Observations, figures: Row
 ) -> Iterable[tuple[Row, str]]:
-    """Yield the row of each objective, with the reason to report if it is missed."""
+    """Yield the result entry for each objective, with the message to report if it is missed."""
     calls = [call for call in seen.calls if not call.server]
     has_responses = any(call.outcome == "ok" for call in calls)
     for name, measured_s, limit_s in (
@@ -252,7 +252,9 @@ def percentile(ordered: Sequence[float], percent: int) -> float:
 
 
 def timeline(seen: Observations) -> list[Row]:
-    """Return the responses, failures and p99 latency of each second."""
+    """Return the number of responses and failures, and the p99 latency, for each second of the
+    run.
+    """
     rows: list[tuple[list[float], list[int]]] = [
         ([], [0]) for _ in range(int(seen.ended_s - seen.begun_s) + 1)
     ]

@@ -1,4 +1,4 @@
-"""Checks the cluster's guarantees to workloads while an experiment runs."""
+"""Checks that workload invariants, such as rollout limits, hold while an experiment runs."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ def delete() -> None:
 @QUIET
 @click.pass_context
 def delete_cluster(context: click.Context, name: str, quiet: bool) -> None:
-    """Delete a cluster with all its data. As with kind, it is no error if there is none."""
+    """Delete a cluster with all its data. As in kind, a missing cluster is not an error."""
     if _module("directory.clusters").folder(name).exists():
         context.invoke(_sibling(context, "down"), name=name, quiet=quiet)
     elif not quiet:

@@ -286,7 +286,7 @@ def down(**options: Any) -> None:
 @of_copy
 @OUTPUT
 def status(**options: Any) -> None:
-    """Show every component: where it is, whether it is ready, who leads.
+    """Show each component's location, readiness and leadership.
 
     The exit code is 5 if the store is down, a disk is full or the supervisor does not respond.
     """

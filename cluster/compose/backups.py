@@ -98,7 +98,7 @@ class Series(NamedTuple):
         return f"{self.cluster}-{datetime.fromtimestamp(time_s, UTC):{_TIME}}{self._suffix}"
 
     def times(self, names: Iterable[str]) -> list[float]:
-        """Return the times of this series' backups among these file names, oldest first."""
+        """Return the timestamps of the file names that match this naming scheme, oldest first."""
         pattern = re.compile(
             rf"{re.escape(self.cluster)}-(\d{{8}}T\d{{6}}Z){re.escape(self._suffix)}"
         )

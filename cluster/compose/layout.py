@@ -87,7 +87,7 @@ class Layout:
 
     @property
     def api_url(self) -> str:
-        """The URL for clients that accept only one address."""
+        """The API server URL for clients that accept only one address."""
         return f"https://{self.endpoint}" if self.endpoint else self.api_urls[0]
 
     @property
@@ -150,7 +150,7 @@ def _endpoint(cluster: ClusterSpec) -> str:
 def _machines(
     cluster: ClusterSpec, kind: str, count: int, machines: Sequence[Machine]
 ) -> list[Machine]:
-    """Return a host for each instance. Stateless instances move while their host is unavailable."""
+    """Return a host for each instance. Stateless instances are moved off unavailable hosts."""
     found = spread(count, machines)
     if kind in KINDS:
         pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]

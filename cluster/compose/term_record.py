@@ -1,4 +1,6 @@
-"""Records the supervisor's term in the store, which supervisors in different Ray clusters share."""
+"""Records the supervisor's term in the store, where supervisors in other Ray clusters can see
+it.
+"""
 
 from __future__ import annotations
 

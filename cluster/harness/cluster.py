@@ -52,7 +52,7 @@ class Parts(Protocol):
     def give_back(self, component: str) -> None: ...
 
     def inject(self, injection: Injection) -> list[Evidence]:
-        """Send an injection to every API server, and return the evidence that they report."""
+        """Inject a fault into every API server, and return the effects that the servers report."""
         ...
 
     def down(self) -> None: ...
@@ -375,7 +375,7 @@ class Cluster:
         return total
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
-        """Run kubectl and return its output. Raises CalledProcessError, which has its `stderr`."""
+        """Run kubectl and return its output. Raises CalledProcessError with kubectl's `stderr`."""
         command = ["kubectl", "--kubeconfig", self.kubeconfig, *words]
         return subprocess.run(
             command, input=stdin, check=True, capture_output=True, text=True

@@ -56,7 +56,7 @@ class GoodRuns:
         return [*told, *self._created_again(run)]
 
     def _created_again(self, run: Outcome) -> Iterator[str]:
-        """Report objects that exist at the end but were lost and recreated along the way."""
+        """Report objects that exist at the end but were created more often than in the baseline."""
         for place, times in run.record.created.items():
             usual = max(good.record.created[place] for good in self._runs)
             if place in run.state and times > usual > 0:

@@ -100,7 +100,7 @@ def parse(text: str, steps: Sequence[Step]) -> Plan:
 
 
 def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:
-    """Return all plans, with the most promising of each pattern first."""
+    """Return all plans, interleaving the patterns and putting the most promising plans first."""
     ranked = (_stops(record.writes), _old(record, steps), _missed(steps))
     mixed = chain.from_iterable(zip_longest(*ranked))
     return [plan for plan in mixed if plan is not None]
@@ -136,7 +136,10 @@ def _old(record: Record, steps: Sequence[Step]) -> list[Plan]:
 
 
 def _missed(steps: Sequence[Step]) -> list[Plan]:
-    """Plan missed events: deletions first, then reverted or repeated changes, then the rest."""
+    """Plan runs with missed events.
+
+    Deletions rank first, followed by reverted or repeated changes.
+    """
     changes = _changes(steps)
     single = [(step.verb != "delete", Miss(number, number)) for number, step in changes]
     pairs = [

@@ -1,4 +1,6 @@
-"""Runs one seed: a control plane with users and faults, then recovery and the checks."""
+"""Simulates one seed: runs a control plane with users and faults, lets it recover, and checks
+it.
+"""
 
 from __future__ import annotations
 

@@ -9,9 +9,10 @@ T = TypeVar("T")
 
 
 def smallest(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
-    """Return a subset that fails, and that passes if any single item is removed.
+    """Return a minimal subset of `items` for which `fails` is true.
 
-    Larger chunks are removed first, as in delta debugging (Zeller and Hildebrandt, 2002).
+    Removing any single item from the result makes it pass. Larger chunks are removed first, as in
+    delta debugging (Zeller and Hildebrandt, 2002).
     """
     kept, size = [*items], len(items)
     while size:

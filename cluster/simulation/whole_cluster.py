@@ -21,7 +21,7 @@ EQUAL_S = 20.0
 
 
 class WholeCluster(World):
-    """A world whose API servers are clients of a replicated store."""
+    """A simulated control plane whose API servers use a replicated store with real members."""
 
     command = "scripts/simulate cluster --seeds "
 

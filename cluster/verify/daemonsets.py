@@ -74,5 +74,8 @@ def _taken(change: Change, owner: Object, history: History) -> Iterator[str]:
 
 
 def _serves(node: Object | None) -> bool:
-    """Whether a node is healthy. Pods on a tainted node may be lost for other reasons."""
+    """Whether a node exists and has no taints.
+
+    Pods on other nodes may be lost for unrelated reasons.
+    """
     return node is not None and not (node.get("spec") or {}).get("taints")

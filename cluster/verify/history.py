@@ -136,7 +136,10 @@ class History:
 
 
 def key_of(obj: Object) -> str:
-    """Return the store key of an object. Resources that are views of others have no key."""
+    """Return the store key of an object.
+
+    This does not work for resources that are views of others.
+    """
     group = obj["apiVersion"].rpartition("/")[0]
     plural = PLURALS.get(obj["kind"], obj["kind"].lower() + "s")
     space = obj["metadata"].get("namespace", "")

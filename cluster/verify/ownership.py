@@ -1,4 +1,4 @@
-"""Checks ownership, garbage collection and that deleted namespaces are empty."""
+"""Checks owner references and garbage collection, and that deleted namespaces are empty."""
 
 from __future__ import annotations
 

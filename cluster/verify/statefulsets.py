@@ -1,4 +1,6 @@
-"""Checks StatefulSet ordering, one-at-a-time updates and at most one container per identity."""
+"""Checks that StatefulSets create pods in order, update one at a time, and never duplicate a
+pod.
+"""
 
 from __future__ import annotations
 

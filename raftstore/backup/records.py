@@ -155,8 +155,8 @@ def compacted(meta: dict[bytes, bytes]) -> tuple[int, int]:
 def leases(items: Iterable[Item]) -> list[Any]:
     """Return the lease table of a backup.
 
-    New IDs start at a random value, so that a client whose lease was granted after the backup does
-    not find another client's lease under its ID.
+    New lease IDs start at a random value. This keeps the ID of a lease that was granted after the
+    backup from being reused for another client's lease.
     """
     found = [_parsed(pb.LeaseRecord, value) for _, value in items]
     return [1 + secrets.randbits(48), [[lease.ID, lease.TTL] for lease in found]]

@@ -233,7 +233,10 @@ class _Stream:
 
 
 class _Watch:
-    """Forwards the batches of one watch. All events up to `revision` have been sent."""
+    """Forwards the events of one watch to the client.
+
+    All events up to `revision` have been sent.
+    """
 
     task: asyncio.Task[None]
     created_revision: int

@@ -27,7 +27,10 @@ BLOCKS_PER_REVISION = 4
 
 
 class CompressedValue:
-    """Replaces the `value` of a retained record. `expanded` returns the original record."""
+    """A reference to a compressed value, which replaces the `value` of a retained record.
+
+    The function `expanded` returns the original record.
+    """
 
     __slots__ = ("_block", "_number", "_offsets")
 

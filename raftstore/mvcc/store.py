@@ -35,7 +35,10 @@ class MvccStore:
         return self.history.size_bytes
 
     def add(self, record: KeyValue, previous: KeyValue | None) -> None:
-        """Index a record of the revision in progress. It supersedes `previous`."""
+        """Add a record of the uncommitted revision to the index.
+
+        The record supersedes `previous`.
+        """
         self.keys.add(record)
         if previous is None or len(previous.value) < MIN_VALUE_BYTES:
             return

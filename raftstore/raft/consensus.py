@@ -71,7 +71,7 @@ def _check_uncommitted(index: int, commit_index: int) -> None:
 
 
 def before_conflicting_term(log: Log, commit_index: int, index: int) -> int:
-    """Return the last index before the term of a conflicting entry (end of section 5.3)."""
+    """Return the index just before the first entry of the conflicting term (end of section 5.3)."""
     conflicting = log.term_at(index)
     while index > max(commit_index, log.first_index) and log.term_at(index) == conflicting:
         index -= 1

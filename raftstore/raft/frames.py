@@ -77,8 +77,9 @@ def is_torn(data: bytes, offset: int) -> bool:
 
 
 def _lacks_sector(data: bytes, start: int, end: int) -> bool:
-    """Return whether any sector's share of `[start, end)` is all zeros or past the end of
-    `data`.
+    """Return whether `[start, end)` has a sector, or part of one, that was never written.
+
+    Such a part contains only zeros or lies past the end of `data`.
     """
     borders = [start, *range(start - start % SECTOR_BYTES + SECTOR_BYTES, end, SECTOR_BYTES), end]
     return not all(any(data[a:b]) for a, b in pairwise(borders))

@@ -43,7 +43,9 @@ class StateMachine(Protocol):
     def apply(self, index: int, command: bytes) -> Any: ...
 
     def cut(self) -> tuple[Any, Iterable[Any]]:
-        """Return the head and chunks of the current state. Later changes must not affect them."""
+        """Return a snapshot of the current state, as a head and chunks that later changes do not
+        affect.
+        """
         ...
 
     def restore(self, head: Any, chunks: Iterable[Any]) -> None: ...

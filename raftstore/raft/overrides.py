@@ -20,10 +20,10 @@ _logger = logging.getLogger(__name__)
 
 
 class TruncateOnlyOnConflict(Engine):
-    """Section 5.3: a follower deletes entries only if they conflict with the leader's.
+    """Makes a follower delete entries only if they conflict with the leader's (Raft paper, 5.3).
 
-    The library deletes everything after the previous entry of any append. A repeated message or a
-    heartbeat thus removes entries that the leader has already counted towards a majority.
+    PySyncObj deletes everything after the previous entry of any append. A repeated message or a
+    heartbeat would therefore remove entries that the leader has already counted towards a majority.
     """
 
     _has_new_entries = False
@@ -45,9 +45,10 @@ class TruncateOnlyOnConflict(Engine):
 
 
 class CommitOnlyMatchedEntries(Engine):
-    """Figure 2, AppendEntries step 5: a follower commits at most up to the last new entry.
+    """Makes a follower commit at most up to the last new entry (Raft paper, figure 2).
 
-    The library commits up to the end of its own log, which may be left from an older leader.
+    PySyncObj commits up to the end of the follower's log, which may contain entries from an older
+    leader.
     """
 
     def _on_append(self, peer: str, message: Message) -> None:
@@ -58,7 +59,7 @@ class CommitOnlyMatchedEntries(Engine):
 
 
 class IgnoreStaleReplies(Engine):
-    """Section 5.1: a response from an earlier term is ignored.
+    """Ignores responses from an earlier term (Raft paper, 5.1).
 
     PySyncObj's responses have no term, so a delayed response could acknowledge entries that its
     sender never received.
@@ -70,11 +71,11 @@ class IgnoreStaleReplies(Engine):
 
 
 class AdoptHigherTerms(Engine):
-    """Section 5.1: stale requests are rejected, and a higher term in any response is adopted.
+    """Rejects stale requests, and adopts a higher term from any response (Raft paper, 5.1).
 
-    The library drops a stale append silently and never reads a term from a response. A member
-    whose term is ahead then ignores the leader for ever, because pre-vote keeps it from
-    deposing that leader.
+    PySyncObj drops a stale append silently and never reads a term from a response. A member whose
+    term is ahead would then ignore the leader forever, because pre-vote keeps it from deposing that
+    leader.
     """
 
     def _on_append(self, peer: str, message: Message) -> None:
@@ -93,9 +94,9 @@ class AdoptHigherTerms(Engine):
 
 
 class CountEachVoteOnce(Engine):
-    """Section 5.2: a candidate needs the votes of a majority of the voters.
+    """Counts each voter's vote only once (Raft paper, 5.2).
 
-    The library counts messages, including duplicates and those of members that may not vote.
+    PySyncObj counts messages, including duplicates and messages from members that may not vote.
     """
 
     _votes: tuple[int, frozenset[str]] = (0, frozenset())
@@ -109,10 +110,11 @@ class CountEachVoteOnce(Engine):
 
 
 class PersistBeforeSending(Engine):
-    """Figure 2: term, vote and entries are on stable storage before a message depends on them.
+    """Persists the term, vote and entries before sending messages that depend on them.
 
-    PySyncObj sends messages immediately and never syncs. This class holds them until the driver has
-    synced the log. A leader may send its entries earlier, once its term is durable (thesis 10.2.1).
+    Figure 2 of the Raft paper requires this, but PySyncObj sends messages immediately and never
+    syncs. This class holds them until the driver has synced the log. A leader may send its entries
+    earlier, once its term is durable (thesis 10.2.1).
     """
 
     def send(self, peer: str, message: Message) -> None:
@@ -126,9 +128,9 @@ class PersistBeforeSending(Engine):
 
 
 class CommitOnlyDurableEntries(Engine):
-    """Thesis 10.2.1: a leader counts itself only for entries that are on its own disk.
+    """Counts the leader towards a quorum only for entries that are on its disk (thesis 10.2.1).
 
-    The library always counts the leader, so a single voter commits before its log is synced.
+    PySyncObj always counts the leader, so a single voter would commit before its log is synced.
     """
 
     def limit_commit(self, before: int, proposed: int) -> int:
@@ -140,10 +142,12 @@ class CommitOnlyDurableEntries(Engine):
 
 
 class ErrorsAreResults(Engine):
-    """State machine safety (figure 3): every member applies each entry exactly once.
+    """Treats an exception from a command as its result, so that each entry is applied exactly
+    once.
 
-    If a command raises, the library applies it again in every tick and stops sending heartbeats.
-    Here the exception is the command's result. Only a failure of the host stops the member.
+    PySyncObj would otherwise apply the command again in every tick and stop sending heartbeats,
+    which violates state machine safety (Raft paper, figure 3). Only a failure of the host stops the
+    member.
     """
 
     def execute(self, index: int, command: bytes) -> Any:
@@ -157,9 +161,10 @@ class ErrorsAreResults(Engine):
 
 
 class IsolateCallbacks(Engine):
-    """State machine safety (figure 3): every member applies each entry exactly once.
+    """Catches exceptions from proposal callbacks, so that each entry is applied exactly once.
 
-    If a client's callback raises, the library applies the entry again, on this member only.
+    PySyncObj would otherwise apply the entry again on this member only, which violates state
+    machine safety (Raft paper, figure 3).
     """
 
     def call_back(self, callback: Callable[..., None], *arguments: Any) -> None:

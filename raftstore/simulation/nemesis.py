@@ -324,7 +324,10 @@ class Nemesis:
             await self._restart(name)
 
     def _may_damage(self, name: str) -> bool:
-        """Allow damage only if a majority stays intact and the membership does not change."""
+        """Return whether a member's disk may be damaged.
+
+        A majority of the disks must stay intact, and the run must not change the membership.
+        """
         if self._cluster.changing:
             return False
         damaged = {*self._cluster.damaged, name}

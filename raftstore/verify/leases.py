@@ -28,7 +28,9 @@ class LeaseQuery(NamedTuple):
 
 @dataclass
 class LeaseRecord:
-    """One lease with one key, which is deleted only when the lease expires or is revoked."""
+    """The history of one lease and its single key, which is deleted only on expiry or
+    revocation.
+    """
 
     id: int
     ttl_s: int
@@ -48,7 +50,10 @@ class LeaseRecord:
 def check(
     held: Sequence[LeaseRecord], applied: Applied, settled_s: float, end_s: float, max_drift: float
 ) -> list[str]:
-    """Check all leases. No faults or leader changes occurred after `settled_s`."""
+    """Return the violations for all leases.
+
+    `settled_s` is the time of the last fault or election.
+    """
     gone = {e.kv.key: r for r, events in applied.events.items() for e in events if is_end(e)}
     attached = {e.kv.key for events in applied.events.values() for e in events if e.type == "put"}
     problems: list[str] = []

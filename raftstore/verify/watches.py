@@ -1,4 +1,6 @@
-"""Checks that watches get every matching event once, in order, and correct progress reports."""
+"""Checks that watches receive every matching event once and in order, and report progress
+correctly.
+"""
 
 from __future__ import annotations
 

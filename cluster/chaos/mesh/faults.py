@@ -114,7 +114,7 @@ class Chaos:
         return found
 
     def _delay(self, delay: Object, at: str) -> Object:
-        """Convert latency ± jitter to a minimum and a range."""
+        """Convert a latency with jitter to a minimum delay and the size of its random range."""
         latency_s = values.seconds(delay["latency"], f"{at}.latency")
         jitter_s = values.seconds(delay.get("jitter") or "0s", f"{at}.jitter")
         # An Experiment accepts reordering only with a positive minimum.

@@ -30,7 +30,7 @@ _CONDITIONS = {
 
 
 class Status:
-    """A copy of an object's status, which is empty if the spec has changed."""
+    """A working copy of an object's status. It starts empty if the object's spec has changed."""
 
     def __init__(self, obj: Object, now_s: float) -> None:
         self._obj, self._now_s = obj, now_s

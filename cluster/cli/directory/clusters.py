@@ -112,7 +112,7 @@ def load(name: str) -> ClusterSpec:
 
 
 def load_copy(name: str) -> ClusterSpec:
-    """Load a cluster for reading only. Its `folder` may be that of this host's replica."""
+    """Load a cluster's spec for read-only use. The spec's `folder` may point to a local replica."""
     directory = Path(copies.best(str(folder(name))))
     return load(name) if directory == folder(name) else spec_file.read(directory)
 

@@ -85,7 +85,7 @@ def _recall_former(folder: str) -> list[HostRecord]:
 
 
 def return_to(known: Sequence[HostRecord], live: Sequence[Machine]) -> list[Machine]:
-    """Return the hosts for a cluster restart, so that store members find their disks again.
+    """Return the hosts on which to restart a cluster, so that store members keep their disks.
 
     A host that is missing from the Ray cluster is marked `away`.
     """

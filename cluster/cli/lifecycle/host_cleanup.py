@@ -40,9 +40,9 @@ def _each(folder: str, nodes: Iterable[str], end: Callable[[str], Any]) -> None:
 
 
 def kill_actors(folder: str) -> None:
-    """Kill the cluster's actors on this host, which Ray cannot do without its head.
+    """Kill the cluster's actors on this host directly, which works even if Ray's head is down.
 
-    An actor is a Ray worker that has one of the cluster's log files open.
+    An actor is recognized as a Ray worker that has one of the cluster's log files open.
     """
     logs = os.path.realpath(os.path.join(folder, "logs"))
     for process in Path("/proc").glob("[0-9]*"):

@@ -172,7 +172,7 @@ def _supervisor(name: str, need: HostRequirement) -> tuple[Machine, str] | None:
 
 
 def _holder(name: str, live: list[Machine], own: Machine, need: HostRequirement) -> Machine:
-    """Return the host with the newest copy of a cluster whose supervisor does not respond."""
+    """Find the host with the newest copy of the cluster directory when the supervisor is down."""
     folder = str(clusters.folder(name))
     hosts = supervisors.hosts_of(folder, live)
     found = supervisors.newest_copy(folder, hosts, own, complete=need is HostRequirement.START)

@@ -70,7 +70,7 @@ def remove(name: str, names: Sequence[str], force: bool, wait: float) -> None:
 
 
 def with_nodes(cluster: ClusterSpec, count: int) -> ClusterSpec:
-    """Return the cluster with more nodes, which get the lowest free numbers."""
+    """Return the cluster spec with `count` more nodes, which get the lowest free numbers."""
     if cluster.nodes + count > MAX_NODES:
         text = f"failed to add {count} nodes to {cluster.nodes}: the limit is {MAX_NODES}"
         raise CommandError(text, hint="`raykube nodes simulate` has room for more", code=USAGE)
@@ -81,7 +81,10 @@ def with_nodes(cluster: ClusterSpec, count: int) -> ClusterSpec:
 
 
 def without_nodes(cluster: ClusterSpec, names: Collection[str]) -> ClusterSpec:
-    """Return the cluster without these nodes and their mounts. Other nodes keep their numbers."""
+    """Return the cluster spec without these nodes and their mounts.
+
+    Other nodes keep their numbers.
+    """
     for mapping in cluster.port_mappings:
         if mapping.node in names:
             text = f"failed to remove {mapping.node}: port {mapping.host_port} is published from it"
@@ -120,7 +123,7 @@ def _changing(name: str) -> Iterator[ClusterSpec]:
 
 
 def _apply(old: ClusterSpec, new: ClusterSpec, deadline: Deadline, *, force: bool) -> list[str]:
-    """Switch to the new plan, and return the remaining actors whose settings have changed."""
+    """Apply the new cluster spec, and return the existing actors whose settings have changed."""
     with upgrade.connected(old) as hosts:
         before = compose.plan(old, hosts.used, key_files.read(old, hosts.used))
         present = [host for host in hosts.used if not host.away]

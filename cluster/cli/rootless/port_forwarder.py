@@ -65,8 +65,9 @@ def to_node_ports(services: Iterable[Any], nodes: Sequence[str]) -> Rules:
 
 
 def to_load_balancers(services: Iterable[Any]) -> Rules:
-    """Return rules for load balancers on loopback addresses, the only ones a non-root user can
-    bind.
+    """Return forwarding rules for load balancers that have loopback addresses.
+
+    A non-root user cannot bind any other load balancer address.
     """
     return {
         Frontend(entry["ip"], port["port"], "TCP"): Rule(

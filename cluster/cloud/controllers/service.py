@@ -115,7 +115,10 @@ class ServiceLbController(Controller):
                 raise
 
     async def _delete(self, service: Object) -> None:
-        """Delete a load balancer, including leftovers of one that the cloud no longer lists."""
+        """Delete a load balancer.
+
+        Its resources are cleaned up even if the cloud no longer lists it.
+        """
         if await self._balancers.get(service) is not None:
             self.events.event(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
         await self._balancers.ensure_deleted(service)
@@ -131,7 +134,10 @@ class ServiceLbController(Controller):
             raise
 
     async def _update(self, key: str, ensured: _RequestedState, nodes: Sequence[Object]) -> None:
-        """Update the backend nodes. After a failure, the whole load balancer is ensured again."""
+        """Update the backend nodes.
+
+        After a failure, the whole load balancer is reconciled again.
+        """
         service, ensured.nodes = ensured.service, services.provider_ids(nodes)
         try:
             await self._balancers.update(service, nodes)

@@ -1,6 +1,7 @@
-"""Fills Secrets of type service-account-token with a token for their account.
+"""Populates Secrets of type service-account-token with a token for their ServiceAccount.
 
-Such a token is valid as long as the Secret and the account exist, so it is created only on request.
+Such a token stays valid as long as the Secret and the account exist, so these Secrets are never
+created automatically.
 """
 
 from __future__ import annotations

@@ -81,7 +81,7 @@ class IngressController(Controller):
         return None
 
     def _tell(self, key: str, ingress: Object) -> None:
-        """Record an event for each new problem of an Ingress."""
+        """Record an event for each newly found configuration error in an Ingress."""
         problems = ingresses.wanted(ingress, self._known).problems
         for each in problems:
             if each not in self._told.get(key, ()):

@@ -102,7 +102,7 @@ def within(address: Object, found: Iterable[Network]) -> bool:
 
 
 def orphans(cidr: Object, others: Sequence[Object], addresses: Sequence[Object]) -> list[Object]:
-    """Return the addresses that no ServiceCIDR would contain if this one were deleted."""
+    """Return the IP addresses that would belong to no ServiceCIDR if `cidr` were deleted."""
     staying = [c for c in others if not c["metadata"].get("deletionTimestamp")]
     kept = [network for other in staying for network in networks(other)]
     mine = [address for address in addresses if within(address, networks(cidr))]

@@ -19,7 +19,7 @@ MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 
 
 def keys_of_slice(manager: str) -> Callable[[Object], Iterable[str]]:
-    """Return a function that maps a slice with this manager to its Service's key."""
+    """Return a function that maps an EndpointSlice managed by `manager` to its Service's key."""
 
     def keys(item: Object) -> Iterable[str]:
         labels = item["metadata"].get("labels") or {}

@@ -1,4 +1,6 @@
-"""The node lifecycle controller. It marks and taints nodes that stop renewing their Lease."""
+"""The node lifecycle controller, which marks nodes unreachable if they stop renewing their
+Lease.
+"""
 
 from __future__ import annotations
 

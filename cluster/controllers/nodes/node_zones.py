@@ -29,7 +29,10 @@ def zone_of(node: Object) -> Zone:
 
 
 def nodes_per_s(ready: int, not_ready: int) -> float:
-    """Return a zone's eviction rate in nodes per second, which drops if many are unready."""
+    """Return a zone's eviction rate in nodes per second.
+
+    The rate drops if many nodes are unready.
+    """
     size = ready + not_ready
     if not ready or not_ready < UNHEALTHY_MIN or not_ready / size < UNHEALTHY_FRACTION:
         return NODES_PER_S

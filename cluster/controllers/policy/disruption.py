@@ -135,7 +135,9 @@ class DisruptionController(Controller):
 
 
 def _resource_of(reference: Object) -> str | None:
-    """Return the resource of an owner kind that has an informer here, or None."""
+    """Return the resource for an owner's kind if this controller has an informer for it, or
+    None.
+    """
     group, _ = meta.group_version(reference["apiVersion"])
     return OWNERS.get((group, reference["kind"]))
 

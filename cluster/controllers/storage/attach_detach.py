@@ -151,7 +151,9 @@ class AttachDetach(Controller):
         return None
 
     def _elsewhere(self, node: str, wanted: Attachable) -> set[str]:
-        """Return the other nodes with this volume, including attachments not yet in the cache."""
+        """Return the other nodes that this volume is attached to, including attachments not yet
+        cached.
+        """
         shown, now_s = self._attachments.by_index("volume", wanted.volume), self.clock.now()
         seen = {meta.name(attachment) for attachment in self._attachments.list()}
         for name, (_, _, until_s) in list(self._made.items()):

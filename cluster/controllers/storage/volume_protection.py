@@ -92,7 +92,7 @@ def _classes_of(obj: Object) -> Iterable[str]:
 async def _keep(
     controller: Controller, resource: str, obj: Object, finalizer: str, used: bool
 ) -> None:
-    """Add the finalizer to a live object, or remove it from an unused terminating one."""
+    """Add the protection finalizer, or remove it once a terminating object is no longer in use."""
     present: list[str] = obj["metadata"].get("finalizers") or []
     if pods.is_deleting(obj) and not used and finalizer in present:
         wanted = [each for each in present if each != finalizer]

@@ -18,7 +18,7 @@ def indexer(obj: Object) -> list[str]:
 
 
 def owner_of(kind: str) -> Callable[[Object], list[str]]:
-    """Return a watch mapping from an object to its owner's key, for owners of `kind`."""
+    """Return a function that maps an object to the key of its owner, if the owner is of `kind`."""
 
     def keys(obj: Object) -> list[str]:
         owner = meta.controller_of(obj)
@@ -38,7 +38,7 @@ def candidates(children: Informer, owner: Object) -> list[Object]:
 
 
 def selector_of(owner: Object) -> selectors.LabelSelector:
-    """Return the owner's selector. A ReplicationController's is a plain map of labels."""
+    """Return the owner's label selector. A ReplicationController specifies it as a plain map."""
     given = (owner.get("spec") or {}).get("selector")
     if owner["kind"] == "ReplicationController":
         return selectors.from_labels(given) if given else selectors.NOTHING

@@ -56,7 +56,9 @@ class DeploymentController(Controller):
         ]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Map a stopping pod to its Deployment, because the Recreate strategy waits for pods."""
+        """Map a terminating pod to its Deployment, because the Recreate strategy waits for pods to
+        exit.
+        """
         reference = meta.controller_of(pod)
         if reference is None or not (pods.is_deleting(pod) or pods.is_terminated(pod)):
             return []

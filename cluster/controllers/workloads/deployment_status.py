@@ -164,7 +164,7 @@ def _progress(deployment: Object, status: Object, new: Object | None, now_s: flo
 
 
 def _replica_failure(sets: Sequence[Object], new: Object | None) -> Object | None:
-    """Return the ReplicaFailure condition of the new ReplicaSet, or else of any other."""
+    """Return the ReplicaFailure condition of the new ReplicaSet, or else of any old ReplicaSet."""
     ordered = ([new] if new else []) + [s for s in sets if s is not new]
     for item in ordered:
         condition = meta.condition(item, "ReplicaFailure")

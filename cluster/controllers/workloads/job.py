@@ -150,7 +150,10 @@ class JobController(Controller):
                 record.last_s = max(record.last_s, at_s)
 
     async def _manage(self, key: str, view: View, now_s: float) -> Result | None:
-        """Either delete or create pods. Pods deleted here count as neither failed nor succeeded."""
+        """Create or delete pods to reach the desired count.
+
+        Deleted pods do not count as failures.
+        """
         surplus = view.active if is_suspended(view.job) else view.surplus(now_s)
         if surplus:
             await self._remove(key, view.job, surplus[:BURST])

@@ -17,7 +17,10 @@ MAX_UNCOUNTED = 500
 
 
 def settle(status: Object, tracked: Collection[str]) -> bool:
-    """Convert the UIDs of pods without a finalizer into counts. Return whether any changed."""
+    """Count the uncounted pods whose finalizer has been removed.
+
+    Return whether the status changed.
+    """
     uncounted = status.setdefault("uncountedTerminatedPods", {})
     changed = False
     for field in ("succeeded", "failed"):

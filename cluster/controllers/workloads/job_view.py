@@ -223,8 +223,8 @@ class View:
         return max(0, min(self.completions - self.succeeded, self.parallelism))
 
     def surplus(self, now_s: float) -> list[Object]:
-        """Return the pods to delete: duplicate and invalid indexes first, then in deletion
-        order.
+        """Return the surplus pods to delete, starting with those that have a duplicate or invalid
+        index.
         """
         extra, rest, seen = [], [], set[int]()
         for pod in sorted(self.active, key=lambda p: p["metadata"]["creationTimestamp"]):

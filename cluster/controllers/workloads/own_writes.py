@@ -28,7 +28,7 @@ class _Pending:
 
 
 class OwnWrites:
-    """Pending writes of the objects that `informer` watches, by owner key."""
+    """Tracks, for each owner key, the writes that have not yet appeared in the `informer` cache."""
 
     def __init__(self, informer: Informer, clock: Clock) -> None:
         self._informer, self._clock = informer, clock

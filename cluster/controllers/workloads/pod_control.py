@@ -208,7 +208,7 @@ def pod_of(owner: Object, name: str, template: Object | None = None) -> Object:
 
 
 async def slow_start(names: list[str], create: Callable[[str], Awaitable[None]]) -> None:
-    """Create in batches of 1, 2, 4 and so on. Stop after a failure, such as an exceeded quota."""
+    """Call `create` in batches of 1, 2, 4 and so on, stopping after the first failure."""
     size = 1
     while names:
         batch, names = names[:size], names[size:]
@@ -217,7 +217,7 @@ async def slow_start(names: list[str], create: Callable[[str], Awaitable[None]])
 
 
 def raise_first(results: Iterable[object]) -> None:
-    """Raise the first exception among the results of a gather."""
+    """Raise the first exception in the results of `asyncio.gather`, if there is one."""
     for result in results:
         if isinstance(result, BaseException):
             raise result

@@ -24,7 +24,7 @@ _HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 def data_of(owner: Object) -> Object:
     """Return the patch that restores the current template, as `kubectl rollout undo` sends it.
 
-    Its keys are sorted because other tools compare the text.
+    The keys are sorted because other tools compare the serialized patch.
     """
     patch = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
     ordered: Object = json.loads(json.dumps(patch, sort_keys=True))
@@ -32,7 +32,7 @@ def data_of(owner: Object) -> Object:
 
 
 def apply(owner: Object, revision: Object) -> Object:
-    """Return the owner with the template of a revision."""
+    """Return a copy of the owner whose pod template is taken from `revision`."""
     template = copy.deepcopy(revision["data"]["spec"]["template"])
     template.pop("$patch", None)
     return {**owner, "spec": {**owner["spec"], "template": template}}

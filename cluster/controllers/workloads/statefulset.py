@@ -41,7 +41,9 @@ class StatefulSetController(Controller):
         ]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Map a pod to its StatefulSet, or else to the set that is waiting for the pod's name."""
+        """Map a pod to its owner, or else to the StatefulSet that needs the pod's name to become
+        free.
+        """
         waits = f"{meta.namespace(pod)}/{pod['metadata']['name'].rpartition('-')[0]}"
         return [*self._control.keys_of_pod(pod)] or ([waits] if self._sets.get(waits) else [])
 

@@ -141,7 +141,7 @@ def _report(results: list[CachedDetail], render: Callable[..., str]) -> Html:
 
 
 def confirm(page: Page) -> Content:
-    """Show the command of an action, with the button that runs it."""
+    """Render the confirmation page, which shows an action's command and a button to run it."""
     title = tag("h1", "Confirm")
     if page.settings.read_only:
         return title, soft("This dashboard was started with --read-only.")

@@ -33,7 +33,7 @@ class Page:
         return self.query.get(name, "")
 
     def section(self, title: str, *content: Content, source: Freshness | None = None) -> Html:
-        """Return a section. Data whose `source` is not current is marked with its age."""
+        """Return an HTML section. If the data from `source` is stale, the section shows its age."""
         heading = tag("h2", title) if title else None
         if source is None or source.is_current(self.now_s):
             return tag("section", heading, tag("p.age"), tag("div", content))

@@ -13,7 +13,7 @@ OVERRIDES: dict[str, type] = {override.__name__: override for override in Guarde
 
 @contextlib.contextmanager
 def without(names: Iterable[str]) -> Iterator[None]:
-    """Remove the methods of these overrides, so that the library's behaviour applies."""
+    """Disable the named overrides during the `with` block, restoring PySyncObj's own behaviour."""
     removed = [
         (OVERRIDES[name], method, function)
         for name in set(names)

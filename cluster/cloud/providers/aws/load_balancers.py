@@ -154,7 +154,9 @@ class NetworkLoadBalancers:
                 await self._aws.call("elbv2", operation, TargetGroupArn=arn, Targets=some)
 
     async def _listen(self, arn: str, groups: Mapping[Target, str], seen: set[str]) -> None:
-        """Reconcile the listeners, after adding their current target groups to `seen`."""
+        """Reconcile a load balancer's listeners, and add the target groups that they use now to
+        `seen`.
+        """
         found = await self._aws.pages(
             "elbv2", "describe_listeners", "Listeners", LoadBalancerArn=arn
         )

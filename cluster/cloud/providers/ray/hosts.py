@@ -14,7 +14,10 @@ Port = tuple[int, str]
 
 
 class Hosts:
-    """Assigns each port to one Service across all hosts. `listed` returns all Services."""
+    """Implements load balancers as ports on the Ray hosts, with at most one Service per port.
+
+    `listed` is a function that returns all Services.
+    """
 
     def __init__(self, instances: RayInstances, listed: Callable[[], Iterable[Object]]) -> None:
         self._instances, self._listed = instances, listed
