@@ -32,7 +32,7 @@ _RANDOM_RANGES = {"A": ip_network("198.18.0.0/15"), "AAAA": ip_network("2001:db8
 
 @dataclass(frozen=True, kw_only=True)
 class DnsFaultSettings:
-    """The settings of the fault `dns`. Raises ValueError."""
+    """The settings of the `dns` fault. Invalid settings raise ValueError."""
 
     effect: str
     names: Sequence[str] = ()

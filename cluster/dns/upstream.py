@@ -74,7 +74,7 @@ class Upstream:
     async def ask(self, query: bytes, *, tcp: bool) -> bytes:
         """Return the first reply, with the ID of `query`. Raises NoAnswer."""
         if self._slots.locked():
-            raise NoAnswer("too many queries under way")
+            raise NoAnswer("too many queries in flight")
         async with self._slots:
             for server in self._servers:
                 identifier = self._seams.randomness.randbytes(2)

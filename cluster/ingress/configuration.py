@@ -11,7 +11,7 @@ from cluster.ingress.routes import Backend, BasicAuth, Certificate, Entry, Reply
 from cluster.ingress.servers import Places
 
 SOCKET = "admin.sock"
-_NOWHERE = Backend(actions=(Reply(404, "No Ingress or HTTPRoute is for this address."),))
+_NOWHERE = Backend(actions=(Reply(404, "No Ingress or HTTPRoute matches this request."),))
 _GENERAL = f"""\
 global
     stats socket unix@{SOCKET} mode 600 level admin expose-fd listeners

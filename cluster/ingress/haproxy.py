@@ -68,7 +68,10 @@ class Haproxy:
         return int(answer.partition("\nPid: ")[2].partition("\n")[0])
 
     async def tell(self, commands: Iterable[str]) -> None:
-        """Send runtime commands. Raises Refused if one is rejected, or OSError."""
+        """Send commands to HAProxy's runtime API.
+
+        Raises Refused if HAProxy rejects a command, and OSError if it cannot be reached.
+        """
         for command in commands:
             answer = (await self._ask(command)).strip()
             if answer and "changed from" not in answer and "no need to change" not in answer:

@@ -177,7 +177,7 @@ class _IngressParser:
         if service is None:
             resource = backend.get("resource") or {}
             what = f"{resource.get('kind')} {resource.get('name')}"
-            self._problem("BackendNotServed", f"{what} is no Service: only these can be backends")
+            self._problem("BackendNotServed", f"{what} is not a Service; backends must be Services")
             return _UNAVAILABLE
         port = service.get("port") or {}
         try:

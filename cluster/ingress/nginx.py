@@ -88,7 +88,7 @@ def read(ingress: Object, known: ReferenceTargets) -> Options:
     if unsupported := [*_unsupported_protection(ingress)]:
         names = ", ".join(unsupported)
         raise UnusableText(
-            f"{names}: this protection is not implemented; remove it to be served without"
+            f"{names}: this protection is not implemented; remove it to serve the Ingress"
         )
     given = own(ingress)
     options = Options(

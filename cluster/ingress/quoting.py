@@ -19,7 +19,7 @@ class UnusableText(ValueError):
 def word(text: str) -> str:
     """Quote text as one word. Raises UnusableText if it is empty, too long or not printable."""
     if not text or len(text) > _MAX:
-        raise UnusableText(f"a text of 1 to {_MAX} characters is needed, not one of {len(text)}")
+        raise UnusableText(f"expected a string of 1 to {_MAX} characters, found {len(text)}")
     if not text.isprintable():
         raise UnusableText(f"{text!r} has characters that cannot be printed")
     return "'" + text.replace("'", "'\\''") + "'"
@@ -43,5 +43,5 @@ def token(text: str) -> str:
 
 
 def is_host(text: str) -> bool:
-    """Whether the text is a valid host name. Certificates may contain arbitrary names."""
+    """Whether the text is a valid host name. Names in certificates can be arbitrary strings."""
     return len(text) < 256 and _HOST.fullmatch(text) is not None

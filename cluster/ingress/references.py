@@ -111,12 +111,12 @@ def _parsed(certificate: bytes, private: bytes) -> tuple[bytes, tuple[str, ...]]
     try:
         chain = x509.load_pem_x509_certificates(certificate)
     except ValueError:
-        raise ValueError("tls.crt is no certificate in PEM form") from None
+        raise ValueError("tls.crt is not a PEM certificate") from None
     try:
         # Validating a huge RSA key would block the event loop for minutes.
         key = load_pem_private_key(private, None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise ValueError("tls.key is no private key in PEM form, or one with a password") from None
+        raise ValueError("tls.key is not an unencrypted PEM private key") from None
     form = Encoding.DER, PublicFormat.SubjectPublicKeyInfo
     if key.public_key().public_bytes(*form) != chain[0].public_key().public_bytes(*form):
         raise ValueError("tls.key is not the key of tls.crt")

@@ -34,7 +34,7 @@ def _seconds(given: Any) -> float:
     try:
         return parse_duration(str(given)).seconds
     except EvaluationError:
-        raise ValueError(f"{given!r} is no duration (90s, 1m30s)") from None
+        raise ValueError(f"{given!r} is not a duration such as 90s or 1m30s") from None
 
 
 def _graces(values: Mapping[str, Any]) -> dict[str, float]:
@@ -75,13 +75,13 @@ def _count(given: Any) -> str:
 def _backoff(given: Mapping[str, Any]) -> float:
     """Parse `crashLoopBackOff`."""
     if set(given) - {"maxContainerRestartPeriod"}:
-        raise ValueError("it has maxContainerRestartPeriod only")
+        raise ValueError("the only supported field is maxContainerRestartPeriod")
     return _seconds(given["maxContainerRestartPeriod"])
 
 
 def _alignment(given: Any) -> str:
     if given not in numa.POLICIES:
-        raise ValueError(f"it is one of {', '.join(numa.POLICIES)}")
+        raise ValueError(f"expected one of {', '.join(numa.POLICIES)}")
     return str(given)
 
 
@@ -95,7 +95,7 @@ def _swap(given: Mapping[str, Any]) -> bool:
 def _providers(given: Mapping[str, Any]) -> Object:
     """Parse `imageCredentialProviders`. Upstream uses kubelet flags for these settings."""
     if set(given) != {"config", "binDir"}:
-        raise ValueError("it has config (a file) and binDir (the directory of the programs)")
+        raise ValueError("expected the fields config (a file) and binDir (the plugin directory)")
     return {"config": os.path.abspath(given["config"]), "folder": os.path.abspath(given["binDir"])}
 
 
@@ -172,7 +172,7 @@ def parse(given: Object) -> Object:
         if name in _ONLY:
             if value not in _ONLY[name]:
                 known = " and ".join(map(json.dumps, _ONLY[name]))
-                raise FieldError(name, f"{name}: only {known} is possible here")
+                raise FieldError(name, f"{name}: only {known} is supported")
             continue
         if name not in _FIELDS:
             known = ", ".join(sorted(_FIELDS))

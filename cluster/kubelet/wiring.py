@@ -206,7 +206,7 @@ def images(
     events: EventRecorder,
     providers: CredentialProviders | None,
 ) -> NodeImages | None:
-    """Build the image components. Raises ValueError for invalid settings."""
+    """Build the node's image puller, manager and collector. Invalid settings raise ValueError."""
     if runtime.images is None:
         return None
     kind, clock = config["runtime"], seams.clock

@@ -27,7 +27,7 @@ PODS = _resource("pods", "PodMetrics", True)
 
 _QUANTITIES = {
     "type": "object",
-    "description": "The memory usage is the working set, the cpu usage cores.",
+    "description": "Memory usage is the working set. CPU usage is in cores.",
     "additionalProperties": {"x-kubernetes-int-or-string": True},
 }
 _TIMES = {
@@ -37,7 +37,7 @@ _TIMES = {
 }  # fmt: skip
 _CONTAINER = {
     "type": "object",
-    "description": "What one container uses.",
+    "description": "The resource usage of a container.",
     "required": ["name", "usage"],
     "properties": {"name": {"type": "string"}, "usage": _QUANTITIES},
 }
@@ -46,7 +46,7 @@ SCHEMAS = (
         NODES,
         {
             "type": "object",
-            "description": "What a node uses.",
+            "description": "The resource usage of a node.",
             "required": ["timestamp", "window", "usage"],
             "properties": {**_TIMES, "usage": _QUANTITIES},
         },
@@ -55,7 +55,7 @@ SCHEMAS = (
         PODS,
         {
             "type": "object",
-            "description": "What the containers of a pod use.",
+            "description": "The resource usage of a pod's containers.",
             "required": ["timestamp", "window", "containers"],
             "properties": {**_TIMES, "containers": {"type": "array", "items": _CONTAINER}},
         },

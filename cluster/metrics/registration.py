@@ -121,7 +121,7 @@ class Registration:
         return True
 
     async def _is_changed(self, resource: str, obj: Object) -> bool:
-        """Apply the object. Return True if another manager has changed one of its fields."""
+        """Server-side apply an object, and return True if that conflicts with another manager."""
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
         try:
             await self._client.patch(resources.find(resource), name, obj, namespace, kind="apply")

@@ -33,7 +33,11 @@ class Use(NamedTuple):
 
 
 class Step(NamedTuple):
-    """One change. `verb` is add, set (the weight) or del. `real` is None for a virtual server."""
+    """One change to the IPVS table.
+
+    `verb` is "add", "del", or "set" to change the weight. `real` is None if the change applies to
+    the virtual server itself.
+    """
 
     verb: str
     virtual: Virtual

@@ -1,8 +1,8 @@
 """Announces the IPv6 addresses of load balancers to other hosts with proxy NDP.
 
 With IPv4, a host responds to ARP for all its addresses on every link. With IPv6, each address must
-be configured on a link. All hosts of a cluster respond: a neighbour keeps using the first one, and
-solicits again when that host is gone (RFC 4861, section 7.2.7).
+be configured on a link. All hosts of a cluster respond to solicitations. A neighbour keeps using
+the first host that responded, and solicits again when that host is gone (RFC 4861, section 7.2.7).
 """
 
 from __future__ import annotations

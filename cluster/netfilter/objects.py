@@ -73,7 +73,7 @@ def _differing(these: Objects, others: Objects) -> Mapping[Element, str]:
 
 
 def _elements(verb: str, table: str, elements: Mapping[Element, str]) -> Iterator[str]:
-    """Yield one command per map, which is much faster than one per element."""
+    """Yield one nft command per map, which is much faster than one command per element."""
     by_map: dict[str, list[str]] = {}
     for (name, key), value in elements.items():
         text = f"{key} : {value}" if value and verb == "add" else key

@@ -25,7 +25,7 @@ class Table(IncrementalRules):
 
     @property
     def creation(self) -> str:
-        """Return commands that replace the table with a new one."""
+        """Return the nft commands that delete the table and recreate it with its base content."""
         name, content = f"{self._family.ip} {self.name}", f"{self._content}\nchain {_EMPTY} {{ }}"
         return f"table {name}\ndelete table {name}\ntable {name} {{\n{content}\n}}\n"
 

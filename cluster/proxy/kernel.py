@@ -134,7 +134,7 @@ def needs_socket(frontend: Frontend, rule: Rule) -> bool:
 def answering_udp(
     old: Mapping[Frontend, Rule], new: Mapping[Frontend, Rule]
 ) -> dict[tuple[str, int], set[Backend]]:
-    """Return the valid backends, on any node of the host, of each changed UDP frontend.
+    """Return the valid backends of each changed UDP frontend, across all nodes of the host.
 
     Conntrack entries for other backends must be deleted, or active clients would keep using them.
     """

@@ -10,7 +10,10 @@ LOCALHOST = ("127.0.0.1", "::1")
 
 
 def table(family: str = IPV4) -> list[str]:
-    """Return the host's addresses. Other loopback addresses belong to nodes and are omitted."""
+    """Return the host's external addresses and localhost.
+
+    Other loopback addresses belong to individual nodes and are omitted.
+    """
     return [address for name, address in _own(family) if name != "lo" or address in LOCALHOST]
 
 

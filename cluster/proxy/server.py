@@ -148,7 +148,7 @@ class Proxy:
         try:
             failed = await self._proxy.apply(wanted)
         except OSError as error:
-            self._problem = f"Services are as they were: {error}"
+            self._problem = f"failed to update the Service rules: {error}"
             log.warning(self._problem)
             return
         self._announce({frontend.host for frontend in wanted})

@@ -28,7 +28,11 @@ class _Open:
     steer: Callable[[bool], None]
 
     def follow(self, rule: Rule) -> None:
-        """Update the rule. With session affinity, all clients are steered to one proxy."""
+        """Update the frontend's rule.
+
+        With session affinity, the kernel steers all clients to one of the proxies that share the
+        socket.
+        """
         if rule.is_sticky != self.balancer.rule.is_sticky:
             self.steer(rule.is_sticky)
         self.balancer.rule = rule

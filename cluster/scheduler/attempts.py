@@ -28,7 +28,7 @@ from cluster.scheduler.queue.queue import QueuedPod
 log = logging.getLogger(__name__)
 
 Work = Coroutine[Any, Any, None]
-BROKEN = "running a scheduling plugin failed; the scheduler's log has more"
+BROKEN = "running a scheduling plugin failed; see the scheduler's log"
 
 
 class Attempts:

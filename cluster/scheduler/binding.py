@@ -85,7 +85,7 @@ class Binding:
             self._undo()
             raise
         if not done:
-            return self._undo("the pod is gone or has another node")
+            return self._undo("the pod was deleted or bound to another node")
         self._state.queue.finish(self._waiting)
         for post_bind in self._profile.post_binds:
             post_bind.post_bind(self._handle, pod, node)

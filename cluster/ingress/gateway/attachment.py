@@ -115,9 +115,9 @@ def _refusal(chosen: Sequence[Listener], allowed: Sequence[Listener]) -> Conditi
     if not chosen:
         return Condition("Accepted", False, "NoMatchingParent", "the Gateway has no such listener")
     if not allowed:
-        text = "the listeners take no HTTPRoutes of this namespace"
+        text = "no listener allows HTTPRoutes from this namespace"
         return Condition("Accepted", False, "NotAllowedByListeners", text)
-    text = "the listeners are for other hosts"
+    text = "no listener matches the route's host names"
     return Condition("Accepted", False, "NoMatchingListenerHostname", text)
 
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Condition(NamedTuple):
-    """A condition. `reason` is one that the Gateway API defines for this type."""
+    """A Gateway API status condition. `reason` must be one that the API defines for its type."""
 
     type: str
     is_true: bool

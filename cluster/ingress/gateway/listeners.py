@@ -105,11 +105,11 @@ def listeners(world: Snapshot) -> Iterator[Listener]:
 def _listener(gateway: Object, spec: Object, world: Snapshot, ports: dict[int, bool]) -> Listener:
     protocol, port = spec["protocol"], int(spec["port"])
     if protocol not in _PROTOCOLS:
-        text = f"{protocol} is not served here: HTTP and HTTPS are"
+        text = f"protocol {protocol} is not supported; use HTTP or HTTPS"
         return Listener(gateway, spec, (Condition("Accepted", False, "UnsupportedProtocol", text),))
     secure = _PROTOCOLS[protocol]
     if ports.setdefault(port, secure) != secure:
-        text = f"a listener with another protocol has port {port} already"
+        text = f"port {port} is already used by a listener with another protocol"
         taken = Condition("Accepted", False, "PortUnavailable", text)
         return Listener(
             gateway, spec, (taken, Condition("Conflicted", True, "ProtocolConflict", text))
@@ -127,7 +127,7 @@ def _listener(gateway: Object, spec: Object, world: Snapshot, ports: dict[int, b
 def _wrong_kinds(spec: Object) -> list[Condition]:
     kinds = (spec.get("allowedRoutes") or {}).get("kinds") or ()
     wrong = [each["kind"] for each in kinds if each["kind"] != ROUTE]
-    text = f"{', '.join(wrong)}: only {ROUTE} is served here"
+    text = f"{', '.join(wrong)}: only {ROUTE} is supported"
     return [Condition("ResolvedRefs", False, "InvalidRouteKinds", text)] if wrong else []
 
 
@@ -137,7 +137,7 @@ def _certificates(
     """Return a listener's valid certificates, and conditions for the invalid ones."""
     tls, found, problems = spec.get("tls") or {}, [], []
     if tls.get("mode", "Terminate") != "Terminate":
-        text = f"TLS mode {tls['mode']} is not served here: Terminate is"
+        text = f"TLS mode {tls['mode']} is not supported; use Terminate"
         return [], [Condition("ResolvedRefs", False, "InvalidCertificateRef", text)]
     for reference in tls.get("certificateRefs") or ():
         try:

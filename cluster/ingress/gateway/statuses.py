@@ -87,7 +87,7 @@ def _accepted(mine: Sequence[Listener]) -> Condition:
 
 def _programmed(served: bool, reached: Sequence[Object], report: Report | None) -> Condition:
     if not served:
-        return Condition("Programmed", False, "Invalid", "it cannot be served as it is")
+        return Condition("Programmed", False, "Invalid", "the configuration cannot be served")
     if report is not None:
         return Condition("Programmed", False, "Invalid", report.message)
     if not reached:

@@ -112,7 +112,7 @@ def is_asked(pod: Object, allocated: AllocatedResources) -> bool:
 
 
 def as_given(pod: Object, allocated: AllocatedResources | None) -> Object:
-    """Return the pod with its allocated resources instead of the requested ones."""
+    """Return a copy of the pod with its allocated resources instead of the requested ones."""
     if allocated is None or not is_asked(pod, allocated):
         return pod
     return with_resources(pod, allocated.given)

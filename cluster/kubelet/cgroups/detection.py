@@ -127,7 +127,7 @@ def _cgroup_mounts(text: str) -> Iterator[Mounted]:
 
 
 def _own_paths(text: str) -> Iterator[tuple[str, str]]:
-    """Yield this process's cgroup for each controller. "" denotes cgroup v2."""
+    """Parse /proc/self/cgroup into (controller, path) pairs. The controller "" means cgroup v2."""
     for line in text.splitlines():
         _, names, path = line.split(":", 2)
         for name in names.split(","):

@@ -27,7 +27,7 @@ Tell = Callable[[str, str, str, str], None]
 
 
 class NotYet(Exception):
-    """A dependency of the container is not ready. An event has been recorded."""
+    """A container cannot start because a dependency is not ready. An event was already recorded."""
 
 
 class ContainerStarter:

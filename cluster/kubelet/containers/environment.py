@@ -70,10 +70,10 @@ def build(
     allocatable: Mapping[str, str] | None = None,
     read: Callable[[str, str], str] | None = None,
 ) -> dict[str, str]:
-    """Return all variables of a container. Raises ConfigError.
+    """Return all environment variables of a container. Raises ConfigError.
 
-    `objects` holds the objects that `references` named, and `read(volume, path)` reads a file in
-    one of the pod's volumes.
+    `objects` holds the ConfigMaps and Secrets that the container refers to. `read(volume, path)`
+    reads a file in one of the pod's volumes.
     """
     linked = pod["spec"].get("enableServiceLinks", True) is not False
     values = service_variables(pod["metadata"].get("namespace", "default"), services, linked)

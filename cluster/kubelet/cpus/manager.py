@@ -141,7 +141,7 @@ class CpuManager:
 
 
 def _wanting(pod: Object) -> list[tuple[Object, int]]:
-    """Return the containers that need exclusive CPUs, and how many.
+    """Return the containers that need exclusive CPUs, each with the number that it needs.
 
     Init containers come last because they reuse the CPUs of the other containers.
     """

@@ -15,4 +15,4 @@ def check(policy: str, folder: str = _NODES) -> None:
     count = sum(re.fullmatch(r"node\d+", name) is not None for name in names)
     if policy != "none" and count > 1:
         text = f"CPUs and devices are not aligned, and this host has {count} NUMA nodes"
-        raise ValueError(f'topologyManagerPolicy: only "none" is possible here: {text}')
+        raise ValueError(f'topologyManagerPolicy: only "none" is supported: {text}')

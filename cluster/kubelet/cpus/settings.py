@@ -28,7 +28,7 @@ class CpuSettings:
 
     def __post_init__(self) -> None:
         if self.policy not in POLICIES:
-            raise ValueError(f"cpuManagerPolicy is one of {', '.join(POLICIES)}")
+            raise ValueError(f"cpuManagerPolicy must be one of {', '.join(POLICIES)}")
         if unknown := self.options.keys() - {WHOLE_CORES, STRICT}:
             text = f"{min(unknown)} is not supported here; expected {WHOLE_CORES} or {STRICT}"
             raise ValueError(f"cpuManagerPolicyOptions: {text}")

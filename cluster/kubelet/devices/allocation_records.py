@@ -10,7 +10,7 @@ from cluster.kubelet.devices.allocations import Allocation, Given
 
 
 class AllocationRecords:
-    """The allocations in `DATA/device_manager_state`."""
+    """The device plugin allocations of a node's pods, saved in `DATA/device_manager_state`."""
 
     def __init__(self, data_dir: str) -> None:
         self._path = os.path.join(data_dir, "device_manager_state")

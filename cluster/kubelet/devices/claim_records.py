@@ -14,7 +14,7 @@ from cluster.kubelet.devices.claims import Claim
 
 
 class ClaimRecords:
-    """The prepared claims in `DATA/dra_manager_state`."""
+    """The prepared ResourceClaims of a node, saved in `DATA/dra_manager_state`."""
 
     def __init__(self, data_dir: str) -> None:
         self._path = os.path.join(data_dir, "dra_manager_state")

@@ -14,7 +14,7 @@ _TIMEOUT_S = 30.0
 
 
 class DevicePlugin(Channel):
-    """A plugin that provides `resource`. Failed calls raise CallFailed."""
+    """A client for the device plugin that provides `resource`. Failed calls raise CallFailed."""
 
     def __init__(self, socket: str, resource: str) -> None:
         super().__init__(socket)

@@ -80,7 +80,7 @@ class DevicePlugins:
 
     async def add(self, plugin: Plugin) -> None:
         if VERSION not in plugin.versions:
-            raise PluginRefused(f"it has the versions {plugin.versions}, not {VERSION}")
+            raise PluginRefused(f"the plugin supports versions {plugin.versions}, not {VERSION}")
         try:
             await self._connect(plugin.name, plugin.endpoint)
         except ValueError as error:

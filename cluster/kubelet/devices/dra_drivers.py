@@ -67,7 +67,7 @@ class DraDrivers:
         version = next((VERSIONS[each] for each in plugin.versions if each in VERSIONS), None)
         if version is None:
             told, known = ", ".join(plugin.versions) or "none", ", ".join(VERSIONS)
-            raise PluginRefused(f"it has the services {told}; this kubelet calls {known}")
+            raise PluginRefused(f"the driver offers {told}, but this kubelet supports {known}")
         driver = DraDriver(plugin.endpoint, plugin.name, version)
         self._by_socket[plugin.socket] = driver
         self._followed[plugin.socket] = [

@@ -30,7 +30,7 @@ class Health:
 
 
 class DeviceHealth:
-    """The health of devices. All times must come from the same clock."""
+    """The last reported health of each DRA device. All times must come from the same clock."""
 
     def __init__(self) -> None:
         self._known: dict[Key, Health] = {}

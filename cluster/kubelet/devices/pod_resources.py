@@ -19,7 +19,10 @@ Devices = Callable[[Object, Object], tuple[Mapping[str, Sequence[str]], Sequence
 
 
 class PodResources:
-    """Serves `pod-resources/kubelet.sock`. `healthy()` returns healthy devices by resource."""
+    """Serves the PodResources API on `pod-resources/kubelet.sock`.
+
+    The `healthy` callback returns the healthy devices of each resource.
+    """
 
     def __init__(
         self,

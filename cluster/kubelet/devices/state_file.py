@@ -15,7 +15,7 @@ def load(path: str, otherwise: Any) -> Any:
     except FileNotFoundError:
         return otherwise
     except ValueError as error:
-        text = "end the pods of this node that use devices, then remove the file"
+        text = "delete this node's pods that use devices, then remove the file"
         raise ValueError(f"{path} cannot be read ({error}): {text}") from error
 
 

@@ -24,7 +24,7 @@ _MARGIN_S = 1.0
 
 @dataclass(frozen=True)
 class Plan:
-    """How to apply a fault to one container."""
+    """The helper process and settings with which a fault is applied to one container."""
 
     helper: str
     """A module of `helpers`."""

@@ -83,7 +83,7 @@ class TargetContainer:
         return self.pod.spec(self.container.name)
 
     def cgroup(self) -> tuple[Tree, str]:
-        """Return the node's cgroups and the container's path in them. Raises ActorError."""
+        """Return the node's cgroup tree and the container's path in it. Raises ActorError."""
         groups = self.pod.node.groups
         if groups is not None and (parent := groups.path(self.container.pod_uid)):
             for name in groups.tree.children(parent):

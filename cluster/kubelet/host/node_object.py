@@ -102,7 +102,7 @@ def node(
 
 
 def pod_cidrs(ranges: str) -> Object:
-    """Return the Node fields for its pod CIDRs, one per IP family."""
+    """Return the `podCIDR` and `podCIDRs` fields of a Node, with one CIDR per IP family."""
     listed = ip_families.each(ranges)
     return {"podCIDR": listed[0], "podCIDRs": listed}
 

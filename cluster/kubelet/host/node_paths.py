@@ -1,7 +1,8 @@
-"""Maps the standard kubelet directories to their location for a node on a shared host.
+"""Maps the standard kubelet directories to per-node directories on a shared host.
 
-Pods refer to them through hostPath, and CSI drivers and device plugins receive paths in them. Each
-node has its own /var/lib/kubelet and container logs inside its data directory.
+Each node has its own /var/lib/kubelet and container log directories inside its data directory. Pods
+refer to the standard paths through hostPath volumes, and CSI drivers and device plugins also use
+the standard paths.
 """
 
 from __future__ import annotations

@@ -142,7 +142,9 @@ class PluginRegistry:
         handler = self._handlers.get(plugin.type)
         if handler is None:
             known = ", ".join(sorted(self._handlers))
-            raise PluginRefused(f"plugins of type {plugin.type!r} are not supported, but {known}")
+            raise PluginRefused(
+                f"plugins of type {plugin.type!r} are not supported; expected {known}"
+            )
         await handler.add(plugin)
 
 

@@ -1,5 +1,5 @@
-"""A node's images: names, the content-addressed store, registries, unpacking and pull policy.
+"""Manages a node's images: names, storage, registries, unpacking and pull policies.
 
-This package turns an image name into a directory on the host, or has a runtime pull the image.
-`runtimes` runs containers from it.
+This package turns an image name into a root directory on the host, or asks the container runtime to
+pull the image. `runtimes` then runs containers from the image.
 """

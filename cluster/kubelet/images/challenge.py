@@ -42,7 +42,7 @@ def token_url(challenge: Challenge, scope: str) -> str:
     realm = challenge.parameters.get("realm", "")
     parts = urlsplit(realm)
     if parts.scheme not in ("http", "https") or not parts.hostname or not realm.isprintable():
-        raise ValueError(f"the registry names no place for tokens: {realm!r}")
+        raise ValueError(f"the registry's token realm is not a valid URL: {realm!r}")
     query = {"scope": challenge.parameters.get("scope") or scope}
     if service := challenge.parameters.get("service"):
         query["service"] = service

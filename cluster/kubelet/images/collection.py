@@ -40,7 +40,9 @@ class Thresholds:
         if not 0 <= self.low_percent <= self.high_percent <= 100:
             raise ValueError("image garbage collection: expected 0 <= low <= high <= 100")
         if self.max_age_s and self.max_age_s <= self.min_age_s:
-            raise ValueError("image garbage collection: the maximum age is above the minimum age")
+            raise ValueError(
+                "image garbage collection: the maximum age must be above the minimum age"
+            )
 
 
 @dataclass(frozen=True)

@@ -87,12 +87,12 @@ def is_index(document: Object, media_type: str = "") -> bool:
 
 
 def index(document: Object) -> list[Descriptor]:
-    """Parse an index. Raises BadImage."""
+    """Parse an image index into the descriptors of its entries. Raises BadImage."""
     return [_descriptor(each) for each in _objects(document, "manifests", _ENTRIES_MAX)]
 
 
 def manifest(document: Object) -> Manifest:
-    """Parse a manifest. Raises BadImage."""
+    """Parse an image manifest. Raises BadImage."""
     if document.get("schemaVersion") != 2:
         raise BadImage("only manifests of schema version 2 are supported")
     layers = tuple(_descriptor(each) for each in _objects(document, "layers", _LAYERS_MAX))
@@ -100,7 +100,7 @@ def manifest(document: Object) -> Manifest:
 
 
 def config(document: Object) -> ImageConfig:
-    """Parse a config. Raises BadImage."""
+    """Parse an image config. Raises BadImage."""
     run = document.get("config") or {}
     root = document.get("rootfs") or {}
     if not isinstance(run, dict) or not isinstance(root, dict):
@@ -173,12 +173,12 @@ def _descriptor(value: Any) -> Descriptor:
 def _words(values: Object, name: str) -> tuple[str, ...]:
     found = values.get(name) or []
     if not isinstance(found, list) or not all(isinstance(each, str) for each in found):
-        raise BadImage(f"the image's {name} is not a list of texts")
+        raise BadImage(f"the image's {name} is not a list of strings")
     return tuple(found)
 
 
 def _text(values: Object, name: str) -> str:
     found = values.get(name) or ""
     if not isinstance(found, str):
-        raise BadImage(f"the image's {name} is not a text")
+        raise BadImage(f"the image's {name} is not a string")
     return found

@@ -59,7 +59,7 @@ class StreamedResponse:
             raise RequestFailed(f"the connection was lost: {error}") from None
 
     async def body(self, size_bytes_max: int) -> bytes:
-        """Read the whole body. Raises RequestFailed, also if it exceeds the limit."""
+        """Read the whole body. Raises RequestFailed if it is interrupted or exceeds the limit."""
         data = bytearray()
         async for chunk in self.chunks():
             data += chunk

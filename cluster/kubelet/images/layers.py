@@ -102,7 +102,7 @@ class _HashingReader(io.RawIOBase):
         data = self._source.read(_COPY_BYTES if size < 0 else size)
         self._left -= len(data)
         if self._left < 0:
-            raise BadImage("the layers are larger than the bound when unpacked")
+            raise BadImage("the unpacked layers exceed the size limit")
         self._hasher.update(data)
         return data
 

@@ -70,7 +70,9 @@ class LocalImages:
         host_files: str = "always",
     ) -> None:
         if host_files not in HOST_FILES:
-            raise ValueError(f"host_files is one of {', '.join(HOST_FILES)}, not {host_files!r}")
+            raise ValueError(
+                f"host_files must be one of {', '.join(HOST_FILES)}, not {host_files!r}"
+            )
         self.store, self.roots = store, Roots(store)
         self.host_files = host_files
         self.can_run = True

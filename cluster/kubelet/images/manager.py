@@ -237,7 +237,7 @@ class ImageManager:
 
 
 def _pulled(name: str, image: Image, took_s: float) -> str:
-    """Return upstream's Pulled message, which tools parse."""
+    """Return the message of the Pulled event, in the standard format that tools parse."""
     took = f"{round(took_s, 3):g}s"
     size = f"Image size: {image.size_bytes} bytes."
     return f'Successfully pulled image "{name}" in {took} ({took} including waiting). {size}'

@@ -42,7 +42,7 @@ def load(
         return _load_folder(store, path, architecture, name)
     with open(path, "rb") as raw, tempfile.TemporaryFile(dir=store.folder) as plain:
         if raw.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
-            why = "it was saved as text, as `>` of PowerShell does: use `docker save -o FILE IMAGE`"
+            why = "it was saved as text, as with PowerShell's `>`; use `docker save -o FILE IMAGE`"
             raise BadImage(f"{path} is not an archive of images: {why}")
         raw.seek(0)
         source: IO[bytes] = raw
@@ -68,7 +68,7 @@ def _load_folder(
     if names:
         return _load_from(store, opened, names, architecture, name)
     if name is None:
-        raise BadImage(f"{path} is a root directory, which has no name: give one")
+        raise BadImage(f"{path} is a root directory, which has no image name; specify one")
     return [from_root(store, path, architecture, name)]
 
 
@@ -134,7 +134,7 @@ def _named(entry: Descriptor, name: Reference | None) -> Reference:
                 return parse(text)
             except InvalidName as error:
                 raise BadImage(str(error)) from None
-    raise BadImage("the layout does not say the image's name: give one")
+    raise BadImage("the layout contains no image name; specify one")
 
 
 def _copy_manifest(
@@ -192,7 +192,7 @@ def _load_saved_image(
     except InvalidName as error:
         raise BadImage(str(error)) from None
     if not names:
-        raise BadImage("the archive does not say the image's name: give one")
+        raise BadImage("the archive contains no image name; specify one")
     return store.name(_add_manifest(store, config, layers), names, loaded=True)
 
 

@@ -51,20 +51,20 @@ class Provider:
 def parse(given: Any) -> list[Provider]:
     """Parse a CredentialProviderConfig. Raises ValueError."""
     if not isinstance(given, dict) or (given.get("apiVersion"), given.get("kind")) != KIND:
-        raise ValueError(f"it is no {KIND[1]} of {KIND[0]}")
+        raise ValueError(f"expected kind {KIND[1]} and apiVersion {KIND[0]}")
     try:
         found = [_provider(each) for each in given["providers"]]
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError(f"providers: {error} is missing or malformed") from None
     if not found or len({each.name for each in found}) < len(found):
-        raise ValueError("providers: at least one is needed, and each needs a name of its own")
+        raise ValueError("providers: at least one is required, and their names must be unique")
     return found
 
 
 def _provider(given: Object) -> Provider:
     name = str(given["name"])
     if not name or "/" in name or name in (".", ".."):
-        raise ValueError(f"providers: {name!r} is no name of a program")
+        raise ValueError(f"providers: {name!r} is not a valid program name")
     if given["apiVersion"] != API:
         raise ValueError(f"provider {name}: only the apiVersion {API} is supported")
     if not given["matchImages"]:
@@ -96,7 +96,7 @@ def _wish(given: Object) -> TokenWish:
 
 
 def read(path: str) -> list[Provider]:
-    """Read a config file. Raises ValueError, also if it is missing."""
+    """Read a CredentialProviderConfig file. Raises ValueError if it is missing or invalid."""
     try:
         with open(path, "rb") as file:
             return config_files.read(file.read(), path, parse, {"providers": [_PROVIDER]})

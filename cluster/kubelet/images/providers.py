@@ -49,7 +49,7 @@ Auths = Mapping[str, Credentials]
 
 
 class CredentialProviders:
-    """Runs the plugins in `folder`."""
+    """Gets registry credentials from the credential provider plugins in `folder`."""
 
     def __init__(
         self,
@@ -134,7 +134,7 @@ class CredentialProviders:
         keep_s = provider.keep_s if given is None else parse_duration(str(given)).seconds
         place = _places(name).get(answer.get("cacheKeyType"))
         if place is None:
-            raise ValueError(f"it gave no valid cacheKeyType: {answer.get('cacheKeyType')!r}")
+            raise ValueError(f"it returned an invalid cacheKeyType: {answer.get('cacheKeyType')!r}")
         if keep_s > 0:
             self._keep((provider.name, place, account.key), self._clock.now() + keep_s, auths)
         return auths
@@ -185,6 +185,6 @@ def auths_of(answer: Any, token: str, provider: Provider) -> Auths:
     for where, each in (answer.get("auth") or {}).items():
         password = str(each.get("password") or "")
         if token and password == token and not (provider.token and provider.token.by_token):
-            raise ValueError("it gave the token back as a password: that needs cacheType: Token")
+            raise ValueError("it returned the token as a password, which requires cacheType: Token")
         found[str(where)] = Credentials(str(each.get("username") or ""), password)
     return found

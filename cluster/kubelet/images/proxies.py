@@ -33,7 +33,7 @@ def choose(proxies: Mapping[str, str], host: str, *, tls: bool) -> Proxy | None:
         return None
     found = urlsplit(url if "://" in url else f"http://{url}")
     if found.scheme != "http" or not found.hostname:
-        raise ValueError(f"a proxy is http://HOST:PORT, not {found.scheme}://{found.hostname}")
+        raise ValueError(f"a proxy must be http://HOST:PORT, not {found.scheme}://{found.hostname}")
     return Proxy(found.hostname, found.port or _PORT, _basic(found.username, found.password))
 
 

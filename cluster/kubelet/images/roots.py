@@ -23,7 +23,7 @@ _ABANDONED_S = 3600.0
 
 
 class InUse(Exception):
-    """A container uses the image."""
+    """The image cannot be removed because a container is using it."""
 
 
 class Roots:

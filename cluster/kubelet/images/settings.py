@@ -118,11 +118,11 @@ def _registry(name: str, value: Any) -> Registry:
         raise ValueError(f"registries: {name}: unknown setting {sorted(unknown)[0]!r}")
     mirrors = value.get("mirrors") or []
     if not isinstance(mirrors, list) or not all(_is_url(each) for each in mirrors):
-        text = f"registries: {name}: mirrors are a list of http or https URLs"
+        text = f"registries: {name}: mirrors must be a list of http or https URLs"
         raise FieldError(f"{name}.mirrors", text)
     server = value.get("server") or ""
     if server and not _is_url(server):
-        raise FieldError(f"{name}.server", f"registries: {name}: server is an http or https URL")
+        raise FieldError(f"{name}.server", f"registries: {name}: server must be an http(s) URL")
     plain, insecure = bool(value.get("plain_http")), bool(value.get("insecure"))
     return Registry(tuple(mirrors), server, plain, insecure, str(value.get("ca") or ""))
 

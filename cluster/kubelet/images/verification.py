@@ -97,7 +97,7 @@ class Verification:
 
     def __post_init__(self) -> None:
         if self.policy not in POLICIES:
-            raise ValueError(f"{self.policy!r} is none of the policies {', '.join(POLICIES)}")
+            raise ValueError(f"{self.policy!r} is not one of the policies {', '.join(POLICIES)}")
         if self.allowlist and self.policy != _ALLOWLIST:
             raise ValueError(f"the list of preloaded images is for the policy {_ALLOWLIST} only")
         for pattern in self.allowlist:
@@ -116,9 +116,9 @@ class Verification:
 def _check(pattern: str) -> None:
     name = pattern.removesuffix("/*")
     if not name or "*" in name or name != name.strip():
-        raise ValueError(f"{pattern!r} is neither the name of an image nor a start of one with /*")
+        raise ValueError(f"{pattern!r} is neither an image name nor a prefix that ends in /*")
     if pattern == name and _bare(name) != name:
-        raise ValueError(f"{pattern!r}: neither tag nor digest is possible here")
+        raise ValueError(f"{pattern!r}: a tag or digest is not allowed")
 
 
 def _matches(pattern: str, image: str) -> bool:

@@ -15,7 +15,7 @@ _IPV6_OFF = "/proc/sys/net/ipv6/conf/all/disable_ipv6"
 def why_not() -> str:
     """Return why this host cannot give pods their own network namespaces, or "" if it can."""
     if os.geteuid() != 0:
-        return "pods have networks of their own on nodes that root runs only"
+        return "pod network namespaces require a node that runs as root"
     if not os.access(_FORWARDING, os.W_OK):
         return f"{_FORWARDING} cannot be written"
     found: list[str] = []

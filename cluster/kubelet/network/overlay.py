@@ -107,7 +107,7 @@ class Overlay:
             self._known = wanted
 
     async def stop(self) -> None:
-        """Stop, but keep the routes: pods outlive their node's actor."""
+        """Stop the component. The routes are kept, because pods outlive their node's actor."""
         if self._tasks is not None:
             await self._tasks.stop()
             await self._nodes.stop()

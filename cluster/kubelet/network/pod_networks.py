@@ -84,9 +84,9 @@ def namespace_path(data_dir: str, uid: str) -> str:
 
 
 def release_all(data_dir: str) -> None:
-    """Release all namespaces of a stopping node.
+    """Release all pod network namespaces of a node that is stopping.
 
-    Deleting a file also removes its mounts in other mount namespaces.
+    Deleting a namespace's file also removes its bind mounts in other mount namespaces.
     """
     pods = os.path.join(data_dir, "pods")
     for uid in os.listdir(pods) if os.path.isdir(pods) else ():

@@ -25,7 +25,7 @@ DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadlin
 
 @dataclass(frozen=True)
 class Health:
-    """The probe results of a running container. The defaults apply without probes."""
+    """The probe results of a running container. A container without probes has the defaults."""
 
     started: bool = True
     live: bool = True

@@ -40,7 +40,7 @@ def parse(data: bytes, node_name: str, now_s: float, path: str = "manifest") -> 
     except ValueError as error:
         raise BadManifest(str(error)) from None
     if not isinstance(pod, dict) or (pod.get("apiVersion"), pod.get("kind")) != ("v1", "Pod"):
-        raise BadManifest("it is no v1 Pod")
+        raise BadManifest("expected apiVersion v1 and kind Pod")
     metadata, spec = pod.setdefault("metadata", {}), pod.setdefault("spec", {})
     if not metadata.get("name") or not spec.get("containers"):
         raise BadManifest("it needs metadata.name and spec.containers")

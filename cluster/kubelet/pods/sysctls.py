@@ -20,9 +20,10 @@ def with_dots(name: str) -> str:
 
 
 def forbidden(pod: Object, allowed: Sequence[str] | None) -> str:
-    """Return why the node rejects the pod's sysctls, or "".
+    """Return why the node rejects the pod's sysctls, or "" if it allows them.
 
-    `allowed` lists unsafe sysctls by name or "prefix*". None allows all namespaced sysctls.
+    `allowed` lists the permitted unsafe sysctls by name or as "prefix*". If it is None, all
+    namespaced sysctls are allowed.
     """
     if allowed is None:
         return ""

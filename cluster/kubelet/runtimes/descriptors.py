@@ -34,7 +34,7 @@ class Source:
                 raise
 
     async def _wait(self) -> bool:
-        """Wait for more data. Return False if there will be none."""
+        """Wait for more data. Return False if no more data will arrive."""
         ready = _ready(asyncio.get_running_loop().add_reader, self._descriptor)
         try:
             await asyncio.wait([ready, self._ending], return_when=asyncio.FIRST_COMPLETED)

@@ -52,5 +52,5 @@ def refuse_what_is_not_there(spec: ContainerSpec, *, own_network: bool) -> None:
     kept = sysctl.IPC + sysctl.NETWORK if own_network else sysctl.IPC
     for name in spec.sandbox.sysctls if spec.sandbox else ():
         if not name.startswith(kept):
-            text = f"sysctl {name} is one of the whole node: the pod has none of its own"
+            text = f"sysctl {name} applies to the whole node and cannot be set for a pod"
             raise RuntimeFailure("CreateContainerError", text)

@@ -46,9 +46,9 @@ class Launcher:
             return f"failed to start the container launcher: {failure}"
 
     async def request(self, folder: str, files: Sequence[int] = ()) -> socket.socket:
-        """Fork a helper for a bundle and return the socket to it. Raises OSError.
+        """Ask the launcher to fork a shim or exec session, and return a socket connected to it.
 
-        A launcher that was killed is replaced.
+        The launcher is restarted if it was killed. Raises OSError.
         """
         ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         ours.setblocking(False)

@@ -57,7 +57,7 @@ def number_of(call: str) -> int | None:
 
 
 class Filter:
-    """A filter under construction. `default` is the action for calls without a rule."""
+    """A seccomp filter builder. `default` is the action for system calls that match no rule."""
 
     def __init__(self, default: int) -> None:
         self._library = _library()

@@ -68,7 +68,7 @@ class ManagedRuntime:
         except PullFailed as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from error
         if found is None:
-            raise RuntimeFailure("CreateContainerError", f"image {reference} is not here")
+            raise RuntimeFailure("CreateContainerError", f"image {reference} is not present")
         return found
 
 

@@ -236,7 +236,7 @@ class ProcessRuntime:
         return [found for found in self._all(pod_uid) if found.name != HOLDER]
 
     def _all(self, pod_uid: str) -> list[Container]:
-        """Return a pod's containers, including the one that holds its PID namespace."""
+        """Return a pod's containers, including the pause container that holds its PID namespace."""
         return [self._known[container_id] for container_id in self._by_pod.get(pod_uid, ())]
 
     def annotate(self, container_id: str, message: str) -> None:
@@ -354,7 +354,7 @@ class ProcessRuntime:
         if (spec.uid is not None or spec.gid is not None) and os.geteuid() != 0:
             raise RuntimeFailure(
                 "CreateContainerConfigError",
-                f"container {spec.name}: runAsUser and runAsGroup need a node run by root",
+                f"container {spec.name}: runAsUser and runAsGroup need a node run as root",
             )
         return self.isolation
 
@@ -530,7 +530,7 @@ class ProcessRuntime:
             self._finish(container_id)
 
     async def _kill_orphan(self, container_id: str) -> None:
-        """Kill a container whose shim was killed, before it is reported as terminated."""
+        """Kill a container whose shim has died, and then report the container as terminated."""
         try:
             await asyncio.to_thread(reap.kill_container, self._folders[container_id])
             if self._groups is not None and (path := self._group_of.get(container_id)):

@@ -157,9 +157,10 @@ def record(data_dir: str, runtime: str, endpoint: str) -> None:
 
 
 def kill_container(folder: str) -> int:
-    """Kill a container and its shim, and delete its state in an OCI runtime. Blocking.
+    """Kill a container and its shim, and delete its state in the OCI runtime.
 
-    Returns the number of processes. Raises TimeoutError if one survives SIGKILL for 10 s.
+    This call blocks, and returns the number of processes killed. Raises TimeoutError if a process
+    survives SIGKILL for 10 s.
     """
     found: list[records.Process] = []
     for process in (records.process_of(folder), records.init_of(folder)):
@@ -222,7 +223,7 @@ def _wait_gone(processes: list[records.Process]) -> None:
     deadline = time.monotonic() + _DEATH_TIMEOUT_S
     while any(process.is_alive() for process in processes):
         if time.monotonic() > deadline:
-            raise TimeoutError("a container's process did not end after SIGKILL")
+            raise TimeoutError("a container's process did not exit after SIGKILL")
         time.sleep(0.005)
 
 

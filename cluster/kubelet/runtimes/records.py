@@ -74,7 +74,7 @@ def read_json(folder: str, name: str) -> dict[str, Any] | None:
 
 
 def process_of(folder: str, name: str = "process.json") -> Process | None:
-    """Return the container's shim."""
+    """Return the shim process that is recorded in a container's directory, or None."""
     record = read_json(folder, name)
     return Process(record["pid"], record["start_ticks"]) if record else None
 
@@ -112,7 +112,11 @@ def load(folder: str) -> Container | None:
 
 
 def _user_of(folder: str) -> User | None:
-    """Read `user.json`. Return None if the program has not started or predates that file."""
+    """Read a container's `user.json`.
+
+    Return None if the container has not started yet, or was started by a release that did not write
+    the file.
+    """
     try:
         found = read_json(folder, "user.json")
     except ValueError:  # The file is still empty.

@@ -71,10 +71,10 @@ class DelegatedAuthorization:
 
 
 def asked_for(request: Request) -> tuple[tuple[str, ...], str]:
-    """Return the node subresources and the verb for a request.
+    """Return the node subresources and the verb to authorize for a request.
 
-    Running a command always needs `create`. A WebSocket starts with a GET, and read access must not
-    allow running commands.
+    Running a command always requires `create`. This holds even for a WebSocket, which starts with a
+    GET, because read access must not allow running commands.
     """
     first = request.path.strip("/").partition("/")[0]
     if first in COMMANDS:

@@ -114,7 +114,10 @@ class Rotation:
         log.info("renewed the %s certificate", self._wanted.usage)
 
     async def _answer(self, name: str) -> bytes:
-        """Poll for the certificate, because a node may read its requests but not watch them."""
+        """Poll a CertificateSigningRequest until it is signed.
+
+        Nodes may not watch these objects.
+        """
         ends_s = self._seams.clock.now() + WAIT_S
         while self._seams.clock.now() < ends_s:
             found = await self._client.get(REQUESTS, name)

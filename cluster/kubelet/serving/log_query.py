@@ -52,9 +52,9 @@ def parse(values: Mapping[str, Sequence[str]]) -> Query:
     if files and last.keys() - {"query"}:
         raise ValueError("query: cannot specify file with options")
     if not asked or len(asked) > SERVICES_MAX:
-        raise ValueError(f"query: 1 to {SERVICES_MAX} services are possible")
+        raise ValueError(f"query: expected 1 to {SERVICES_MAX} services")
     if wrong := [each for each in asked if not files and not _NAME.fullmatch(each)]:
-        raise ValueError(f"query: {wrong[0]!r} is no name of a service")
+        raise ValueError(f"query: {wrong[0]!r} is not a valid service name")
     found = Query(
         services=() if files else asked,
         file=files[0] if files else "",

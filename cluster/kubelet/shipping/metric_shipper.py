@@ -1,4 +1,4 @@
-"""Measures periodically, and posts each measurement until the collector accepts it.
+"""Collects metrics periodically, and posts each measurement until the collector accepts it.
 
 Unsent measurements are buffered in memory. When the buffer is full, the oldest are dropped and a
 warning is logged.

@@ -54,7 +54,7 @@ class Target:
         form, url = str(config.get("format", next(iter(forms)))), str(config.get("url", ""))
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError(f"{setting}: {url!r} is no http or https URL")
+            raise ValueError(f"{setting}: {url!r} is not an http or https URL")
         if form not in forms:
             raise ValueError(f"{setting}: unknown format {form!r}: {' or '.join(forms)}")
         headers, ca = dict(config.get("headers") or {}), str(config.get("ca") or "")

@@ -117,7 +117,7 @@ class Heartbeats:
         boots_in_s = nodes.boots_until_s(found, node.own) - now_s
         problem = node.problem or ("" if found["spec"].get("podCIDR") else _NO_RANGE)
         if boots_in_s > 0:
-            problem = problem or "the node boots"
+            problem = problem or "the node is booting"
         due = beat.status_due_s <= self._clock.now()
         state = found["metadata"]["resourceVersion"], problem
         if not due and beat.checked == state:

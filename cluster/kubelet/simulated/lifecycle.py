@@ -37,9 +37,9 @@ class End:
 class PodLifecycle:
     """The state of a simulated pod. `began_s` is when the node accepted it.
 
-    `kills` holds the requested stops by container ID. The pending and failed creations, their
-    counts and the back-offs are keyed by container name. `verdict` is the phase, reason and message
-    of an eviction, and `status` is the latest status.
+    `kills` holds the requested container stops by container ID. Pending and failed container
+    creations, their counts and the restart back-offs are keyed by container name. `verdict` is the
+    phase, reason and message of an eviction, and `status` is the latest pod status.
     """
 
     began_s: float

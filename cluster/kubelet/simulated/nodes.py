@@ -141,7 +141,7 @@ def _say(node: Object, condition: Object, value: str | None, problem: str) -> No
     condition |= {"status": value, "lastTransitionTime": since}
     is_ready = condition["type"] == "Ready"
     condition["reason"] = "KubeletNotReady" if is_ready else "Simulated"
-    condition["message"] = (problem if is_ready else "") or "as its annotation says"
+    condition["message"] = (problem if is_ready else "") or "set by the node's annotation"
 
 
 def differs(node: Object, reported: Object) -> bool:

@@ -73,7 +73,7 @@ def _of_node_text(text: str) -> tuple[NodeBehaviour, Mapping[str, Any]]:
     conditions = _typed(values.get("conditions", {}), dict, "conditions")
     power = values.get("power", True)
     if not isinstance(power, bool):
-        raise BehaviourError(f"power: on or off, not {power!r}")
+        raise BehaviourError(f"power: expected on or off, not {power!r}")
     own = NodeBehaviour(
         span(values.get("boot", 0), "boot"),
         power,
@@ -158,7 +158,7 @@ def span(value: Any, key: str) -> Span:
         return Span(float(value), float(value))
     match = _SPAN.fullmatch(str(value).replace(" ", ""))
     if not match:
-        raise BehaviourError(f"{key}: {value!r} is no time (1s, 500ms, 1s-3s)")
+        raise BehaviourError(f"{key}: {value!r} is not a duration (1s, 500ms, 1s-3s)")
     low_s = _seconds(match["low"], key)
     high_s = low_s if match["high"] is None else _seconds(match["high"], key)
     if high_s < low_s:
@@ -169,7 +169,7 @@ def span(value: Any, key: str) -> Span:
 def _seconds(text: str, key: str) -> float:
     match = _DURATION.fullmatch(text)
     if not match or not text:
-        raise BehaviourError(f"{key}: {text!r} is no time (1s, 500ms, 1m30s)")
+        raise BehaviourError(f"{key}: {text!r} is not a duration (1s, 500ms, 1m30s)")
     hours, minutes, seconds, millis = (float(part or 0) for part in match.groups())
     return hours * 3600 + minutes * 60 + seconds + millis / 1000
 
@@ -243,7 +243,7 @@ def _amount(value: Any, key: str) -> Amount:
     except ValueError:
         found = Amount(-1)
     if not 0 <= found.value < math.inf:
-        raise BehaviourError(f"{key}: {value!r} is no amount (250m, 1Gi, 80%)")
+        raise BehaviourError(f"{key}: {value!r} is not an amount (250m, 1Gi, 80%)")
     return found
 
 

@@ -1,5 +1,5 @@
 """The kubelet's stats and metrics endpoints.
 
-This package measures the host and formats usage as upstream's summary and as Prometheus text. The
-runtime measures containers, and `server` serves HTTP.
+This package measures the host, and formats resource usage for the Summary API and as Prometheus
+text. The container runtime measures containers, and `serving` handles HTTP.
 """

@@ -119,7 +119,7 @@ def _of_groups(found: Iterable[tuple[PodUsage, ContainerUsage]]) -> Iterator[Fam
         ("memory_swap", "gauge", "Container swap usage in bytes.", "swapped_bytes", grouped),
         ("cpu_cfs_periods_total", "counter", "Periods of a CPU limit that have "
          "elapsed.", "periods", limited),
-        ("cpu_cfs_throttled_periods_total", "counter", "Those in which the container had to wait.",
+        ("cpu_cfs_throttled_periods_total", "counter", "Number of throttled period intervals.",
          "throttled_periods", limited),
     ):  # fmt: skip
         samples = [(labels, getattr(usage, part)) for labels, usage in known]

@@ -1,6 +1,6 @@
 """Reads the host's usage from /proc and from the file system of the kubelet's directory.
 
-Nodes that share a host each report its total usage, just as they report its total capacity.
+If several nodes share a host, each reports the usage and capacity of the whole host.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ async def page(pods: Iterable[tuple[Object, ProbeResults]]) -> tuple[bytes, str]
         for (container, kind), histogram in results.durations.items()
     ]
     lines = prometheus.family(_TOTAL, "counter", counts, "Probes of containers, by their result.")
-    lines += prometheus.histograms(_DURATION, durations, "How long probes took that succeeded.")
+    lines += prometheus.histograms(_DURATION, durations, "Duration of successful probes.")
     return prometheus.page(lines).encode(), prometheus.CONTENT_TYPE
 
 

@@ -23,7 +23,7 @@ class ContainerUsage:
 
 @dataclass(frozen=True)
 class VolumeUsage:
-    """The usage of a pod's mounted volume. `claim` is its claim's key, or ""."""
+    """The usage of a pod's mounted volume. `claim` is its PVC's NAMESPACE/NAME, or "" if none."""
 
     name: str
     claim: str

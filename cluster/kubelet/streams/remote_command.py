@@ -91,7 +91,7 @@ async def _output(client: CommandClient, source: Output, *, error: bool) -> None
 
 
 async def _input(client: CommandClient, running: Running) -> None:
-    """Copy stdin. The command keeps running if it stops reading."""
+    """Copy the client's input to the command's stdin. If stdin closes, discard further input."""
     assert running.stdin is not None
     with contextlib.suppress(ConnectionError):
         while data := await client.read_input():

@@ -107,7 +107,10 @@ class CsiDrivers:
         self._on_change()
 
     async def _tell(self, name: str, info: Any) -> None:
-        """Write a driver's CSINode entry and topology labels, or remove it if `info` is None."""
+        """Write a driver's CSINode entry and topology labels.
+
+        If `info` is None, remove the entry.
+        """
         async with self._lock:
             await self._write(name, info)
 

@@ -24,7 +24,10 @@ class LocalVolumeReporter:
         self._lock = asyncio.Lock()
 
     async def announce(self, handle: str) -> None:
-        """Add a volume to the annotation before creating it, so that it can always be found."""
+        """Add a volume to the Node's annotation.
+
+        This is done before the volume is created, so that no volume is ever untracked.
+        """
         async with self._lock:
             if self._told is None or handle not in self._told:
                 await self._tell(self._store.held() | (self._told or set()) | {handle})

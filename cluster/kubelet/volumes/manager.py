@@ -109,7 +109,7 @@ class VolumeManager:
             read_only = bool((volume.get("csi") or {}).get("readOnly"))
             return VolumeSpec(pod, volume["name"], volume, folder, objects, read_only=read_only)
         if self._client is None:
-            raise ConfigError("claims need an API")
+            raise ConfigError("claims require a connection to the API server")
         claim, found = await claims.find(self._client, pod, volume)
         claims.check_node(found, self._node())
         own = volume.get("persistentVolumeClaim") or {}
@@ -237,7 +237,7 @@ class VolumeManager:
         found = sub_paths.open_inside(root, sub_paths.resolve(root, path, name), make=False)
         try:
             if not stat.S_ISREG(os.fstat(found).st_mode):  # Opening a FIFO would block forever.
-                raise ConfigError(f"{path!r} of volume {name!r} is no file")
+                raise ConfigError(f"{path!r} of volume {name!r} is not a regular file")
             with open(f"/proc/self/fd/{found}", "rb") as file:
                 return file.read(_FILE_SIZE_BYTES_MAX).decode()
         finally:

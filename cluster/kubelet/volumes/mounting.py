@@ -62,7 +62,7 @@ def run(*command: str, good: Sequence[int] = (0,)) -> str:
             stdin=subprocess.DEVNULL,
         )
     except subprocess.TimeoutExpired:
-        text = f"{command[0]} did not end in {_TIMEOUT_S:.0f} s"
+        text = f"{command[0]} did not exit within {_TIMEOUT_S:.0f} s"
         raise TimeoutError(errno.ETIMEDOUT, text) from None
     if done.returncode not in good:
         said = (done.stderr or done.stdout).strip()

@@ -23,7 +23,7 @@ def resolve(root: str, text: str, name: str) -> str:
         raise ConfigError(f"subPath {text!r} of volume {name!r} must not be absolute or have '..'")
     path = os.path.realpath(os.path.join(root, text))
     if path != root and not path.startswith(root.rstrip("/") + "/"):
-        raise ConfigError(f"subPath {text!r} leads out of volume {name!r}")
+        raise ConfigError(f"subPath {text!r} escapes the volume {name!r}")
     return path
 
 

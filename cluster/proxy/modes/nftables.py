@@ -1,4 +1,4 @@
-"""The nftables mode. Each node has a table, in which a Service is a few map elements."""
+"""The nftables proxy mode. Each node has one table, and most Services add only map elements."""
 
 from __future__ import annotations
 

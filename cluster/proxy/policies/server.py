@@ -48,9 +48,10 @@ class NetworkPoliciesSettings:
 
 
 class NetworkPolicies:
-    """The policy component of a node's actor.
+    """The node component that enforces NetworkPolicies.
 
-    Without a table or without nftables, it records a warning event on each policy instead.
+    If no table is configured or nftables is unavailable, it records a warning event on each policy
+    instead.
     """
 
     address = None
@@ -140,7 +141,7 @@ class NetworkPolicies:
         return Problem(_KIND | policy, NOT_PROGRAMMED, message)
 
     async def stop(self) -> None:
-        """Stop, but keep the rules: pods outlive their node's actor."""
+        """Stop the component. The rules are kept, because pods outlive their node's actor."""
         await self._tasks.stop()
         for informer in (self._policies, self._pods, self._namespaces):
             await informer.stop()

@@ -85,7 +85,9 @@ class View:
     # Taints and ports
 
     def of_taints(self, per_list: NDArray[Any]) -> NDArray[Any]:
-        """Expand an array with one entry per `columns.taint_lists` to one entry per node."""
+        """Convert an array indexed like `columns.taint_lists` to an array with one entry per
+        node.
+        """
         result: NDArray[Any] = per_list[self.columns.taint_list.array[self.rows]]
         return result
 

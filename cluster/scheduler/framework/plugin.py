@@ -39,10 +39,10 @@ class Scope(Enum):
 
 
 class Plugin:
-    """Base class of plugins.
+    """The base class of scheduler plugins.
 
-    `scope` applies to filtering and scoring. `signature` must differ between pods that can get
-    different results.
+    `scope` applies to filtering and scoring. `signature` must return different values for pods that
+    can get different results.
     """
 
     name: ClassVar[str]
@@ -111,7 +111,7 @@ class Rejection:
 
 class FilterPlugin(Plugin, ABC):
     def filters(self, pod: PodInfo, columns: Columns) -> bool:
-        """Return False if the plugin rejects no node for this pod, like upstream's Skip.
+        """Return False to skip this filter for the pod, like a Skip status in kube-scheduler.
 
         Plugins with scope NODE or PODS must not read the columns here.
         """

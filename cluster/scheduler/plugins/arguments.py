@@ -50,7 +50,7 @@ def _strategy(given: Arguments) -> LeastAllocated:
         return RequestedToCapacityRatio(weights, _shape(given.get(_camel(kind)) or {}))
     simple = {"LeastAllocated": LeastAllocated, "MostAllocated": MostAllocated}
     if kind not in simple:
-        raise ValueError(f'scoringStrategy: "{kind}" is not a type of strategy')
+        raise ValueError(f'scoringStrategy: "{kind}" is not a supported strategy type')
     return simple[kind](weights)
 
 

@@ -37,7 +37,7 @@ async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
     claim = catalog.get(CLAIMS, key)
     for _ in range(_TRIES):
         if claim is None or not allocation(claim):
-            raise Unbindable(f"claim {key} has no devices any more")
+            raise Unbindable(f"claim {key} is no longer allocated")
         new = reserved(claim, pod)
         if new is claim and is_written:
             return
@@ -48,7 +48,7 @@ async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
             if error.code != 409:
                 raise
         claim, is_written = await _newer(handle, new)
-    raise Unbindable(f"claim {key} is being changed all the time")
+    raise Unbindable(f"failed to reserve claim {key}: too many write conflicts")
 
 
 async def _newer(handle: Handle, wanted: Object) -> tuple[Object | None, bool]:

@@ -102,7 +102,7 @@ def _affinity(pod: PodInfo) -> Object:
 
 
 def _names(term: Object) -> set[str] | None:
-    """Return the nodes that a term selects by name, or None if it names none."""
+    """Return the node names in a term's matchFields, or None if it does not select by name."""
     found: set[str] | None = None
     for field in term.get("matchFields") or ():
         if field["key"] == "metadata.name" and field["operator"] == "In":

@@ -63,7 +63,7 @@ def default_profile(name: str = DEFAULT_NAME) -> Profile:
 
 
 def settings_of(given: Given | None, registry: Registry) -> Settings:
-    """Parse a decoded configuration. None gives the default configuration."""
+    """Parse a KubeSchedulerConfiguration object. If it is None, use the default configuration."""
     given = given or {"apiVersion": API_VERSION, "kind": KIND}
     if (given.get("apiVersion"), given.get("kind")) != (API_VERSION, KIND):
         raise ValueError(f"a scheduler's configuration must be a {KIND} of {API_VERSION}")

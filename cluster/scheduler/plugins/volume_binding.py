@@ -129,7 +129,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
                 raise Unbindable(f"binding volumes: {error}") from error
         promised = {(v["spec"].get("claimRef") or {}).get("uid") for v in catalog.list(VOLUMES)}
         if any(not is_bound(c) and c["metadata"]["uid"] not in asked | promised for c in claims):
-            raise Unbindable("binding volumes: they have changed since they were chosen")
+            raise Unbindable("binding volumes: a volume or claim changed after it was chosen")
         await self._wait(handle, pod, asked)
 
     async def _wait(self, handle: Handle, pod: PodInfo, asked: set[str]) -> None:

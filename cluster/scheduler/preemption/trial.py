@@ -48,7 +48,7 @@ class Together:
 
 
 class Alone:
-    """A trial on one node. It changes the columns themselves, so every plugin sees it."""
+    """A preemption trial on one node. It modifies the columns, so it works with every plugin."""
 
     def __init__(self, columns: Columns, node: str) -> None:
         self._columns, self._node = columns, node

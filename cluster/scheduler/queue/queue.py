@@ -282,7 +282,7 @@ class SchedulingQueue:
         self._try(pod)
 
     def _try(self, pod: QueuedPod) -> None:
-        """Activate a pod after its back-off, or park it if it is gated."""
+        """Activate a pod after its back-off, or park it if a PreEnqueue plugin blocks it."""
         if closed := self._rules.gates(pod.pod):
             pod.rejected_by = closed
             self._parked.add(pod)

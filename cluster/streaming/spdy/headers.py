@@ -84,7 +84,7 @@ def _parse(data: bytes) -> dict[str, str]:
         name, at = _text(data, at)
         value, at = _text(data, at)
         if not name or name in headers:
-            raise SpdyError("a header has no name, or one that was there already")
+            raise SpdyError("a header name is empty or repeated")
         headers[name] = value
     return headers
 

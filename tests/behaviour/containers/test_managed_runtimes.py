@@ -462,7 +462,7 @@ def test_images_are_found_listed_and_missed(manager: Manager, tmp_path: Path) ->
         assert found.pinned == isinstance(manager, Dockerd)  # It belongs to the daemon's owner.
         with pytest.raises(PullFailed, match=r"127\.0\.0\.1:9"):
             await images.pull("127.0.0.1:9/nothing:1", None)
-        with pytest.raises(RuntimeFailure, match="is not here"):
+        with pytest.raises(RuntimeFailure, match="is not present"):
             await node.run("true", image="raykube.test/nothing:1")
         assert started.running
 

@@ -141,7 +141,7 @@ def test_rules_in_the_config_map_hold_at_once_and_bad_ones_change_nothing(contro
         await plane.client.patch("configmaps", "simulated-nodes", bad, "kube-system")
 
         async def complains():
-            return "'never' is no time" in (await fleet.health()).detail
+            return "'never' is not a duration" in (await fleet.health()).detail
 
         await plane.until(complains)
         assert not ready(await plane.items("pods"))

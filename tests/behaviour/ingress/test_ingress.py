@@ -45,7 +45,7 @@ def test_each_host_has_its_certificate_and_http_leads_to_https(cluster: Site) ->
     rules = [rule(f"{name}.example", {"/": "one"}) for name in "bcd"]
     cluster.apply(INGRESSES, ingress("secure", *rules, tls=tls))
     (message,) = cluster.events("secure", "TLSNotServed")
-    assert message.startswith("d.example: Secret default/broken cannot be used: tls.key is no")
+    assert message.startswith("d.example: Secret default/broken cannot be used: tls.key is not")
     for name in "bc":
         told = eventually(lambda: cluster.ask(f"https://{name}.example/x")).request["headers"]  # noqa: B023
         assert told["x-forwarded-proto"] == "https"
@@ -89,7 +89,7 @@ def test_what_cannot_be_served_is_told_and_the_rest_is_served(cluster: Site) -> 
     cluster.events("odd", "PathNotServed")
     told = cluster.events("odd", "BackendNotServed")
     assert sorted(told) == [
-        "Bucket b is no Service: only these can be backends",
+        "Bucket b is not a Service; backends must be Services",
         "there is no Service default/nobody",
     ]
     cluster.delete(INGRESSES, "odd")

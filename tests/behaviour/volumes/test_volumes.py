@@ -268,7 +268,7 @@ def test_a_hostile_pod_gets_nothing_outside_its_volume(cluster: VolumeCluster) -
         waiting = [status["state"].get("waiting") or {} for status in statuses]
         return len(waiting) == 3 and all(
             entry.get("reason") == "CreateContainerConfigError"
-            and "leads out of volume" in entry.get("message", "")
+            and "escapes the volume" in entry.get("message", "")
             for entry in waiting
         )
 

@@ -311,7 +311,7 @@ def test_profiles_that_are_none_say_why(boxed: Any) -> None:
 def test_what_cannot_be_given_is_refused(boxed: Any) -> None:
     async def test(box: Box) -> None:
         net = PodSandbox("uid-1", sysctls={"net.ipv4.tcp_syncookies": "1"})
-        with pytest.raises(RuntimeFailure, match="none of its own"):
+        with pytest.raises(RuntimeFailure, match="cannot be set for a pod"):
             await box.start("main", "true", sandbox=net)
 
     boxed(test)

@@ -87,7 +87,7 @@ def test_the_configuration_can_be_read_from_the_node_as_it_was_given() -> None:
     [
         ({"kind": "Pod"}, "kind KubeletConfiguration, found kind .Pod."),
         ({"topologyManagerPolicy": "some"}, "one of none, best-effort"),
-        ({"memoryManagerPolicy": "Static"}, 'only "None" is possible here'),
+        ({"memoryManagerPolicy": "Static"}, 'only "None" is supported'),
         ({"memorySwap": {"swapBehavior": "UnlimitedSwap"}}, "NoSwap or LimitedSwap"),
         ({"cpuManagerPolicy": "static"}, "needs reservedSystemCPUs, or cpu in systemReserved"),
         ({"cpuManagerPolicyOptions": {"align": "true"}}, "align is not supported here"),
@@ -95,7 +95,7 @@ def test_the_configuration_can_be_read_from_the_node_as_it_was_given() -> None:
         ({"shutdownGracePeriod": "soon"}, "shutdownGracePeriod"),
         ({"imageGCHighThresholdPercent": 70}, "low <= high"),
         ({"imageMaximumGCAge": "2m"}, "above the minimum age"),
-        ({"imagePullCredentialsVerificationPolicy": "Sometimes"}, "none of the policies"),
+        ({"imagePullCredentialsVerificationPolicy": "Sometimes"}, "not one of the policies"),
         ({"preloadedImagesVerificationAllowlist": ["app"]}, "NeverVerifyAllowlistedImages only"),
         ({"systemReserved": {"cpu": "much"}}, "systemReserved"),
         ({"evictionHard": {"x": "1"}}, "unknown eviction signal"),

@@ -202,7 +202,7 @@ def test_a_nearer_word_wins_key_by_key() -> None:
         ("- {redy: 1s}", "rule 1: unknown key 'redy'"),
         ("- {ready: 1s}\n- {match: {names: x}}", "rule 2: unknown key 'names'"),
         ("- {ready: 3s-1s}", "ends before it begins"),
-        ("- {ready: soon}", "'soon' is no time"),
+        ("- {ready: soon}", "'soon' is not a duration"),
         ("- {exit: {code: -1}}", "exit.code: a whole number"),
         ("- {exit: {share: 2}}", "exit.share: a number from 0 to 1"),
         ("- [1]", "rule 1: a mapping"),
@@ -338,9 +338,9 @@ def test_processor_time_goes_on_from_where_it_was_when_a_pod_is_told_to_use_less
 @pytest.mark.parametrize(
     ("usage", "why"),
     [
-        ({"cpu": "much"}, "usage.cpu: 'much' is no amount"),
-        ({"cpu": "-1"}, "no amount"),
-        ({"memory": {"soon": 1}}, "usage.memory: 'soon' is no time"),
+        ({"cpu": "much"}, "usage.cpu: 'much' is not an amount"),
+        ({"cpu": "-1"}, "not an amount"),
+        ({"memory": {"soon": 1}}, "usage.memory: 'soon' is not a duration"),
         ({"cpu": {"0s": 1, "2m": 2}, "every": "1m"}, "is longer than its period"),
         ({"disk": 1}, "usage: unknown key 'disk'"),
     ],

@@ -68,7 +68,7 @@ def test_sub_paths_are_made_inside_their_volume_and_none_leads_out(
     os.symlink("../../../../..", root / "up")
     assert os.path.samefile(mount(manager, obj, subPathExpr="$(N)/x").source, root / "n/x")
     for bad in ("..", "a/../..", "/etc", "out/passwd", "out", "up"):
-        with pytest.raises(ConfigError, match=r"leads out|must not be absolute"):
+        with pytest.raises(ConfigError, match=r"escapes the volume|must not be absolute"):
             mount(manager, obj, subPath=bad)
 
 

@@ -151,4 +151,4 @@ def test_the_first_bind_plugin_that_wants_the_pod_binds_it():
 
 def test_a_pod_that_is_gone_is_not_reported_as_bound():
     reason, taken, _ = attempt(Recorder(answer=False))
-    assert (reason, taken) == ("the pod is gone or has another node", False)
+    assert (reason, taken) == ("the pod was deleted or bound to another node", False)

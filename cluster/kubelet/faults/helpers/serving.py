@@ -91,7 +91,7 @@ class Effect:
         raise NotImplementedError
 
     def tick(self) -> None:
-        """Update `observed`. Called periodically and before each change."""
+        """Update the observed effects. This is called periodically and before each rule change."""
 
     def on_wake(self) -> None:
         """Handle input on the file descriptor `wake`."""

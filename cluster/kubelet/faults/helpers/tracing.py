@@ -1,4 +1,4 @@
-"""Stops and follows processes with ptrace. The kernel detaches them all when the tracer exits."""
+"""Stops and traces processes with ptrace. The kernel detaches them when the tracer exits."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ class CriImages:
             raise PullFailed(error.message) from error
         found = await self.find(answer.image_ref)
         if found is None:
-            raise PullFailed(f"image {reference} was pulled and is not here")
+            raise PullFailed(f"image {reference} is missing after it was pulled")
         return found
 
     async def list(self) -> list[Image]:

@@ -1,4 +1,4 @@
-"""Rotates the logs that a container runtime writes, by size, and keeps a few files."""
+"""Rotates container log files by size, and keeps a limited number of rotated files."""
 
 from __future__ import annotations
 

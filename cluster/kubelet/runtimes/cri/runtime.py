@@ -60,7 +60,10 @@ class _ExistingSandbox:
 
 
 class CriRuntime(ManagedRuntime):
-    """Implements `base.Runtime`. With `on_host`, pods use the host network instead of CNI."""
+    """The `base.Runtime` implementation for CRI.
+
+    If `on_host` is set, pods use the host network instead of CNI.
+    """
 
     warning = ""
     images: CriImages

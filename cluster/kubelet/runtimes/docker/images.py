@@ -48,7 +48,7 @@ class DockerImages:
         _check(last)
         found = await self.find(reference)
         if found is None:
-            raise PullFailed(f"image {reference} was pulled and is not here")
+            raise PullFailed(f"image {reference} is missing after it was pulled")
         if found.id not in before or found.id in self._pulled:
             self._pulled.add(found.id, [*found.tags, *found.digests])
         return found

@@ -93,7 +93,10 @@ def take_streams(root: int, bundle: Bundle, process: Json, pipes: Sequence[int |
 
 
 def program(bundle: Bundle, process: Json, host: HostHandles, report: socket.socket) -> NoReturn:
-    """Execute the program. `report` is closed by a successful exec. Raises OSError."""
+    """Execute the container's program. Raises OSError if that fails.
+
+    A successful exec closes the descriptor `report`, which signals success to the parent.
+    """
     env = dict(each.partition("=")[::2] for each in process["env"])
     with paths.directory("/") as root:
         if not env.get("HOME"):

@@ -1,7 +1,8 @@
-"""A container's directory, which is also its OCI bundle.
+"""Accesses a container's directory, which is also its OCI bundle.
 
-`config.json` describes the container to the executor. `spec.json` holds what the OCI format has no
-field for: names, the log, the layers of the root file system, the cgroups and the executor.
+`config.json` describes the container to the executor. `spec.json` holds the data for which the OCI
+format has no field: names, the log, the layers of the root file system, the cgroups and the
+executor.
 """
 
 from __future__ import annotations

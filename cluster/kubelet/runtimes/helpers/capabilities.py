@@ -46,7 +46,7 @@ def mask_of(names: Iterable[str]) -> int:
 
 
 def available() -> frozenset[str]:
-    """Return the bounding set of this process. A container cannot be given more."""
+    """Return this process's capability bounding set, which is the most a container can have."""
     with open("/proc/self/status", encoding="utf-8") as file:
         mask = next(int(line.split()[1], 16) for line in file if line.startswith("CapBnd:"))
     return frozenset(name for number, name in enumerate(NAMES) if mask >> number & 1)

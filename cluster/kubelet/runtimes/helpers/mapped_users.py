@@ -1,8 +1,8 @@
-"""User namespaces of containers.
+"""Creates user namespaces for containers.
 
-With `hostUsers: false`, root in the container is an unprivileged user of the host. ID-mapped mounts
-let the image and the volumes keep their owners on disk. The host's root sets the container up, and
-only the container's own processes enter the namespace.
+With `hostUsers: false`, root in the container is an unprivileged user on the host. ID-mapped mounts
+let the files of the image and the volumes keep their owners on disk. The container is set up as
+host root, and only the container's own processes enter the namespace.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Builds the RuntimeDefault seccomp filter.
 
-It has the effect of Docker's and containerd's default profile: it blocks the system calls that
-reach beyond a container, unless a capability allows them.
+Like the default profile of Docker and containerd, it blocks the system calls that affect the system
+outside a container, unless the container has the capability that allows them.
 """
 
 from __future__ import annotations
@@ -211,7 +211,7 @@ def unknown_calls(last: int, machine: str) -> bytes:
 
 
 def packed(program: list[Instruction]) -> bytes:
-    """Encode a program for the kernel."""
+    """Encode a BPF program in the kernel's binary format."""
     return b"".join(struct.pack("HBBI", *instruction) for instruction in program)
 
 

@@ -1,4 +1,4 @@
-"""emptyDir: a directory with the pod's lifetime, or a size-limited tmpfs for medium Memory."""
+"""The emptyDir plugin, which provides a directory or, for medium Memory, a size-limited tmpfs."""
 
 from __future__ import annotations
 

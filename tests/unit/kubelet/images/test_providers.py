@@ -194,7 +194,7 @@ def test_an_image_that_an_account_could_pull_is_for_pods_of_this_account(tmp_pat
 @pytest.mark.parametrize(
     ("more", "why"),
     [
-        ({"name": "../sh"}, "no name of a program"),
+        ({"name": "../sh"}, "not a valid program name"),
         ({"apiVersion": "v1alpha1"}, "only the apiVersion"),
         ({"matchImages": []}, "must have a pattern"),
         (token(cacheType="Never"), "ServiceAccount or Token"),

@@ -113,7 +113,7 @@ def test_docker_save_and_compressed_archives_are_loaded(
 def test_a_root_folder_becomes_an_image(store: ImageStore, tmp_path: Path) -> None:
     (tmp_path / "r" / "bin").mkdir(parents=True)
     (tmp_path / "r" / "bin" / "tool").write_bytes(b"#!")
-    with pytest.raises(BadImage, match="give one"):
+    with pytest.raises(BadImage, match="specify one"):
         packing.load(store, str(tmp_path / "r"), "amd64")
     (image,) = packing.load(store, str(tmp_path / "r"), "amd64", parse("mine"))
     roots = Roots(store)

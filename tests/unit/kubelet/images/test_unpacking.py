@@ -181,7 +181,7 @@ def test_bombs_are_stopped(made: Any, tmp_path: Path) -> None:
     with pytest.raises(BadImage, match="more than 100 files"):
         lay(tmp_path / "root", many, bounds=Bounds(entries=100))
     tail = gzip.compress(made.tar_of(("a", b"")) + bytes(64 << 20))
-    with pytest.raises(BadImage, match="larger than the bound"):
+    with pytest.raises(BadImage, match="exceed the size limit"):
         lay(tmp_path / "root", tail, bounds=Bounds(size_bytes=1 << 20, entries=10))
 
 
@@ -216,7 +216,7 @@ def test_layers_may_be_compressed_by_zstd(made: Any, tmp_path: Path, frame_ahead
 def test_a_bomb_or_rubbish_of_zstd_is_refused(made: Any, tmp_path: Path) -> None:
     tail = zstd.compress(made.tar_of(("a", b"")) + bytes(64 << 20))
     assert len(tail) < 100_000
-    with pytest.raises(BadImage, match="larger than the bound"):
+    with pytest.raises(BadImage, match="exceed the size limit"):
         lay(tmp_path / "root", tail, bounds=Bounds(size_bytes=1 << 20, entries=10))
     whole = zstd.compress(os.urandom(100_000))
     with pytest.raises(BadImage, match="malformed"):
