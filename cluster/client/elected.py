@@ -47,6 +47,7 @@ class Elected(ABC):
 
     def __init__(self) -> None:
         self._client: Client | None = None
+        self._lease_client: Client | None = None
         self._elector: LeaderElector | None = None
         self._task: asyncio.Task[None] | None = None
         self._pages: Pages | None = None
@@ -68,10 +69,13 @@ class Elected(ABC):
 
     async def start(self, seams: Seams, config: Config) -> None:
         self._seams, self._tasks = seams, Tasks(seams.clock)
-        client = Client(ClientConfig.from_dict(config["client"]), seams, self.lease_name)
+        connection = ClientConfig.from_dict(config["client"])
+        client = Client(connection, seams, self.lease_name)
+        # With shared connections, a renewal would wait behind all the queued requests of `lead`.
+        self._lease_client = Client(connection, seams, self.lease_name, metrics=client.metrics)
         identity = f"{config['name']}_{seams.randomness.randbytes(8).hex()}"
         election = {**ELECTION, **(config.get("election") or {})}
-        elector = LeaderElector(client, seams, self.lease_name, identity, **election)
+        elector = LeaderElector(self._lease_client, seams, self.lease_name, identity, **election)
         self._client, self._elector = client, elector
         if config.get("pages"):
             texts = {"/metrics": self._text, **health_pages()}
@@ -96,8 +100,9 @@ class Elected(ABC):
             await end(self._task)
         if self._pages is not None:
             await self._pages.stop()
-        if self._client is not None:
-            await self._client.close()
+        for client in (self._client, self._lease_client):
+            if client is not None:
+                await client.close()
 
     def _text(self) -> str:
         leads = int(self._elector is not None and self._elector.leading)

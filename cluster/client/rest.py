@@ -246,7 +246,7 @@ class Client:
         stream = await self.stream("GET", target, headers={"Accept": accept})
         try:
             async for line in _lines(stream):
-                event = json_codec.decode(line)
+                event = json_codec.decode_response(line)
                 if event.get("type") == "ERROR":
                     raise ApiError(event.get("object") or {})
                 yield event["type"], event["object"]
@@ -315,7 +315,7 @@ class Client:
                 break
             await self.seams.clock.sleep(wait_s)
         if 200 <= response.status < 300:
-            return json_codec.decode(response.body)
+            return json_codec.decode_response(response.body)
         raise _error_of(response.status, response.body)
 
     def _throttled_s(self, response: Response) -> float | None:

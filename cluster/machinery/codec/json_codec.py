@@ -84,6 +84,21 @@ def decode(body: bytes) -> dict[str, Any]:
     return value
 
 
+def decode_response(body: bytes) -> dict[str, Any]:
+    """Decode a JSON object from an API server. Raises BadRequest for anything else.
+
+    There is no depth check, because a list or a watch event wraps objects that may already have the
+    maximum depth.
+    """
+    try:
+        value = loads(body)
+    except ValueError as error:
+        raise BadRequest(f"invalid JSON: {error}") from error
+    if not isinstance(value, dict):
+        raise BadRequest("the body must be a JSON object")
+    return value
+
+
 def decode_any(body: bytes) -> Any:
     """Decode any JSON value, such as the list of a JSON patch. Raises BadRequest if invalid."""
     try:
