@@ -255,6 +255,7 @@ class ApiServer:
             Quotas,
             store,
             caches["/registry/resourcequotas/"],
+            wall=self._seams.clock.wall,
             enabled=counted,
             limited=plugins.of("ResourceQuota").get("limitedResources") or (),
             devices=QuotaDevices(caches),

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -56,12 +56,13 @@ class Quotas:
         store: Store,
         cache: ResourceCache,
         feed: Progress,
+        wall: Callable[[], float],
         enabled: bool = True,
         limited: Limited = (),
         devices: QuotaDevices | None = None,
     ) -> None:
         self._store, self._cache, self._feed, self._enabled = store, cache, feed, enabled
-        self._devices = devices
+        self._devices, self._wall = devices, wall
         self._limited = limited if enabled else ()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -80,7 +81,7 @@ class Quotas:
             cache = self._devices.claims
             resource = cache.resource
             new, old = (obj and beta.to_stable(obj) for obj in (new, old))
-        return self._charged(_Write(resource, new, old), cache)
+        return self._charged(_Write(resource, new, old, self._wall()), cache)
 
     @contextlib.asynccontextmanager
     async def _charged(self, write: _Write, cache: ResourceCache) -> AsyncIterator[Charge]:
@@ -146,11 +147,12 @@ class Quotas:
             counted |= {each.resource: each for each in self._devices.counted}
             beside = self._devices.beside(namespace)
         entries = {r: list(each.entries(keys.prefix(r, namespace))) for r, each in counted.items()}
+        now_s = self._wall()
 
         def total() -> Amounts:
             used = dict.fromkeys(names, 0)
             for resource, objects in entries.items():
-                for name, amount in _usage_in(found, resource, objects, beside):
+                for name, amount in _usage_in(found, resource, objects, beside, now_s):
                     if name in used:
                         used[name] += amount
             return used
@@ -208,6 +210,7 @@ class _Write:
     resource: Resource
     new: Object | None
     old: Object | None
+    now_s: float
     beside: Beside | None = None
 
     @property
@@ -243,7 +246,7 @@ class _Write:
         return _difference(self._usage(new), self._usage(old))
 
     def _usage(self, obj: Object | None) -> Amounts:
-        return dict(quota.of(self.resource, obj, self.beside)) if obj else {}
+        return dict(quota.of(self.resource, obj, self.beside, self.now_s)) if obj else {}
 
 
 def _difference(new: Amounts, old: Amounts) -> Amounts:
@@ -260,13 +263,13 @@ def _parsed(amounts: dict[str, Any] | None) -> Amounts:
 
 
 def _usage_in(
-    found: Object, resource: Resource, entries: Iterable[Entry], beside: Beside | None
+    found: Object, resource: Resource, entries: Iterable[Entry], beside: Beside | None, now_s: float
 ) -> Iterator[tuple[str, int]]:
     """Yield the usage of each cached object that the quota counts."""
     for entry in entries:
         obj = entry.decode()
         if quota.counts(found, resource, obj):
-            yield from quota.of(resource, obj, beside).items()
+            yield from quota.of(resource, obj, beside, now_s).items()
 
 
 def _refuse_unspecified(write: _Write, found: Object, hard: Amounts) -> None:

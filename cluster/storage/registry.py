@@ -551,20 +551,21 @@ class Registry:
             if refusal is not None:
                 current = None
                 continue
+            old = {**obj, "metadata": dict(obj["metadata"])}
             outcome = deletion.begin(obj, self.strategy, options, self._env.seams.clock.wall())
             if outcome == "keep" and not current.is_cached:
                 return self._written(encoding.encode(obj), current.revision, options.dry_run)
             if outcome == "keep":
                 current = None
                 continue
-            newer = await self._try_delete(current, obj, outcome == "remove", options.dry_run)
+            newer = await self._try_delete(current, obj, old, outcome == "remove", options.dry_run)
             if isinstance(newer, Written):
                 return newer
             current = newer
         raise status.conflict(self.resource, name)
 
     async def _try_delete(
-        self, current: Stored, obj: Object, remove: bool, dry_run: bool
+        self, current: Stored, obj: Object, old: Object, remove: bool, dry_run: bool
     ) -> Written | Stored:
         name = obj["metadata"]["name"]
         key = self.key(obj["metadata"].get("namespace", ""), name).encode()
@@ -575,7 +576,7 @@ class Registry:
         else:
             ops += claiming.operations(self.strategy.claims(obj), {}, self._claimed_by(key))[1]
         kept = None if remove else obj
-        async with self._env.quotas.charge(self.resource, kept, obj, self.cache) as charge:
+        async with self._env.quotas.charge(self.resource, kept, old, self.cache) as charge:
             compares = [Compare(key, "mod", "=", current.revision), *charge.compares]
             ops += charge.ops
             revision, succeeded, responses = await self._commit(

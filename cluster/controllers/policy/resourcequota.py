@@ -47,7 +47,7 @@ class ResourceQuotaController(Controller):
             await self.informers.of(resource).synced()
         if CLAIMS in counted:
             await self.informers.of(CLASSES).synced()
-        told = status_of(found, counted, self._objects, self._classes(counted))
+        told = status_of(found, counted, self._objects, self._classes(counted), self.clock.wall())
         if others or told != (found.get("status") or {}):
             await self._repair(found, [*counted, *others])
         return Result(OTHERS_S if others else RESYNC_S)
@@ -74,8 +74,8 @@ class ResourceQuotaController(Controller):
         namespace = meta.namespace(found)
         lists = [(await self.client.list(kind, namespace))["items"] for kind in counted]
         fresh = dict(zip(counted, lists, strict=True))
-        classes = self._classes(counted)
-        status = status_of(found, counted, lambda resource, _: fresh[resource], classes)
+        classes, now_s = self._classes(counted), self.clock.wall()
+        status = status_of(found, counted, lambda resource, _: fresh[resource], classes, now_s)
         if status != (found.get("status") or {}):
             await self.client.update(QUOTAS, {**found, "status": status}, subresource="status")
 
@@ -115,6 +115,7 @@ def status_of(
     counted: Iterable[Resource],
     objects: Callable[[Resource, str], Iterable[Object]],
     classes: Mapping[str, str] = MappingProxyType({}),
+    now_s: float = 0,
 ) -> Object:
     """Compute a quota's status. Resources that are not in `counted` keep their previous usage.
 
@@ -129,7 +130,7 @@ def status_of(
         known.add(f"count/{resource.group_resource}")
         for obj in objects(resource, meta.namespace(found)):
             if quota.counts(found, resource, obj):
-                for name, amount in quota.of(resource, obj, beside).items():
+                for name, amount in quota.of(resource, obj, beside, now_s).items():
                     used[name] = used.get(name, 0) + amount
     before = (found.get("status") or {}).get("used") or {}
     told = {}

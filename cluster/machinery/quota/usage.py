@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cluster.machinery import quantity
+from cluster.machinery import meta, quantity
 from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts
 from cluster.machinery.quota import devices, pods
@@ -26,19 +26,19 @@ REQUIRED = frozenset(
 """Resources that a pod must specify if a quota tracks them."""
 
 
-def of(resource: Resource, obj: Object, beside: Beside | None = None) -> Amounts:
-    """Return the object's quota usage.
+def of(resource: Resource, obj: Object, beside: Beside | None = None, now_s: float = 0) -> Amounts:
+    """Return the object's quota usage at the wall-clock time `now_s`.
 
     If `beside` (the related cluster state) is None, ResourceClaims do not count as extended
     resources.
     """
     found = {f"count/{resource.group_resource}": ONE}
     if resource.group_resource == devices.CLAIMS:
-        return found | _devices(obj, beside)
+        return found | _devices(obj, beside, now_s)
     if resource.group:
         return found
     if resource.plural == "pods":
-        return found | _pod(obj)
+        return found | _pod(obj, now_s)
     if resource.plural in BY_OWN_NAME:
         found[resource.plural] = ONE
     if resource.plural == "services":
@@ -48,20 +48,30 @@ def of(resource: Resource, obj: Object, beside: Beside | None = None) -> Amounts
     return found
 
 
-def _devices(claim: Object, beside: Beside | None) -> Amounts:
+def _devices(claim: Object, beside: Beside | None, now_s: float) -> Amounts:
     by_class = devices.by_class(claim)
     found = {name + OF_DEVICES: amount for name, amount in by_class.items()}
     if beside is None:
         return found
     pod = devices.pod_of(claim, beside)
-    counted = _pod(pod) if pod is not None else {}
+    counted = _pod(pod, now_s) if pod is not None else {}
     extended = devices.as_extended(by_class, beside.classes).items()
     return found | {n: a - counted.get(n, 0) for n, a in extended if a > counted.get(n, 0)}
 
 
-def _pod(pod: Object) -> Amounts:
-    """Return a pod's usage of `pods` and compute resources. A finished pod uses none."""
-    if (pod.get("status") or {}).get("phase") in FINISHED:
+def _is_stuck_terminating(pod: Object, now_s: float) -> bool:
+    """Return whether a deleted pod has outlived its grace period, for example on a lost node.
+
+    As upstream, the period counts from `deletionTimestamp`, which is already the kill deadline.
+    """
+    metadata = pod.get("metadata") or {}
+    due, grace_s = metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds")
+    return bool(due and grace_s is not None and now_s > meta.parse_time(due) + grace_s)
+
+
+def _pod(pod: Object, now_s: float) -> Amounts:
+    """Return a pod's usage of `pods` and compute resources. Finished and stuck pods use none."""
+    if (pod.get("status") or {}).get("phase") in FINISHED or _is_stuck_terminating(pod, now_s):
         return {}
     spec = pod.get("spec") or {}
     found = {"pods": ONE}

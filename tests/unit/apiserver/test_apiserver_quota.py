@@ -9,6 +9,9 @@ from typing import Any
 import pytest
 from api_fixture import RunningApi
 
+from cluster.controllers.policy.resourcequota import status_of
+from cluster.machinery import meta, resources
+
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
@@ -189,3 +192,31 @@ def test_the_devices_that_claims_can_get_are_counted_by_their_class(api: Any, sp
     assert used(api, space) == {limited: "2"}
     assert asks("all", allocationMode="All") == 403
     assert asks("four", count=2) == 403
+
+
+def test_a_pod_that_is_stuck_terminating_frees_its_quota_once(api: Any, space: str) -> None:
+    limit(api, space, pods="2")
+    for name in ("stuck", "running"):
+        body = pod(name)
+        body["metadata"]["finalizers"] = ["ex.test/a"]
+        body["spec"] |= {"nodeName": "lost", "terminationGracePeriodSeconds": 3600}
+        assert api.json("POST", f"{space}/pods", body)[0] == 201
+    assert api.json("DELETE", f"{space}/pods/stuck")[0] == 200
+    assert api.json("POST", f"{space}/pods", pod("new"))[0] == 403
+    assert api.json("DELETE", f"{space}/pods/stuck?gracePeriodSeconds=0")[0] == 200
+    assert api.json("POST", f"{space}/pods", pod("new"))[0] == 201
+    stuck = api.json("GET", f"{space}/pods/stuck")[1]
+    del stuck["metadata"]["finalizers"]
+    assert api.json("PUT", f"{space}/pods/stuck", stuck)[0] == 200
+    assert used(api, space) == {"pods": "2"}
+    assert api.json("DELETE", f"{space}/pods/new")[0] == 200
+    assert used(api, space) == {"pods": "1"}
+
+
+def test_a_recount_omits_pods_whose_grace_period_has_expired() -> None:
+    deleted = {"deletionTimestamp": meta.format_time(1000), "deletionGracePeriodSeconds": 30}
+    found = {"metadata": {}, "spec": {"hard": {"pods": "1", "count/pods": "1"}}}
+    pods = [resources.find("pods")]
+    for now_s, expected in ((1030, "1"), (1031, "0")):
+        status = status_of(found, pods, lambda *_: [{"metadata": deleted}], now_s=now_s)
+        assert status["used"] == {"pods": expected, "count/pods": "1"}

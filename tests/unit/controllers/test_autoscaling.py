@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from actors.seams.clock import SystemClock
 from cluster.controllers.autoscaling import decision
 from cluster.controllers.autoscaling.metrics import Sample
 from cluster.controllers.policy.resourcequota import ResourceQuotaController, kinds, status_of
@@ -153,6 +154,7 @@ def test_a_quota_is_not_written_from_caches_that_lag_behind_it():
 
     controller = object.__new__(ResourceQuotaController)
     controller.informers, controller.client = Cache(), Server()
+    controller.clock = SystemClock()
     asyncio.run(controller.reconcile("d/q"))
     assert written == []
     stored.clear()  # The API server now agrees with the cache.

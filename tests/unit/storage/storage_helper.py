@@ -39,7 +39,9 @@ class Storage:
         self.leases = SharedLeases(store, seams, 3600)
         guard = NamespaceGuard(store, self.caches["/registry/namespaces/"])
         allocator = Allocator(store, cidr, seams.randomness)
-        quotas = Quotas(store, self.caches["/registry/resourcequotas/"], self.feed)
+        quotas = Quotas(
+            store, self.caches["/registry/resourcequotas/"], self.feed, seams.clock.wall
+        )
         self.env = Environment(store, seams, self.feed, allocator, self.leases, guard, quotas)
 
     def registry(self, name: str) -> Registry:
