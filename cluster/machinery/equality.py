@@ -36,11 +36,23 @@ def align(old: Object, new: Object) -> None:
     type_name = schema.type_for(old["apiVersion"], old["kind"])
     if type_name is not None:
         amounts.respell(old, new, type_name)
-        for name in schema.definition(type_name).nullable:
-            if name in old and not old[name] and name not in new:
-                new[name] = []
-            elif name not in old and new.get(name) == []:
-                del new[name]
+        _align_empty_lists(old, new, type_name)
+
+
+def _align_empty_lists(old: Object, new: Object, type_name: str) -> None:
+    definition = schema.find(type_name)
+    if definition is None:
+        return
+    for name in definition.nullable:
+        if old.get(name) == [] and name not in new:
+            new[name] = []
+        elif name not in old and new.get(name) == []:
+            del new[name]
+    for name, after in new.items():
+        before, field = old.get(name), definition.fields.get(name)
+        is_changed = name != "metadata" and after != before
+        if field and is_changed and isinstance(after, dict) and isinstance(before, dict):
+            _align_empty_lists(before, after, field.type)
 
 
 def normal_template(template: Object) -> Object:

@@ -142,6 +142,10 @@ class Strategy:
         """
         return {}
 
+    def allocates_first(self, old: Object) -> bool:
+        """Return whether an update of `old` reports allocation errors before validation errors."""
+        return False
+
     def assign(
         self, new: Object, old: Object | None, pick: Any, families: Sequence[str]
     ) -> list[Cause]:

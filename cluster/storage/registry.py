@@ -452,7 +452,7 @@ class Registry:
         name = old["metadata"]["name"]
         held = self.strategy.claims(old)
         if subresource != "binding":
-            if self.strategy.assigns and not held:  # A first allocation precedes validation.
+            if self.strategy.allocates_first(old):
                 self._refuse_invalid(
                     name, self._env.allocator.out_of_range(self.strategy.claims(new))
                 )

@@ -13,9 +13,11 @@ from cluster.http.messages import Request, Response
 from cluster.machinery import apply, equality, status
 from cluster.machinery.apply import ApplyConflict, Versions, Writer, atomic_lists
 from cluster.machinery.codec import json_codec, yaml_codec
+from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
 from cluster.machinery.status import ApiError
+from cluster.machinery.structural import Structural, values
 from cluster.storage import encoding, offload
 from cluster.storage.entry import Entry
 from cluster.storage.registry import Written
@@ -88,6 +90,7 @@ async def _update(call: Call, config: Object, writer: Writer, *, remember: bool)
         await offload.compute(equality.settle, live)
         merged = await offload.compute(onto, call, live, config, writer)
         new = await offload.compute(_conformed, call, merged)
+        # The registry settles again after admission and the strategy, too late for `is_idle`.
         await offload.compute(apply.settle, new, live)
         is_idle = await offload.compute(json_codec.same, new, live)
         await call.admit("update", new, live)
@@ -203,6 +206,8 @@ def read(call: Call) -> Object:
     if metadata.get("managedFields") is not None:
         raise status.bad_request("metadata.managedFields must be nil")
     require_declared(call, config, call.served.form, call.served.versions)
+    if isinstance(call.served.form, CustomKind):
+        _check_discarded(call, config, call.served.form.structural)
     place(call, config)
     if "name" in metadata:
         bodies.require_name(config, name)
@@ -219,6 +224,16 @@ def require_declared(call: Call, config: Object, form: Kind | None, versions: Ve
             raise ValueError(apply.undeclared(unknown, config, kind))
         atomic_lists.check(config)
     except (bodies.SchemaMismatch, ValueError) as error:
+        raise _untyped(call, error) from error
+
+
+def _check_discarded(call: Call, config: Object, root: Structural) -> None:
+    """Raise 400 for wrong types in the parts of a custom resource that validation never sees."""
+    discarded = call.registry.strategy.unowned(call.target.subresource) - {"metadata"}
+    try:
+        for name in discarded & root.properties.keys():
+            values.require_types(config.get(name), root.properties[name], f".{name}")
+    except ValueError as error:
         raise _untyped(call, error) from error
 
 

@@ -15,7 +15,7 @@ from cluster.machinery.apply.managers import APPLY, UPDATE, Entry
 from cluster.machinery.apply.merging import merge, prune
 from cluster.machinery.apply.schema import MapType, Object, Versions
 from cluster.machinery.apply.sets import Tree
-from cluster.machinery.apply.walking import compare, fields_of
+from cluster.machinery.apply.walking import compare, fields_of, only_present
 
 BEFORE_FIRST_APPLY = "before-first-apply"
 _SYSTEM = frozenset(
@@ -84,8 +84,11 @@ def _summary(conflicts: Sequence[Conflict]) -> str:
 class _Differences:
     """The changes of a write in each manager's API version, computed once per version."""
 
-    def __init__(self, old: Object, new: Object, writer: Writer, versions: Versions) -> None:
+    def __init__(
+        self, old: Object, new: Object, writer: Writer, versions: Versions, operation: str
+    ) -> None:
         self._old, self._new, self._writer, self._versions = old, new, writer, versions
+        self._operation = operation
         self._known: dict[str, tuple[Tree, Tree] | None] = {}
 
     def of(self, api_version: str) -> tuple[Tree, Tree] | None:
@@ -102,7 +105,10 @@ class _Differences:
         if api_version != self._writer.api_version:
             old = self._versions.convert(old, api_version) if old else old
             new = self._versions.convert(new, api_version)
-        return compare(_ownable(old, self._writer), _ownable(new, self._writer), kind)
+        changed, removed = compare(_ownable(old, self._writer), _ownable(new, self._writer), kind)
+        if self._operation == APPLY and api_version == self._writer.api_version:
+            changed = only_present(changed, new, kind)
+        return changed, removed
 
 
 def _said(config: Object, writer: Writer, kind: MapType) -> Tree:
@@ -140,7 +146,7 @@ def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions)
     entries = live if writer.subresource else managers.sent(asked, live)
     if old is not None and not entries:
         return []
-    differences = _Differences(old or {}, new, writer, versions)
+    differences = _Differences(old or {}, new, writer, versions, UPDATE)
     own = differences.of(writer.api_version)
     if own is None or not (own[0] or own[1]):
         return entries
@@ -192,7 +198,7 @@ def applied(
         new = _pruned(new, last, [*others, mine], versions)
         if last["apiVersion"] != writer.api_version:  # Versions may name a field differently.
             new = merge(new, config, kind)
-    differences = _Differences(old, new, writer, versions)
+    differences = _Differences(old, new, writer, versions, APPLY)
     if not force:
         conflicts = [c for each in others for c in _conflicts(each, differences)]
         if conflicts:
@@ -236,9 +242,21 @@ def _entries_before(live: Object | None, writer: Writer, kind: MapType) -> list[
     entries: list[Entry] = live["metadata"].get("managedFields") or []
     if entries:
         return entries
-    fields, _ = compare({}, _ownable(live, writer), kind)
+    fields, _ = compare({}, _without_empty_lists(_ownable(live, writer), kind), kind)
     version, time = writer.api_version, writer.time
     return [managers.entry(BEFORE_FIRST_APPLY, UPDATE, version, time, fields, writer.subresource)]
+
+
+def _without_empty_lists(obj: Object, kind: MapType) -> Object:
+    """Return a stored struct without the empty lists that upstream would read as null."""
+    found = {}
+    for name, value in obj.items():
+        below = kind.fields.get(name)
+        if isinstance(value, dict) and isinstance(below, MapType):
+            found[name] = _without_empty_lists(value, below)
+        elif value != [] or name not in kind.zeros:
+            found[name] = value
+    return found
 
 
 def _bare(obj: Object) -> Object:

@@ -116,9 +116,31 @@ def compare(old: dict[str, Any], new: dict[str, Any], kind: MapType) -> tuple[Tr
     for name in old.keys() - new.keys():
         if name not in zeros:
             removed["f:" + name] = added(old[name], kind.below(name))
-        elif old[name] != zeros[name]:
+        elif old[name] not in (zeros[name], []):  # Upstream stores an empty list as null.
             _compare_values(old[name], zeros[name], kind.below(name), "f:" + name, changed, removed)
     return changed, removed
+
+
+def only_present(changed: Tree, value: Any, kind: Type) -> Tree:
+    """Remove the fields that a value lacks from a set that `compare` returned.
+
+    `compare` assumes that a struct has every field that Go serializes. The result of an apply is
+    compared before Go decodes it, so its new structs have only the applied fields.
+    """
+    found = resolve(kind, value)
+    if isinstance(found, MapType):
+        children = {e: (value[e[2:]], found.below(e[2:])) for e in changed if e[2:] in value}
+    elif isinstance(found, ListType):
+        children = {e: (item, found.item) for e, item in items_of(found, value).items()}
+    else:
+        return changed
+    tree: Tree = {}
+    for element, node in changed.items():
+        if element == SELF or (element in children and not node):
+            tree[element] = node
+        elif element in children and (below := only_present(node, *children[element])):
+            tree[element] = LEAF if below.keys() == {SELF} else below
+    return tree
 
 
 def _compare_values(

@@ -42,9 +42,9 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
     _times(new, old, now, changed, errors)
     if now & _ENDS:
         _ended(status, changed, spec_of(new), errors)
-    if changed & {"ready", "active"} and (status.get("ready") or 0) > (status.get("active") or 0):
-        text = "cannot set more ready pods than active"
-        errors.invalid("status.ready", status.get("ready") or 0, text)
+    ready = status.get("ready")
+    if changed & {"ready", "active"} and ready is not None and ready > (status.get("active") or 0):
+        errors.invalid("status.ready", ready, "cannot set more ready pods than active")
     _indexes(status, changed, spec_of(new), errors)
 
 

@@ -143,6 +143,9 @@ class ServiceStrategy(Strategy):
             held[f"{PORT_CLAIMS}{spec[_HEALTH_PORT]}"] = f"spec.{_HEALTH_PORT}"
         return held
 
+    def allocates_first(self, old: Object) -> bool:
+        return not _wants_ip(old["spec"])
+
     def assign(
         self, new: Object, old: Object | None, pick: Pick, families: Sequence[str]
     ) -> ErrorList:

@@ -73,9 +73,9 @@ def _name(crd: Object, spec: Object, errors: ErrorList) -> None:
 def _group(group: str, errors: ErrorList) -> None:
     if not group:
         errors.required("spec.group")
-        return
-    errors.all_invalid("spec.group", group, formats.subdomain(group))
-    if "." not in group:
+    elif wrong := formats.subdomain(group):
+        errors.invalid("spec.group", group, ",".join(wrong))
+    elif "." not in group:
         errors.invalid("spec.group", group, "should be a domain with at least one dot")
 
 
@@ -238,13 +238,14 @@ def _parts(version: Object, versions: list[Object], path: str, errors: ErrorList
         for at, column in enumerate(columns):
             _column(column, f"{place}[{at}]", errors)
     if selectable := version.get("selectableFields"):
-        _selectables(selectable, definition.schema_of(version), path_of("selectableFields"), errors)
+        place, raw = path_of("selectableFields"), definition.schema_of(version)
+        if raw or (place == "spec.selectableFields" and "schema" in version):
+            _selectables(selectable, raw, place, errors)
+        else:
+            errors.invalid(place, "", "may only be set when the version has a schema")
 
 
 def _selectables(selectable: list[Object], raw: Object, path: str, errors: ErrorList) -> None:
-    if not raw:
-        errors.invalid(path, "", "may only be set when the version has a schema")
-        return
     if len(selectable) > MAX_SELECTABLE:
         errors.too_many(path, len(selectable), MAX_SELECTABLE)
     seen: set[str] = set()
@@ -271,7 +272,9 @@ def _scale(scale: Object, path: str, errors: ErrorList) -> None:
             if required:
                 errors.required(f"{path}.{name}")
             continue
-        if not jsonpath.is_simple(value):
+        if not value.startswith("."):
+            errors.invalid(f"{path}.{name}", value, "must be a simple json path starting with .")
+        elif not jsonpath.is_simple(value):
             errors.invalid(
                 f"{path}.{name}", value, "is an invalid path: only simple json path is allowed"
             )

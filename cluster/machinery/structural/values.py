@@ -39,6 +39,24 @@ def validate(value: Any, node: Structural, errors: ErrorList, old: Any = ABSENT)
     _structural(value, node, "", errors, old)
 
 
+def require_types(value: Any, node: Structural, path: str) -> None:
+    """Raise ValueError if a value or one of its children has the wrong JSON type.
+
+    This is the only check that upstream makes in the parts of an apply that it then discards.
+    """
+    expected, actual = node.raw.get("type"), _kind(value)
+    is_number = {expected, actual} == {"integer", "number"}
+    if value is not None and expected and expected != actual and not is_number:
+        raise ValueError(f"{path}: expected {expected}, got {actual}")
+    if isinstance(value, dict):
+        for name, item in value.items():
+            if (child := node.properties.get(name) or node.additional) is not None:
+                require_types(item, child, f"{path}.{name}")
+    elif isinstance(value, list) and node.items is not None:
+        for at, item in enumerate(value):
+            require_types(item, node.items, f"{path}[{at}]")
+
+
 def _structural(
     value: Any, node: Structural, path: str, errors: ErrorList, old: Any, keyed: str = ""
 ) -> None:

@@ -25,6 +25,8 @@ _NAME_FORMATS: dict[str, Callable[[str], list[str]]] = {
     "IPAddress": formats.canonical_ip,
     "PodDisruptionBudget": formats.path_segment,
 }
+_ANY_PREFIX = ("DeviceClass", "ReplicationController")
+"""For these kinds, upstream checks the generated name, but not `generateName` itself."""
 STANDARD_FINALIZERS = {"kubernetes", "orphan", "foregroundDeletion"}
 _ANY_FINALIZERS = {
     "apiextensions.k8s.io",
@@ -73,7 +75,8 @@ def _names(meta: Object, kind: str, errors: ErrorList) -> None:
         # A suffix will be appended, so a trailing hyphen is allowed and not counted.
         hyphen = len(generated) > 1 and generated.endswith("-")
         masked = generated[:-2] + "a" if hyphen else generated
-        errors.all_invalid("metadata.generateName", generated, check(masked))
+        wrong = formats.path_segment(f"{generated}a") if kind in _ANY_PREFIX else check(masked)
+        errors.all_invalid("metadata.generateName", generated, wrong)
     name = meta.get("name")
     if not name:
         if not generated:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fuzz.differential.kinds import Object
-from fuzz.differential.scenarios import Request
+from fuzz.differential.scenarios import Request, editable, merge_patch
 from fuzz.differential.values import NODE_PORTS
 
 from cluster.machinery.apply import sets
@@ -62,6 +62,14 @@ class Difference:
     peer: str
     stored: Object | None = None
     """The peer's object before the request."""
+
+    @property
+    def change(self) -> Any:
+        """Return the request's body. For an update, return only what differs from `stored`."""
+        request = self.request
+        if request.verb == "update" and request.subresource != "scale" and self.stored:
+            return merge_patch(editable(self.stored), request.body)
+        return request.body
 
     @property
     def group(self) -> str:

@@ -30,6 +30,7 @@ def explanation(difference: Difference) -> dict[str, Any] | None:
         "verb": request.verb,
         "subresource": request.subresource,
         "body": json.dumps(request.body),
+        "change": json.dumps(difference.change),
         "stored": json.dumps(difference.stored),
         "aspect": difference.aspect,
         "place": difference.place,

@@ -1,6 +1,7 @@
 # The documented differences from kube-apiserver 1.36. Each name is a row of the table in
 # docs/api-server.md. The other values are regular expressions that must match the whole text of a
-# difference. A scenario stops after a difference in state, unless the entry has `continues`.
+# difference. `change` is the body, or for an update the merge patch that has the same effect.
+# A scenario stops after a difference in state, unless the entry has `continues`.
 - name: null fields
   kind: (?!Widget|Gadget).*
   aspect: object
@@ -110,10 +111,6 @@
   kind: CustomResourceDefinition|APIService
   aspect: outcome|cause
   place: metadata\.generateName (\(201, peer 422\)|FieldValueInvalid \(only peer\))
-- name: generateName
-  kind: ReplicationController
-  aspect: outcome|cause
-  place: metadata\.generateName (\(422, peer 20.\)|FieldValueInvalid \(only ours\))
 - name: defects of upstream
   kind: .*WebhookConfiguration|CustomResourceDefinition
   aspect: cause
@@ -262,12 +259,6 @@
   ours: '422 .*spec\.template\.metadata: Invalid value: .*cannot unmarshal.*'
   peer: .*cannot unmarshal .* (ObjectMeta|v1\.ObjectMeta).*
 - name: ignored values
-  kind: Widget|Gadget
-  verb: apply
-  subresource: status
-  aspect: outcome
-  peer: '500 failed to create typed patch object \([^)]*\): \.spec[^:]*: expected .*'
-- name: ignored values
   kind: DaemonSet
   peer: '.*strconv\.ParseInt: parsing "[^"]*": (invalid syntax|value out of range)'
   body: .*deprecated\.daemonset\.template\.generation.*
@@ -293,9 +284,10 @@
   place: spec\.clusterIPs(\[\d\])? FieldValueInvalid .*
   ours: '.*spec\.clusterIPs\[1\]: Invalid value: "None".*'
 - name: defects of upstream
-  kind: Gadget
-  place: spec\.(ip|data) .*
-  ours: '.*spec\.(ip|data) in body must be of type string: "array".*'
+  kind: Widget|Gadget
+  aspect: outcome|cause
+  place: (spec\.(ip|data|since)|<nil>) (\(422, peer 20.\)|\w+ \(only ours\))
+  ours: '.*spec\.(ip|data|since) in body must be of type string: "array".*'
 - name: defects of upstream
   kind: Pod
   aspect: object
@@ -318,17 +310,14 @@
   aspect: object
   place: spec\.volumes\[\d\]\.projected\.sources
   peer: .*"openshift-service-ca\.crt".*
-- name: empty values
-  kind: CSINode|LimitRange
-  aspect: write
-  stored: '.*"(drivers|limits)": null.*'
-  continues: true
 - name: ignored values
   kind: CustomResourceDefinition
   peer: .*unknown field "spec\.versions\[\d\]\.subresources\.status\..*
 - name: empty values
-  kind: EndpointSlice|(Cluster)?Role|CSINode|LimitRange
+  kind: EndpointSlice|(Cluster)?Role|CSINode|LimitRange|(Cron)?Job
   verb: apply
+  place: .*\.(ports|endpoints|rules|drivers|limits) FieldManagerConflict \(only peer\)|.*, peer 409\)?
+  body: '.*"(ports|endpoints|rules|drivers|limits)": \[\].*'
   peer: '409 .*\.(ports|endpoints|rules|drivers|limits)\b.*'
   stored: '.*"(ports|endpoints|rules|drivers|limits)": null.*'
 - name: status of malformed patches
@@ -342,20 +331,16 @@
   place: metadata\.generation
   body: .*deprecatedTopology.*
 - name: defects of upstream
-  kind: CSIStorageCapacity
   verb: apply
+  body: '\{"apiVersion": "[^"]*", "kind": "\w*"(?!, "metadata").*'
   peer: 400 the name of the object .* was undeterminable.*
-- name: null fields
-  kind: PersistentVolume(Claim)?
-  aspect: cause
-  place: \.spec\.dataSource(Ref)?\.apiGroup FieldManagerConflict \(only ours\)
 - name: defects of upstream
   kind: Pod
   subresource: resize
   aspect: cause
   place: spec FieldValueInvalid \(only peer\)
   peer: .*Pod QOS Class may not change.*
-  ours: '.*spec\.resources\.(requests|limits)\[[^]]*\]: Unsupported value.*'
+  ours: '.*spec\.resources\.((requests|limits)\[[^]]*\]: Unsupported value|claims: Forbidden).*'
 - name: defects of upstream
   kind: Widget|Gadget
   verb: apply
@@ -366,21 +351,15 @@
 - name: defects of upstream
   verb: apply
   subresource: scale
-  aspect: managedFields
-  place: spec\.replicas
-  ours: <absent>
+  aspect: managedFields|write
+  place: spec\.replicas|new resourceVersion
+  ours: <absent>|True
   body: '.*"spec": \{\}.*'
 - name: follow-up causes
   kind: Node
   aspect: cause
   place: spec\.podCIDRs FieldValueInvalid \(only peer\)
   ours: .*must be a valid CIDR value.*
-- name: empty values
-  kind: CSINode|LimitRange|(Cluster)?Role
-  aspect: managedFields
-  place: all
-  stored: '.*"(drivers|limits|rules)": null.*'
-  body: '.*"(drivers|limits|rules)": \[\].*'
 - name: empty values
   kind: Pod
   aspect: cause|outcome
@@ -401,11 +380,6 @@
   aspect: status
   ours: 422 .*(definitions|dependencies|patternProperties|additionalItems) is not supported.*
   peer: 400 .*cannot unmarshal .*(definitions|dependencies|patternProperties|additionalItems).*
-- name: ignored values
-  kind: Pod
-  subresource: ephemeralcontainers
-  aspect: managedFields
-  place: spec\.(containers\..*)?resources(\..*)?
 - name: reviews
   kind: TokenReview
   aspect: object
@@ -427,3 +401,35 @@
   aspect: warning
   ours: <absent>
   body: .*maxUnavailable.*
+- name: defects of upstream
+  kind: Service
+  aspect: cause
+  place: \.spec\.internalTrafficPolicy FieldManagerConflict \(only ours\)
+  stored: '.*"type": "ExternalName".*'
+- name: defects of upstream
+  kind: Pod
+  aspect: status
+  ours: 403 .*RuntimeClass "[^"]*" not found
+  peer: 500 invalid resource name .*
+- name: pruning across versions
+  kind: Gadget
+  verb: apply
+  aspect: object|managedFields
+  place: spec\.groups\..*\.(weight|members.*)
+  peer: 5|<absent>
+  stored: '(?=.*"apiVersion": "[^"]*/v1", "fieldsType")(?=.*"apiVersion": "[^"]*/v2", "fieldsType").*'
+- name: empty values
+  kind: Gadget
+  verb: apply
+  place: metadata\.generation
+  body: '.*"anything": null.*'
+- name: empty values
+  kind: Node
+  aspect: managedFields
+  place: status\.allocatable(\..*)?
+  change: '.*("allocatable": \{("[^"]*": null(, )?)*\}|allocatable", "value": \{\}|"remove", "path": "/status/allocatable/).*'
+- name: empty values
+  kind: Secret
+  place: data \(200, peer 422\)
+  stored: '.*"immutable": true, "data": \{[^}]*": "".*'
+  change: '.*("data": \{[^}]*": null|/data/[^"]*", "value": null).*'

@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 from fuzz.differential import comparison, kinds, known
 from fuzz.differential.comparison import Difference, Response
 from fuzz.differential.kinds import Kind, Object
-from fuzz.differential.scenarios import CONTENT_TYPES, Request, Scenario, editable, merge_patch
+from fuzz.differential.scenarios import CONTENT_TYPES, Request, Scenario
 
 from cluster.client.config import ClientConfig
 
@@ -115,8 +115,8 @@ class Finding:
         hidden = {"uid", "creationTimestamp", "resourceVersion", "namespace", "managedFields"}
         metadata = {k: v for k, v in stored["metadata"].items() if k not in hidden}
         if request.verb == "update" and request.subresource != "scale":
-            changes = merge_patch(editable(stored), request.body)
-            request = dataclasses.replace(request, body={"the stored object with": changes})
+            body = {"the stored object with": self.difference.change}
+            request = dataclasses.replace(request, body=body)
         return [f"stored: {json.dumps(stored | {'metadata': metadata})}", f"sent:   {request}"]
 
     @cached_property

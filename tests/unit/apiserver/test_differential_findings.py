@@ -34,6 +34,7 @@ KINDS = {
     "LimitRange": ("v1", "limitranges"),
     "Pod": ("v1", "pods"),
     "PodDisruptionBudget": ("policy/v1", "poddisruptionbudgets"),
+    "ReplicationController": ("v1", "replicationcontrollers"),
     "ResourceClaim": ("resource.k8s.io/v1", "resourceclaims"),
     "Service": ("v1", "services"),
     "ServiceAccount": ("v1", "serviceaccounts"),
@@ -469,7 +470,7 @@ def test_true_in_place_of_one_conflicts_in_free_form_data(api: RunningApi) -> No
 
 def test_a_negative_number_of_active_pods_is_invalid(api: RunningApi) -> None:
     job = Subject(api, "Job").create(spec=JOB).patch("merge", {"status": {"active": -1}}, "/status")
-    assert "status.active FieldValueInvalid" in job.causes
+    assert job.causes == ["status.active FieldValueInvalid"]
 
 
 def test_a_change_of_type_keeps_all_node_ports_if_one_is_new(api: RunningApi) -> None:
@@ -482,3 +483,52 @@ def test_a_change_of_type_keeps_all_node_ports_if_one_is_new(api: RunningApi) ->
 def test_an_item_that_is_repeated_twice_is_reported_once(api: RunningApi) -> None:
     box = Subject(api, "Box").create(spec={"groups": {"a": [1, 1, 1]}})
     assert box.causes == ["spec.groups[a][1] FieldValueDuplicate"]
+
+
+def test_omitting_a_nested_empty_list_changes_nothing(api: RunningApi) -> None:
+    job = Subject(api, "Job").create(spec=JOB | {"podFailurePolicy": {"rules": []}})
+    assert job.patch("merge", {"spec": {"podFailurePolicy": {"rules": None}}}).code == 200
+    assert job.body["metadata"]["generation"] == 1
+    assert not job.owned("patcher")
+
+
+def test_an_empty_list_has_no_owner_before_the_first_apply(api: RunningApi) -> None:
+    limits = Subject(api, "LimitRange").create(spec={"limits": []})
+    limits.patch("merge", {"metadata": {"managedFields": [{}]}})
+    assert not limits.apply("one", metadata={"labels": {"a": "b"}}).owned("before-first-apply")
+
+
+def test_an_apply_does_not_add_the_structs_that_go_serializes(api: RunningApi) -> None:
+    pod = Subject(api, "Pod").create(spec={"containers": CONTAINERS})
+    spec = {"containers": [{"name": "b"}]}
+    assert pod.patch("strategic", {"spec": spec}, "/ephemeralcontainers").code == 200
+    assert '.spec.containers[name="b"].resources' in pod.owned("patcher")
+    conflicts = [cause.split()[0] for cause in pod.apply("one", spec=spec).causes]
+    assert conflicts == ['.spec.containers[name="b"]', '.spec.containers[name="b"].name']
+
+
+def test_a_headless_service_cannot_get_an_address(api: RunningApi) -> None:
+    service = Subject(api, "Service").create(spec={"clusterIP": "None", "ports": [{"port": 1}]})
+    service.patch("merge", {"spec": {"clusterIP": "192.0.2.2", "ipFamilyPolicy": "SingleStack"}})
+    assert service.causes == ["spec.clusterIPs[0] FieldValueInvalid"]
+
+
+def test_some_kinds_accept_any_unused_name_prefix(api: RunningApi) -> None:
+    metadata, spec = {"generateName": "Not_Valid!"}, {"template": TEMPLATE}
+    assert Subject(api, "ReplicationController").create(metadata=metadata, spec=spec).code == 201
+    assert Subject(api, "ConfigMap").create(metadata=metadata).code == 422
+
+
+def test_an_apply_checks_the_types_in_the_part_that_it_discards(api: RunningApi) -> None:
+    box = Subject(api, "Box").create()
+    assert box.apply("one", status="text").code == 400
+    assert box.apply("one", "/status", spec={"groups": {"a": ["text"]}}).code == 400
+    assert box.apply("one", "/status", spec={"replicas": 1.5, "note": None}).code == 200
+
+
+def test_selectable_fields_are_checked_against_an_empty_shared_schema(api: RunningApi) -> None:
+    definition = box_definition("foxes")
+    for version in definition["spec"]["versions"]:
+        version |= {"schema": {}, "selectableFields": [{"jsonPath": ".a"}]}
+    causes = api.json("POST", DEFINITIONS, definition)[1]["details"]["causes"]
+    assert "spec.selectableFields[0].jsonPath" in [cause["field"] for cause in causes]
