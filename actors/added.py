@@ -16,7 +16,10 @@ FILE_NAME = "added.json"
 
 
 def to_dict(spec: ActorSpec) -> dict[str, Any]:
-    """Convert a spec to JSON-compatible values. Its files must contain text."""
+    """Convert an actor spec to JSON-compatible values.
+
+    The content of each file in `spec.files` must be UTF-8 text.
+    """
     return asdict(spec) | {"files": [[path, content.decode()] for path, content in spec.files]}
 
 
@@ -39,7 +42,7 @@ def read(folder: str) -> tuple[ActorSpec, ...]:
 
 
 def keep(folder: str, spec: ActorSpec) -> None:
-    """Save a spec durably, replacing any spec of the same name."""
+    """Write an actor spec durably to the cluster directory, replacing any spec of the same name."""
     others = [to_dict(known) for known in read(folder) if known.name != spec.name]
     files.replace_json(Path(folder) / FILE_NAME, [*others, to_dict(spec)])
 

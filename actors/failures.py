@@ -35,7 +35,10 @@ class Trouble:
 
 
 def steady_s(ran_s: float) -> float:
-    """Return how long a restarted loop must run before its last failure is no longer reported."""
+    """Return how long a restarted loop must run before its last failure is no longer reported.
+
+    `ran_s` is how long the loop had run before that failure.
+    """
     return min(STEADY_S + 2 * ran_s, STEADY_MAX_S)
 
 
@@ -80,9 +83,10 @@ class Failures:
 
     @contextlib.contextmanager
     def collected(self) -> Iterator[None]:
-        """Record in this object the failures of all `Tasks` created in the `with` block.
+        """Make this object collect the failures of all `Tasks` groups created in the `with`
+        block.
 
-        This includes `Tasks` that are created later by tasks started in the block.
+        This also covers groups that are created after the block by a task that it started.
         """
         token = _CURRENT.set(self)
         try:

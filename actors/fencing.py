@@ -24,9 +24,9 @@ TERM_CHECK_S = 5.0
 
 
 class Term(NamedTuple):
-    """The generation number of a cluster's supervisor.
+    """The generation number of a cluster's supervisor, which increases with each new supervisor.
 
-    The host's pin breaks ties between numbers.
+    If two terms have the same number, the supervisors' hosts are compared to break the tie.
     """
 
     number: int = 0
@@ -45,7 +45,11 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True)
 class Knowledge:
-    """A supervisor's latest information about its lease with Ray's head and about other terms."""
+    """The latest information from which a supervisor decides whether it may still act.
+
+    It records when Ray's head last confirmed that this host is alive, and the highest term that any
+    supervisor is known to have.
+    """
 
     confirmed_s: float | None = None
     """When the last query was sent to which the head responded that this host is alive."""

@@ -23,7 +23,10 @@ class Publisher:
         self._timer: TimerHandle | None = None
 
     def changed(self) -> None:
-        """Publish the current report if it differs from the last one."""
+        """Publish the status of the actors if it has changed.
+
+        A state change is published immediately, and a change in counters after a short delay.
+        """
         picture = self._picture()
         if _states(picture) != self._published_states:
             self._publish_now()
@@ -31,9 +34,9 @@ class Publisher:
             self._timer = self._clock.call_later(_NUMBERS_S, self._publish_now)
 
     def probed(self, before: dict[str, Any], after: dict[str, Any]) -> None:
-        """Handle a probe result.
+        """Publish the status if an actor's health probe result differs from its previous result.
 
-        This is a cheaper form of `changed` for when only counters differ.
+        If only counters differ, the update is delayed, which is cheaper than calling `changed`.
         """
         if _no_numbers(before) != _no_numbers(after):
             self.changed()

@@ -48,7 +48,11 @@ def read_term(folder: str) -> tuple[Term, str]:
 
 
 def begin_term(folder: str, host: str) -> Term:
-    """Durably record the next term, for a supervisor that is about to start on `host`."""
+    """Increment the supervisor term (its generation number) in the cluster directory, and return
+    it.
+
+    `host` is the host on which the new supervisor is about to start.
+    """
     last, cluster = read_term(folder)
     term = Term(last.number + 1, host)
     saved = term._asdict() | {"cluster": cluster or os.urandom(8).hex()}

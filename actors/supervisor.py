@@ -159,7 +159,9 @@ class Supervisor:
         return pid
 
     async def release(self, name: str) -> None:
-        """Start an actor immediately if it is waiting because of `hold_s` or back-off."""
+        """Restart a stopped actor immediately, without waiting for its hold time or back-off to
+        expire.
+        """
         charge = self._charge(name)
         if charge.state.phase is not Phase.WAITING:
             raise NotFound(f"{name} is not held down ({charge.state.phase})")
@@ -185,8 +187,10 @@ class Supervisor:
         return evidence
 
     async def _publish_faults(self, charge: _Charge, handle: ActorHandle) -> None:
-        """Publish a newly injected fault immediately, because the fault may delay the next
-        probe.
+        """Probe an actor and publish its status, so that a newly injected fault is visible
+        immediately.
+
+        The fault might otherwise delay the next regular probe.
         """
         with contextlib.suppress(ActorError, TimeoutError):
             async with asyncio.timeout(self._policy.probe_timeout_s):

@@ -29,7 +29,8 @@ class Backpressure:
             work()
 
     def made(self, size_bytes: int) -> None:
-        """Count a response towards the limit per event loop iteration.
+        """Add a response's size to the bytes produced in this event loop iteration, which are
+        limited.
 
         Call this for every response.
         """

@@ -79,7 +79,10 @@ class SlicedResult:
         self.paths: dict[Path, int] = {tuple(path): n for n, path in enumerate(response[1])}
 
     async def slices(self, path: Path) -> AsyncIterator[list[Any]]:
-        """Yield the key list at `path`, one slice at a time. Raises Unavailable."""
+        """Fetch one of a large result's key lists from the member, and yield it in parts.
+
+        `path` is the list's position in the result. Raises Unavailable.
+        """
         offset, has_more = 0, True
         while has_more:
             arguments = self._read_id, self.paths[path], offset
@@ -96,7 +99,10 @@ class SlicedResult:
 
 
 async def whole(response: Any) -> Any:
-    """Return the complete result of a read, whether it is sliced or not. Raises Unavailable."""
+    """Return the complete result of a read, fetching its remaining parts if it is large.
+
+    Raises Unavailable.
+    """
     if not isinstance(response, SlicedResult):
         return response
     with closing(response):

@@ -244,7 +244,10 @@ class Member:
         return self._status()
 
     def hash_kv(self, revision: int, answer: Answer) -> None:
-        """Hash this member's state in slices, so that other work can run in between."""
+        """Compute the hash of this member's data up to `revision`, and pass it to `answer`.
+
+        The hash is computed in small steps, so that the event loop is not blocked.
+        """
         steps = hashing(self._state.machine.store, revision)
 
         def step() -> None:

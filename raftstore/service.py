@@ -274,10 +274,11 @@ class Connection(FrameProtocol):
             asyncio.get_running_loop().call_soon(self._pump)
 
     def _pump(self) -> None:
-        """Send the batches of the ready watches in turns, up to `MAX_PUMPED_BYTES`.
+        """Send pending watch events to the client in round-robin order, up to
+        `MAX_PUMPED_BYTES`.
 
-        A busy member applies many revisions in one event loop iteration. A watch that got only one
-        of them per iteration would fall further and further behind.
+        A busy member applies many revisions in one event loop iteration, so a watch would fall
+        further and further behind if it could send only one revision per iteration.
         """
         pumped_bytes = 0
         try:
@@ -290,7 +291,11 @@ class Connection(FrameProtocol):
             self._has_news(next(iter(self._ready)))
 
     def _send_batch(self, watch_id: int) -> int:
-        """Send the next batch of a watch, if there is one, and return the cost in bytes."""
+        """Send a watch's next batch of events, if there is one.
+
+        Returns the cost in bytes, which includes a fixed amount for each revision that was
+        examined.
+        """
         watcher = self._watchers.get(watch_id)
         if watcher is None:
             return 0

@@ -58,7 +58,11 @@ class SlicedReads:
             asyncio.get_running_loop().call_soon(self._step)
 
     def _step(self) -> None:
-        """Advance the oldest scan only, so that waiting scans hold no memory."""
+        """Advance the oldest pending range read by one step, and send its result if it is
+        complete.
+
+        Only one read is advanced at a time, so that the waiting reads use no memory.
+        """
         self._is_scheduled = False
         if not self._scans:
             return
@@ -89,8 +93,10 @@ class SlicedReads:
         return wire.pack((wire.SLICED, (head, [*lists])))
 
     def slice(self, request_id: int, number: int, offset: int) -> bytes:
-        """Pack the slice of a key list that starts at `offset`, with a flag for whether more
-        follow.
+        """Encode the next part of a large read result: the keys of list `number`, from `offset`
+        on.
+
+        The response also has a flag that is true if more keys follow.
         """
         try:
             kvs = self._kept[request_id][number]

@@ -187,7 +187,10 @@ class WatchHub:
                     watcher.offer(revision, alone, _size_bytes(event))
 
     def batch(self, revision: int, events: Sequence[Event], prev_kv: bool) -> WatchBatch:
-        """Return a batch that watchers of the same events share, so that it is packed once."""
+        """Return the WatchBatch for a revision's events.
+
+        Watchers of the same events get the same object, so that it is encoded only once.
+        """
         made_of, batch = self._made.get(prev_kv, (None, None))
         if batch is None or made_of is not events:
             told = events if prev_kv else [event._replace(prev_kv=None) for event in events]

@@ -111,9 +111,10 @@ class ProbeClient:
                 self.pause()  # After a timeout, a late response must not reach the next probe.
 
     def pause(self) -> None:
-        """Disconnect for PAUSE_S.
+        """Close the probe socket, and do not reconnect for `PAUSE_S` seconds.
 
-        While the socket is connected, Ray calls to the actor are delayed.
+        Use this before a Ray call to the actor, because such calls are delayed while the socket is
+        connected.
         """
         self._paused_until_s = time.monotonic() + PAUSE_S
         if self._stream is not None:

@@ -459,7 +459,9 @@ async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:
 
 
 def _overridden(plan: Plan) -> tuple[ActorSpec, ...]:
-    """Return the plan's actors with the changes that were made since the cluster started."""
+    """Return the specs of the planned actors and of those added later, with their current
+    settings.
+    """
     changed = overrides.read(plan.folder)
     actors = (*plan.actors, *added.read(plan.folder))
     return tuple(with_settings(spec, changed.get(spec.name, {})) for spec in actors)
@@ -550,7 +552,9 @@ def ask_each(machines: Sequence[Machine], function: str, *arguments: Any) -> lis
 
 
 def ask_apart(function: str, asked: Sequence[tuple[Machine, Sequence[Any]]]) -> list[Any]:
-    """Like `ask_each`, but with separate arguments for each host."""
+    """Call `module:function` on several hosts concurrently, with separate arguments for each
+    host.
+    """
     with ThreadPoolExecutor(_SHIPPED_AT_ONCE) as pool:
         places = list(pool.map(ray_cluster.on, [machine.pin for machine, _ in asked]))
     calls = [
@@ -624,9 +628,9 @@ def end_namespace(cluster: str) -> None:
 
 
 def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
-    """Create the supervisor actor and wait until it is running.
+    """Create the supervisor actor on `host`, and wait until it is running.
 
-    It then creates the other actors.
+    The supervisor then creates the cluster's other actors.
     """
     handle = (
         ray.remote(SupervisorShell)

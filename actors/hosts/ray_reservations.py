@@ -189,8 +189,9 @@ class Demand:
             self._groups.append((bundle, labels, group))
 
     async def available(self) -> dict[str, Bundle]:
-        """Return the free resources by Ray node ID, counting this object's placement groups as
-        free.
+        """Return the free resources of each Ray node, keyed by node ID.
+
+        Resources that are held only by this object's requests to the autoscaler count as free.
         """
         return await self._calls.run(self._available)
 

@@ -97,7 +97,10 @@ def _ask(connection: _socket.socket, arguments: list[str]) -> bool:
 
 
 def start_early(arguments: list[str]) -> None:
-    """Start the zygote for a head that is about to start with these arguments."""
+    """Start the zygote (the process that forks Ray workers) before the Ray head starts.
+
+    `arguments` is the command line with which the head will be started.
+    """
     _start_zygote(os.path.join(_temp_folder(arguments), EARLY))
 
 

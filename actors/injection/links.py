@@ -75,9 +75,10 @@ class Relay(asyncio.Protocol):
 
 @dataclass(frozen=True, eq=False)
 class LinkRule(Impairment):
-    """Impairs the links to a set of addresses, which share one bandwidth limit.
+    """A rule that impairs the connections to a set of addresses.
 
-    A retransmitted segment is never lost again.
+    All of these connections share one bandwidth limit. A lost segment is delayed by exactly one
+    retransmission timeout.
     """
 
     to: frozenset[Address]
@@ -192,7 +193,9 @@ class Lane:
 
 
 class SlowLink(Relay):
-    """A connection that applies the current rules for its address."""
+    """A connection that delays its data according to the impairment rules for its remote
+    address.
+    """
 
     def __init__(self, address: Address, protocol: asyncio.Protocol, faults: LinkFaults) -> None:
         super().__init__(protocol)

@@ -1,4 +1,7 @@
-"""The faults that every component supports, which affect its process, its seams or its host."""
+"""The faults that can be injected into any component.
+
+They affect the component's process, clock, network, disk or host.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +44,9 @@ def faults(seams: Seams) -> dict[str, Fault]:
 
 
 def _links(seams: Seams, injection: Injection) -> Undo:
-    """Impair the links to the addresses in the setting `to`.
+    """Impair this process's connections to the addresses in the injection's `to` setting.
 
-    Other settings are `LinkRule` fields.
+    The injection's other settings are passed to `LinkRule`.
     """
     values = dict(injection.settings)
     addresses = frozenset(_address(text) for text in values.pop("to"))

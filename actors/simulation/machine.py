@@ -56,9 +56,10 @@ class Machine:
             self.fabric.heal()
 
     def touch_disk(self, process: Process, operation: str, facts: tuple[Any, ...]) -> None:
-        """Count a disk operation towards a scheduled power failure.
+        """Trace a disk operation, and cut the power if a power failure is scheduled for this
+        operation.
 
-        Raises OSError if the process is dead, or if the power fails at this operation.
+        Raises OSError if the process is dead or the power is cut.
         """
         if process.alive and self.operations_left is not None:
             self.operations_left -= 1

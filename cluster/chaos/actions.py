@@ -33,9 +33,9 @@ Journal = Callable[[str, str], None]
 
 
 class Actions:
-    """Injects the faults of one run.
+    """Injects the faults of one experiment run.
 
-    `end_file` is the path of a file that is created when the run ends its faults early.
+    `end_file` is the path of a marker file. If the run creates this file, its faults end early.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Sends a request and records the outcome in its `Call`."""
+"""Sends an API request of the generated load, and records its outcome in a `Call` object."""
 
 from __future__ import annotations
 

@@ -33,9 +33,9 @@ class Chart:
         self._faults = [fault for fault in result["faults"] if fault["targets"]]
 
     def application(self, *plots: tuple[str, str, Series]) -> str:
-        """Return the lanes of faults, checks, Kubernetes events and leader changes.
+        """Draw the HTML chart of faults, health checks, Kubernetes events and leader changes.
 
-        Each of `plots` adds a lane, with its title and unit.
+        Each entry of `plots` is a (title, unit, series) tuple that is drawn as an additional row.
         """
         checks = (check for check in self._result["checks"] if check["answers"])
         lanes = [*self._fault_lanes(), *map(self._check_lane, checks)]
@@ -43,7 +43,9 @@ class Chart:
         return self._frame([*lanes, self._event_lane(), self._leader_lane()])
 
     def load(self) -> str:
-        """Return the lanes of the load's throughput and latency."""
+        """Draw the HTML chart of the generated load's response rate, failure rate and p99
+        latency.
+        """
         rows = [*enumerate(self._result["timeline"])]
         done, failed, p99 = (
             [(second, row[key]) for second, row in rows]

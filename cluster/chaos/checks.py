@@ -133,7 +133,11 @@ class CheckMonitor:
         return True
 
     async def watch(self, now: Callable[[], float], tell: Callable[[str], None]) -> None:
-        """Probe the check during its time window. After `finish`, continue until it passes."""
+        """Run the health check repeatedly during its configured time window, and record the
+        results.
+
+        Once `finish` has been called, keep running the check until it passes.
+        """
         check, history, streak = self._check, self.history, 0
         window_end_s = math.inf if check.for_s is None else check.after_s + check.for_s
         await self._sleep(check.after_s - now())
@@ -163,9 +167,11 @@ class CheckMonitor:
             await wait_for(self._finishing.wait(), max(0.0, seconds))
 
     async def finish(self, within_s: float) -> None:
-        """Wait up to `within_s` for the check to pass again.
+        """Wait up to `within_s` seconds for the health check to pass at the end of the
+        experiment.
 
-        Unless an outage is in progress, the wait is extended to leave time for the required probes.
+        If the check is not currently failing, the timeout is extended where necessary, so that
+        there is time for the required number of successful probes.
         """
         self._finishing.set()
         started_s, least_s = time.monotonic(), (SUCCESSES + 1) * self._check.timeout_s

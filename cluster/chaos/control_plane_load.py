@@ -30,7 +30,7 @@ POLL_S = 0.25
 
 
 class WriteHistory:
-    """Records every write to the load's objects after `start`."""
+    """Watches the store, and records every write to the ConfigMaps that the load generator uses."""
 
     def __init__(self, client: StoreClient, namespace: str) -> None:
         self._prefix = f"/registry/configmaps/{namespace}/".encode()

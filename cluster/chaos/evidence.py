@@ -42,7 +42,9 @@ class Occurrence:
     _seen: dict[tuple[int, str, str], float] = field(default_factory=dict)
 
     async def observe(self) -> bool:
-        """Poll every observer once, and return whether all of them responded."""
+        """Collect the fault's effects from every observer, and return whether all of them
+        responded.
+        """
         return all(await asyncio.gather(*map(self._poll, range(len(self.observers)))))
 
     async def _poll(self, number: int) -> bool:
@@ -58,8 +60,10 @@ class Occurrence:
         return True
 
     async def follow(self, remaining_s: float) -> None:
-        """Poll the observers until the fault has ended and its effect was seen, or until a
-        timeout.
+        """Collect the fault's effects periodically until it has ended and has affected every
+        target.
+
+        If a target shows no effect, give up after a grace period.
         """
         now = asyncio.get_running_loop().time
         end_s = now() + remaining_s

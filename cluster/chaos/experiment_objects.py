@@ -145,9 +145,10 @@ async def _set_status(client: Client, obj: Object, status: Object) -> None:
 
 
 async def _announce(client: Client, obj: Object, status: Object) -> None:
-    """Record an event for an Experiment's new phase.
+    """Record a Kubernetes event for an Experiment's new phase.
 
-    A new event recorder is used, because the one for faults may have reached its rate limit.
+    This uses a new event recorder, because the recorder that reports faults may have reached its
+    rate limit.
     """
     phase, reasons = status["phase"], "; ".join(status.get("reasons", ()))
     good = {

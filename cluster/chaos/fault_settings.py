@@ -17,7 +17,7 @@ def seconds(text: str) -> float:
 
 
 def settings(fault: Object, *, of_pods: bool) -> Object:
-    """Return the settings that do not depend on the chosen target. Raises ValueError."""
+    """Convert a fault to the injection settings that all its targets share. Raises ValueError."""
     match fault["action"]:
         case "Partition":
             return {"cut": True} | (_packet_filter(fault) if of_pods else {})

@@ -133,9 +133,11 @@ class Load:
     # ---- readers that stay with one server
 
     async def read_at(self, name: str, client: Client) -> None:
-        """Send list requests to one server repeatedly.
+        """Repeatedly list the ConfigMaps through one specific API server, and record the
+        responses.
 
-        Its responses must be correct even during a fault.
+        The server may fail to respond during a fault, but any response that it gives must be
+        correct.
         """
         while True:
             call = Call("list", "*", time.monotonic(), server=name)

@@ -67,7 +67,11 @@ class LoadTimeline:
 
 
 def observations(phase: str, seconds: float, **parts: object) -> Row:
-    """Return the progress of a run. `seconds` is the length of its time axis."""
+    """Build the progress report of a running experiment from `parts`, with defaults for the
+    rest.
+
+    `seconds` is the length of the time axis in the report's charts.
+    """
     empty: Row = {"faults": [], "checks": [], "leaders": [], "events": [], "timeline": []}
     common = {"phase": phase, "figures": {"seconds": seconds}, "hasLoad": "timeline" in parts}
     return empty | common | parts

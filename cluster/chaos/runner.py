@@ -95,7 +95,7 @@ class Runner:
         self._run.request_stop()
 
     def observations(self) -> Row:
-        """Return what was observed so far: see `progress`."""
+        """Return a progress report with the faults, check results and events observed so far."""
         if self.phase == "preparing" or self._events is None:
             return progress.observations(self.phase, 0)
         now_s = self.now()
@@ -367,8 +367,10 @@ class Runner:
         return {uid for occurrence in self.occurrences for uid in occurrence.pod_uids}
 
     def _lost_pods(self, workloads: WorkloadChecks) -> list[str]:
-        """Describe the targeted pods that were lost, unless the experiment defines its own
-        checks.
+        """Return a message for each pod that a fault targeted and that was deleted and not
+        recreated.
+
+        The result is empty if the experiment defines its own health checks.
         """
         return [] if self._experiment.checks else [*workloads.lost(self._pods_hit())]
 

@@ -51,12 +51,17 @@ class Run:
         self.end_file.touch()
 
     def record(self, action: str, name: str) -> None:
-        """Record that an action is about to be applied to a component."""
+        """Append a fault action and its target component to the run's journal file.
+
+        Call this before applying the action, so that it can be undone after a crash.
+        """
         with (self.directory / "journal").open("a", encoding="utf-8") as file:
             file.write(f"{action} {name}\n")
 
     def recorded(self, *actions: str) -> set[str]:
-        """Return the components to which any of these actions was applied."""
+        """Return the components that the run's journal file lists as targets of any of these
+        actions.
+        """
         try:
             lines = (self.directory / "journal").read_text(encoding="utf-8").splitlines()
         except FileNotFoundError:

@@ -27,7 +27,10 @@ def leader(picture: Picture, kind: str) -> str | None:
 
 
 def new_leader(picture: Picture, kind: str, known: str | None) -> str | None:
-    """Return the new leader of a kind, or None while the `known` leader still claims leadership."""
+    """Return the current leader among the components of one kind, if the leader has changed.
+
+    Returns None while the previous leader, `known`, still claims leadership.
+    """
     return None if known in _leaders(picture, kind) else leader(picture, kind)
 
 
@@ -46,9 +49,10 @@ def restarted(picture: Picture, pids: dict[str, int]) -> list[str]:
 
 
 def fitting(target: Target, picture: Picture, zones: Mapping[str, str]) -> list[str]:
-    """Return all components that match a target. `zones` is the result of the function `zones`.
+    """Return the names of all components that match a fault's target.
 
-    The result is empty if nothing matches now, for example a leader during an election.
+    `zones` maps component names to zones. The result is empty if nothing matches now, for example
+    if the target is the leader and an election is in progress.
     """
     found = [name for name, entry in picture.items() if target.kind in ("", entry["kind"])]
     if target.name:
@@ -90,7 +94,7 @@ def fitting_pods(
 
 
 def told(hit: Sequence[str], problem: str) -> str:
-    """Describe the targets that a fault affected, and why it did not affect the others."""
+    """Format the list of targets that a fault affected, with the error if it missed any."""
     if not hit:
         return f"nothing: {problem}"
     return ", ".join(hit) + (f", but not all: {problem}" if problem else "")
@@ -137,7 +141,11 @@ def choose(found: Sequence[str], target: Target, randomness: Randomness) -> list
 
 
 def changes(before: Mapping[str, Any], now: Mapping[str, Any], *, silence: bool) -> Evidence:
-    """Compare two status reports of a component, and return the changes as effects of a fault."""
+    """Compare two status reports of a component, and return evidence that a fault affected it.
+
+    The evidence shows whether the process exited and, with `silence`, whether it stopped
+    responding.
+    """
     pid = before.get("pid")
     found: Evidence = {"processes exited": int(bool(pid and now) and now.get("pid") != pid)}
     if silence:

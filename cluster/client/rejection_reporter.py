@@ -1,4 +1,4 @@
-"""Reports the objects that a node failed to program, by writing them to a ConfigMap.
+"""Writes to a ConfigMap which objects, such as Services, a node could not apply, and why.
 
 See `machinery.rejection_reports` for the format.
 """
@@ -30,17 +30,18 @@ _CHECK_S, _RETRY_S = 1.0, 10.0
 
 
 def delay_s(uniform: float) -> float:
-    """Convert a random number in [0, 1) to the delay before a node writes its report.
+    """Convert a random number in [0, 1) to the delay before a node reports a rejected object.
 
-    The probability density grows exponentially with the delay. Even with thousands of nodes, only a
-    few write early. The other nodes see that write and skip their own.
+    The probability density grows exponentially with the delay, so that even with thousands of nodes
+    only a few write to the shared ConfigMap early. The other nodes see that write and skip their
+    own.
     """
     return DELAY_MAX_S * math.log1p(uniform * (_NODES_MAX - 1)) / math.log(_NODES_MAX)
 
 
 class RejectionReporter:
     def __init__(self, client: Client, seams: Seams, name: str, node: str) -> None:
-        """Create a reporter that writes to the component's ConfigMap, called `name`."""
+        """Create a reporter that writes the objects rejected by `node` to the ConfigMap `name`."""
         self._client, self._seams, self._name, self._node = client, seams, name, node
         selector = f"metadata.name={name}"
         self._informer = Informer(client, "configmaps", NAMESPACE, field_selector=selector)
@@ -50,10 +51,10 @@ class RejectionReporter:
         self._changed_s: dict[str, float] = {}
 
     def replace(self, own: Reports) -> None:
-        """Set the objects that this node currently rejects.
+        """Set the objects that this node currently cannot apply, to be written to the ConfigMap.
 
-        Nothing is written before the first call, so a restarted node keeps its reports until it has
-        tried the objects again.
+        Nothing is written before the first call, so a restarted node's entries stay in the
+        ConfigMap until the node has tried to apply the objects again.
         """
         if not self._tasks.running:
             self._informer.subscribe(self._on_config_map)
@@ -105,10 +106,11 @@ class RejectionReporter:
                 await self._seams.clock.sleep(_RETRY_S)
 
     async def _write(self, changes: Mapping[str, Report | None]) -> None:
-        """Write the changed reports to the ConfigMap.
+        """Patch the ConfigMap that lists rejected objects. A value of None in `changes` deletes an
+        entry.
 
-        A missing ConfigMap is created with server-side apply, because RBAC can restrict a patch to
-        one object name.
+        A missing ConfigMap is created with server-side apply, because RBAC can restrict a patch,
+        unlike a create request, to one object name.
         """
         if (known := self._config_map()) is None:
             empty = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": self._name}}

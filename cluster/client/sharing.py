@@ -16,7 +16,10 @@ MAX_EXAMPLES = 256
 
 
 class Sharing:
-    """Deduplicates each object against the previous object of the same workload and phase."""
+    """Saves memory by making each cached object share identical subtrees with a similar object.
+
+    The similar object is the previous one with the same workload and phase.
+    """
 
     def __init__(self) -> None:
         self._examples: dict[tuple[str, str, str], Object] = {}

@@ -67,8 +67,10 @@ class ActorSpecBuilder:
         return ActorSpec(placed.name, kind, tuple(components), placed.machine.pin, files, log_file)
 
     def _about(self) -> Files:
-        """Return the file that records the cluster's home host and network number on other
+        """Return the path and content of a JSON file that describes the cluster to its other
         hosts.
+
+        The file names the supervisor's host and the cluster's network number.
         """
         known = {"home": self.cluster.home, "network": self.cluster.network}
         path = self.cluster.path(HOME)

@@ -17,9 +17,9 @@ _EBS = "cluster.cloud.providers.aws"
 def beside_manager(
     builder: ActorSpecBuilder, manager: Instance, beside: dict[str, Any]
 ) -> list[ComponentSpec]:
-    """Return the cloud components that run in a controller manager's actor.
+    """Return the specs of the cloud components that run in a controller manager's actor.
 
-    They use the same identity as the controller manager, whose config is `beside`.
+    `beside` is the controller manager's config. The components authenticate with its identity.
     """
     cluster, managers = builder.cluster, builder.layout.controller_managers
     components = []

@@ -240,10 +240,10 @@ class ClusterSpec:
 
     @property
     def free_services(self) -> str:
-        """The Service addresses that are assigned only on explicit request, as one CIDR per IP
+        """The Service IP ranges that are never allocated automatically, as one CIDR per IP
         family.
 
-        All hosts accept traffic for these addresses.
+        An address in these ranges must be requested explicitly. All hosts accept traffic for them.
         """
         ranges = map(ip_network, ip_families.each(self.service_cidr))
         return ",".join(f"{each[128]}/{each.max_prefixlen - 7}" for each in ranges)
@@ -256,7 +256,11 @@ class ClusterSpec:
         return f"{self._first}.{self.network}.0.0/15"
 
     def tables(self, node: int) -> dict[str, str]:
-        """Return the names of the kernel tables of the node with this index, by purpose."""
+        """Return the names of a node's kernel packet filter tables for Services and
+        NetworkPolicies.
+
+        `node` is the node's index. The result is empty if the proxy runs in user space.
+        """
         from cluster.proxy import modes  # Imported lazily: most commands do not need it.
 
         if not modes.in_kernel(self.proxy_mode):

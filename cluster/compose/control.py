@@ -52,7 +52,10 @@ def manager_actor(builder: ActorSpecBuilder, manager: Instance) -> ActorSpec:
 
 
 def _group(builder: ActorSpecBuilder, index: int) -> dict[str, Any]:
-    """Return a manager's controllers and its leader election group."""
+    """Return the config that selects the controllers of the controller manager with this index.
+
+    Controllers can be split into groups, each with its own managers and leader election.
+    """
     listed = builder.cluster.controller_groups
     number = index // builder.cluster.controller_managers
     if number:

@@ -80,7 +80,10 @@ def read(folder: str) -> Replica:
 
 
 def promote(folder: str, copy: Replica, pin: str, address: str) -> None:
-    """Install `copy` as the primary copy on this host, which has the given pin and address."""
+    """Write a replica into this host's cluster directory, making it the primary copy.
+
+    `pin` and `address` identify this host, and are recorded as the supervisor's location.
+    """
     spec = json.loads(copy.contents[SPEC]) | {"home": pin}
     rows = [
         row | {"here": row["address"] == address} for row in json.loads(copy.contents[MACHINES])
@@ -92,7 +95,11 @@ def promote(folder: str, copy: Replica, pin: str, address: str) -> None:
 
 
 def demote(folder: str, term: Term, cluster: str) -> None:
-    """Give up this host's primary copy if it belongs to an earlier term of the same cluster."""
+    """Stop treating this host's cluster directory as the primary copy if a newer supervisor
+    exists.
+
+    `term` is the other supervisor's generation number, and `cluster` is the ID of its cluster.
+    """
     own, own_cluster = replica.read_term(folder)
     if not is_primary(folder) or own_cluster != cluster or own >= term:
         return
@@ -106,7 +113,10 @@ def demote(folder: str, term: Term, cluster: str) -> None:
 
 @contextlib.contextmanager
 def maintaining(folder: str) -> Iterator[None]:
-    """Hold a lock that shows that a running standby is updating this host's replica."""
+    """Hold a file lock that signals that this host's replica is being kept up to date.
+
+    The standby supervisor holds this lock while it runs.
+    """
     lock = os.open(os.path.join(folder, _LOCK), os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_SH)

@@ -1,4 +1,4 @@
-"""The instances of a cluster, with their addresses and ports."""
+"""Assigns a host, an address and ports to each actor of a cluster."""
 
 from __future__ import annotations
 
@@ -68,7 +68,11 @@ class Layout:
         return self.aux_members if group is AUX else self.members
 
     def addresses_of(self, group: StoreGroup, port: int) -> dict[str, str]:
-        """Return each member's `host:port` for one of the group's default ports."""
+        """Return the `host:port` of each member of a store, by member name.
+
+        `port` is the default port number, which is replaced by the port that the member actually
+        uses.
+        """
         members = self.members_of(group)
         return {one.name: store_address(members, one, port) for one in members}
 
@@ -160,12 +164,15 @@ def _machines(
 
 
 def _moved(pin: str, machines: Sequence[Machine]) -> Machine:
-    """Return the host that a member was moved to, which may not be among the initial hosts."""
+    """Return the host to which a store member was moved.
+
+    `pin` selects the host, which need not be in `machines`.
+    """
     return find(to := Machine.pinned(pin), machines) or to
 
 
 def _with_ports(placed: Layout, ports: Mapping[str, int]) -> Layout:
-    """Assign ports to all instances. For `ports`, see `ClusterSpec.ports`."""
+    """Return the layout with the ports reserved in `ClusterSpec.ports` assigned to its actors."""
     given: dict[str, Any] = {kind: with_ports(getattr(placed, kind), ports) for kind in _PORTS}
     return replace(placed, **given)
 
@@ -215,8 +222,9 @@ def fleet_address(cluster: ClusterSpec, index: int) -> str:
 
 
 def own_port(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Return the actual port of an instance, avoiding the worker ports of an external Ray
-    cluster.
+    """Return the port that an actor listens on in place of the default port `port`.
+
+    On an external Ray cluster, ports in the range that Ray's workers use are avoided.
     """
     may_be_taken = port in RAY_WORKER_PORTS and not _is_own_ray(one.machine)
     return one.ports.get(str(port)) or _apart(placed, one, port + PAST_RAY * may_be_taken)

@@ -150,7 +150,7 @@ def _policies(
 
 
 def _has_own_address(builder: ActorSpecBuilder, node: Instance) -> bool:
-    """Return whether no earlier node has the same address as this node."""
+    """Return whether this node is the first in the cluster layout to use its IP address."""
     return next(each for each in builder.layout.nodes if each.address == node.address) == node
 
 

@@ -1,4 +1,4 @@
-"""Builds the actors that run once on each store host: the standby and scheduled backups."""
+"""Builds the specs of the standby supervisor and backup actors for each host of a store member."""
 
 from __future__ import annotations
 

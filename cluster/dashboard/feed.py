@@ -52,9 +52,9 @@ class Producer:
         self._finished: dict[Path, Row] = {}
 
     def changes(self, report: Row) -> Row:
-        """Return the parts of the feed that have changed since the last call.
+        """Return the dashboard data that has changed since the last call.
 
-        `report` is the supervisor's status report.
+        The data covers the experiment runs and `report`, which is the supervisor's status report.
         """
         with contextlib.suppress(OSError):  # The disk may be full.
             progress.request(self._folder)

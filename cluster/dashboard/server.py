@@ -88,7 +88,9 @@ class Dashboard:
         await asyncio.gather(self._tasks.stop(), self._commands.stop())
 
     def _monitor(self) -> Details:
-        """Keep the monitors running for another `IDLE_S`."""
+        """Start monitoring the cluster if necessary, and keep doing so for another `IDLE_S`
+        seconds.
+        """
         self._requested_s = time.monotonic()
         if self._details is None:
             api, tasks = ApiMonitor(self._state, self._seams, self._directory), Tasks()

@@ -158,7 +158,7 @@ class State:
         return fresh
 
     def record_components(self, now_s: float) -> None:
-        """Add the current report of the supervisor to the timeline."""
+        """Record the components' current readiness, active faults and leaders in the timeline."""
         holding = {}
         for name, entry in self.components.items():
             if not entry["ready"]:

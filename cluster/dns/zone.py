@@ -100,7 +100,9 @@ class ZoneBuilder:
 
     @property
     def problems(self) -> list[Problem]:
-        """The Services whose records are incomplete in the last zone."""
+        """The errors of the Services whose DNS records are incomplete in the most recently built
+        zone.
+        """
         failed = (each for each in self._records.values() if each.error)
         return [Problem(each.service, "IncompleteDNSRecords", each.error) for each in failed]
 
@@ -174,7 +176,10 @@ class _ServiceRecords:
         self._create(name.lower()).setdefault(type_, {})[value] = None
 
     def _create(self, name: str) -> dict[str, dict[str, None]]:
-        """Create the name and its parents, which exist even though they have no records."""
+        """Add a DNS name and its parent names to the zone, and return the name's records.
+
+        The parent names must exist even though they have no records.
+        """
         parent = name.partition(".")[2]
         if parent not in self.names and parent.endswith(f".svc.{self._domain}"):
             self._create(parent)

@@ -71,7 +71,11 @@ async def serve(words: Sequence[str], options: Options, lifetime: Lifetime) -> N
 
 
 def _store(etcd_servers: str, settings: dict[str, Any]) -> MemoryStore | None:
-    """Return the in-process store, or add a real store member to `settings` and return None."""
+    """Choose the API server's storage from the value of `--etcd-servers`.
+
+    If that names a real raykube store member, add its address to `settings` and return None.
+    Otherwise, return a store that runs in this process.
+    """
     found = etcd.locate(etcd_servers)
     if isinstance(found, str):
         settings["store"] = [found]

@@ -52,7 +52,7 @@ def schedule(seed: int, clients: str) -> Iterator[Episode]:
 
 
 async def inject(fault: Fault, episodes: Iterator[Episode], clock: Clock) -> None:
-    """Run the episodes until cancelled, and log each one with its observed effects."""
+    """Inject the scheduled API faults one after another until cancelled, and log their effects."""
     for number, episode in enumerate(episodes, 1):
         await clock.sleep(episode.pause_s)
         injection = Injection("api", episode.settings, episode.duration_s)

@@ -264,7 +264,8 @@ class Hosts:
 
 
 def quick(count: int, *, off: int = 0, keep_head: bool = False, **settings: str) -> Hosts:
-    """Return hosts with Ray's default settings, overridden by QUICK and `settings`.
+    """Return `count` emulated hosts whose Ray uses the `QUICK` settings, overridden by
+    `settings`.
 
     With `keep_head`, the Ray head persists its data on disk if this Ray release supports that.
     """

@@ -457,7 +457,10 @@ class HttpConnection(asyncio.Protocol):
         self._set_timer()
 
     def _allow(self, seconds: float) -> None:
-        """Set the timeout of the current phase. `_set_timer` applies it after parsing."""
+        """Set the timeout for the connection's current state, such as idle or reading a request.
+
+        It takes effect when `_set_timer` is called, after the received data has been parsed.
+        """
         self._allowed_s = seconds
 
     def _set_timer(self) -> None:

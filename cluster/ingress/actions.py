@@ -25,7 +25,10 @@ from cluster.ingress.routes import (
 
 
 def lines(action: Action) -> Iterator[str]:
-    """Yield the backend lines for an action. Raises UnusableText for text that cannot be quoted."""
+    """Yield the HAProxy configuration lines for a route action, such as a redirect or a rewrite.
+
+    Raises UnusableText if the action contains text that cannot be quoted safely.
+    """
     match action:
         case Reply(code, text):
             kind = "content-type text/plain string"

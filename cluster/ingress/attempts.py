@@ -49,7 +49,7 @@ class Attempt:
         return cls(plan, inner, sockets, as_nobody)
 
     def answered(self, address: str) -> dict[Entry, int]:
-        """Return the target ports on which HAProxy listens at this address."""
+        """Return the target port of each frontend on which HAProxy listens at this node address."""
         return {
             entry: port
             for entry, port in self.inner.items()

@@ -90,7 +90,7 @@ def backend_name(backend: Backend) -> str:
 
 
 def certificate_list(certificates: Iterable[Certificate], entry: Entry) -> str:
-    """Return an entry's crt-list: each certificate file with the names that it serves."""
+    """Return the HAProxy `crt-list` for a frontend, which maps certificate files to host names."""
     return "".join(
         f"{file_of(each.secret)} {' '.join(each.names[at : at + _NAMES_PER_LINE]) or '!*'}\n"
         for each in certificates
@@ -137,7 +137,10 @@ def _tls(plan: Plan, entry: Entry) -> str:
 
 
 def _choice(route: Route, known: dict[str, str]) -> Iterator[str]:
-    """Yield a route's ACLs and its backend rule. `known` holds the ACLs declared so far."""
+    """Yield a route's HAProxy ACLs and the rules that select its backend.
+
+    `known` maps the conditions that are already declared to their ACL names, and is updated.
+    """
     names = []
     for condition in conditions.of(route.match):
         if condition not in known:

@@ -17,7 +17,9 @@ _LITERAL = re.compile(r"[^\\.^$|?*+()\[\]{}]*")
 
 
 def validate(pattern: str) -> None:
-    """Raise UnusableText unless the pattern can be embedded in a group."""
+    """Raise UnusableText unless a pattern is valid RE2 and can be embedded in a larger
+    expression.
+    """
     word(pattern)
     if "\\Q" in pattern or "\\C" in pattern:
         raise UnusableText("\\Q and \\C are not supported; escape single characters instead")

@@ -68,7 +68,9 @@ class Plan:
 
     @property
     def open(self) -> list[Entry]:
-        """The entry points that can be served. A TLS entry point needs a certificate."""
+        """The frontend ports that HAProxy can serve, excluding TLS ports that have no
+        certificate.
+        """
         certified = {each.entry for each in self.certificates}
         return sorted(each for each, tls in self.entries.items() if not tls or each in certified)
 
@@ -112,10 +114,10 @@ def _lost_names(
 
 
 def inner_ports(entries: Iterable[Entry], known: Mapping[Entry, int]) -> dict[Entry, int]:
-    """Assign each entry point a target port on the node, keeping the `known` assignments.
+    """Choose the port on the node at which HAProxy listens for each Service port in `entries`.
 
-    The entry point's own port number cannot be used, because a load balancer may occupy it and
-    several Services may have the same port.
+    The assignments in `known` are kept. The Service's own port number cannot be used, because a
+    load balancer may occupy it and several Services may have the same port.
     """
     wanted = sorted(entries)
     found = {each: known[each] for each in wanted if each in known}

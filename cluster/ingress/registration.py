@@ -105,7 +105,7 @@ def _ports(numbers: Mapping[int, int]) -> list[Object]:
 
 
 def entries(piece: Object) -> dict[Entry, int]:
-    """Return the target port of each entry point in a node's EndpointSlice."""
+    """Map each Service port in a node's EndpointSlice to the port that HAProxy listens on."""
     front = piece["metadata"]["labels"][SERVICE_NAME]
     return {
         Entry(front, int(each["name"].removeprefix("port-"))): each["port"]

@@ -48,9 +48,10 @@ class RejectedObjects:
         return replace(plan, routes=routes, certificates=certificates)
 
     async def find(self, plan: Plan, check: Check) -> bool:
-        """Bisect a rejected plan to find the offending objects.
+        """Find the objects that made HAProxy reject a configuration, by bisection, and remember
+        them.
 
-        Return whether there are new ones.
+        Returns whether any such object was found that was not already excluded.
         """
         left = self.leave_out(plan)
         secrets = await _rejected_secrets(left, check)

@@ -131,7 +131,10 @@ class IngressProxy:
             await self._seams.clock.sleep(_QUIET_S if same else _LOADED_S)
 
     def _forget_refusals(self) -> None:
-        """Periodically retry rejected parts, because an occupied port may have become free."""
+        """Periodically forget load failures, so that the rejected configuration is tried again.
+
+        For example, a port that was in use may have become free.
+        """
         now_s = self._seams.clock.now()
         if now_s - self._tried_s < _AGAIN_S:
             return
@@ -159,7 +162,9 @@ class IngressProxy:
         self._tell()
 
     async def _serve(self, plan: Plan) -> None:
-        """Apply a plan, and reload HAProxy only if runtime commands are not enough."""
+        """Apply a routing plan to HAProxy, reloading it only if its runtime API cannot make the
+        change.
+        """
         known = self._loaded.places if self._loaded else {}
         found = servers.within_limit(await self._sources.endpoints(plan.services), plan.services)
         places = servers.all_placed(known, found)
@@ -179,7 +184,10 @@ class IngressProxy:
         )
 
     async def _attempt(self, plan: Plan) -> Attempt:
-        """Build a configuration for a plan, keeping the target ports that are already published."""
+        """Build the HAProxy configuration for a routing plan.
+
+        The target ports that this node's EndpointSlices already publish are kept.
+        """
         settings = self._settings
         slices = await self._sources.registered(settings.node_name)
         known = {entry: port for each in slices.values() for entry, port in entries(each).items()}
@@ -227,10 +235,11 @@ class IngressProxy:
                 return
 
     def _tell(self) -> None:
-        """Report problems with the served objects, as events and as status reports.
+        """Report the problems with Ingresses and HTTPRoutes as events, and for inclusion in their
+        status.
 
-        A failure that no single object causes is recorded as an event on every object, but not in
-        their status, because other nodes or the previous configuration still serve them.
+        A failure that no single object causes is recorded as an event on every object. It is not
+        added to their status, because other nodes or the previous configuration still serve them.
         """
         sources, node = self._sources, self._settings.node_name
         problems = [*sources.problems]

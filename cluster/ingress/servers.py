@@ -56,12 +56,20 @@ def all_placed(
 
 
 def emptied(known: Mapping[ServicePort, Places]) -> dict[ServicePort, Places]:
-    """Return the slot layout without endpoints. A change in this layout requires a reload."""
+    """Return a copy of the HAProxy server slots in which every slot is empty.
+
+    Comparing two such copies shows whether the number of slots has changed, which requires a
+    reload.
+    """
     return {port: (None,) * len(places) for port, places in known.items()}
 
 
 def changes(backend: str, old: Places, new: Places) -> Iterator[str]:
-    """Yield the runtime commands for changed slots. Removed endpoints get no new requests."""
+    """Yield the HAProxy runtime API commands that change a backend's servers from `old` to
+    `new`.
+
+    A removed endpoint is put into maintenance mode, so that it gets no new requests.
+    """
     for number, (before, after) in enumerate(zip(old, new, strict=True), 1):
         server = f"set server {backend}/{name(number)}"
         if after is None and before is not None:

@@ -1,4 +1,7 @@
-"""Watches the objects that a plan is built from, starting each watch only when needed."""
+"""Watches the Ingresses and related objects from which HAProxy's routing plan is built.
+
+Each watch is started only when it is first needed.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ INGRESSES, CLASSES = "ingresses.networking.k8s.io", "ingressclasses.networking.k
 
 
 class Sources:
-    """Builds plans, and calls `changed` whenever the plan or its endpoints may have changed."""
+    """Builds HAProxy's routing plan from watched objects.
+
+    The `changed` callback is called whenever the plan or its endpoints may have changed.
+    """
 
     def __init__(self, client: Client, changed: Callable[[], None], *, sees_clients: bool) -> None:
         self._sees_clients = sees_clients
@@ -41,7 +47,10 @@ class Sources:
         """Why objects respond with 503, where only a node can know that."""
 
     async def plan(self) -> Plan:
-        """Return the current plan. If only endpoints have changed, the same object is returned."""
+        """Return the current routing plan.
+
+        The plan is not rebuilt if only endpoints have changed, so the same object is returned.
+        """
         if self._outdated:
             self._outdated = False
             try:
@@ -122,7 +131,9 @@ class Sources:
         return found
 
     async def registered(self, node: str) -> dict[str, Object]:
-        """Return a node's slices by name."""
+        """Return the EndpointSlices that register this node's HAProxy as an endpoint, keyed by
+        name.
+        """
         slices = await self._follow(SLICES)
         slices.add_index("nodes", registration.index)
         found = slices.by_index("nodes", registration.ALL)

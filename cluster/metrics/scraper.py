@@ -44,7 +44,7 @@ LARGE_BYTES, SELDOM_ROUNDS = 1 << 20, 4
 
 @dataclass(frozen=True)
 class _ScrapeTarget:
-    """A scrape target, which reports on one or more nodes."""
+    """The metrics endpoint of a kubelet. Simulated nodes can share one endpoint."""
 
     host: str
     port: int

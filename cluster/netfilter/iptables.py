@@ -33,7 +33,7 @@ def prefix(owner: str) -> str:
 
 
 def first(name: str) -> str:
-    """Mark a chain name so that the jump to it is placed before the jumps to unmarked chains."""
+    """Add a suffix to a chain name, which marks that the jump to this chain must come first."""
     return name + _FIRST
 
 
@@ -131,7 +131,10 @@ def _of(table: str, objects: Objects) -> Objects:
 
 
 def _lines(old: Objects, new: Objects, hooks: Iterable[str]) -> Iterator[str]:
-    """Yield the lines for one table. Declaring a chain creates it or flushes it."""
+    """Yield the iptables-restore lines that change one table from `old` to `new`.
+
+    Each changed chain is declared again, which creates the chain or flushes its rules.
+    """
     changed = {name: rules for name, rules in new.chains.items() if old.chains.get(name) != rules}
     gone = old.chains.keys() - new.chains.keys()
     yield from (f":{name} - [0:0]" for name in (*changed, *sorted(gone)))

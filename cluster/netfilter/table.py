@@ -41,7 +41,9 @@ class Table(IncrementalRules):
         await self._run(self._whole(every))
 
     async def check(self, every: Objects) -> str:
-        """Validate these objects without affecting traffic. Return an error message, or ""."""
+        """Test-load a table with this content, without affecting traffic. Return the error, or
+        "".
+        """
         return await command.check("nft", "-f", "-", text=self._whole(every))
 
     def _whole(self, every: Objects) -> str:

@@ -67,7 +67,10 @@ def _there(pods: str) -> Table:
 
 
 def _take(each: Iterable[Step], scheduler: str = "") -> dict[Virtual, OSError]:
-    """Execute the steps. A failed step skips only the later steps of its own virtual server."""
+    """Apply changes to the kernel's IPVS table, and return the errors by virtual server.
+
+    After a change fails, only the remaining changes to the same virtual server are skipped.
+    """
     todo, failed = list(each), dict[Virtual, OSError]()
     if not todo:
         return failed

@@ -60,7 +60,10 @@ def _shown(value: Any) -> str:
 
 
 def state(objects: Sequence[Object]) -> State:
-    """Flatten objects, removing run-specific times, UIDs, addresses and generated names."""
+    """Convert objects to flat field maps that can be compared between test runs.
+
+    Values that differ in every run are removed: times, UIDs, addresses and generated names.
+    """
     objects = [obj for obj in objects if not _is_of_cluster(obj)]
     generated = _generated_names(objects)
     alike: defaultdict[str, list[Fields]] = defaultdict(list)
@@ -109,7 +112,11 @@ def _fields(value: Any, generated: Mapping[str, str], path: str = "") -> Iterato
 
 
 def _entries(value: Object, generated: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
-    """Yield a mapping's entries. Keys that are UIDs are replaced by numbers, ordered by value."""
+    """Yield a mapping's (key, value) pairs, with keys that are UIDs renamed to UID1, UID2 and so
+    on.
+
+    The UID keys are numbered in the sort order of their values.
+    """
     yield from ((key, below) for key, below in value.items() if not _UID.fullmatch(key))
     by_uid = [below for key, below in value.items() if _UID.fullmatch(key)]
     by_uid.sort(key=lambda below: json.dumps(dict(_fields(below, generated)), sort_keys=True))

@@ -1,6 +1,6 @@
-"""Builds the baseline for judging disturbed runs from what the undisturbed runs have in common.
+"""Builds the baseline of an operator test from its fault-free runs.
 
-This module does no I/O.
+Runs with injected faults are compared with this baseline. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -56,14 +56,19 @@ class GoodRuns:
         return [*told, *self._created_again(run)]
 
     def _created_again(self, run: Outcome) -> Iterator[str]:
-        """Report objects that exist at the end but were created more often than in the baseline."""
+        """Yield a message for each surviving object that was created more often than in fault-free
+        runs.
+        """
         for place, times in run.record.created.items():
             usual = max(good.record.created[place] for good in self._runs)
             if place in run.state and times > usual > 0:
                 yield f"{place} was created {times} times, not {usual}"
 
     def never_created(self, run: Outcome) -> list[str]:
-        """Report objects that the baseline creates and deletes, but that this run never created."""
+        """Return a message for each temporary object that this run never created.
+
+        A temporary object is one that every fault-free run creates and later deletes.
+        """
         return [
             f"{place} was never created"
             for place in self.record.created

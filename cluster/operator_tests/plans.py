@@ -107,7 +107,10 @@ def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:
 
 
 def _stops(writes: Sequence[Write]) -> list[Plan]:
-    """Plan a crash after each write except the last. The first writes of each kind rank highest."""
+    """Return test plans that each kill the operator after one of its writes, except the last.
+
+    Plans for the earliest writes of each verb and resource come first.
+    """
     changing = [write for write in writes if write.changes]
     found = []
     for write, following in pairwise(changing):
@@ -122,7 +125,10 @@ def _changes(steps: Sequence[Step]) -> list[tuple[int, Step]]:
 
 
 def _old(record: Record, steps: Sequence[Step]) -> list[Plan]:
-    """Plan restarts with stale state, unless the operator makes only consistent list requests."""
+    """Return test plans that restart the operator and then serve it stale objects.
+
+    There are no such plans if the operator makes only consistent list requests.
+    """
     if not record.old_lists:
         return []
     changes = [number for number, _ in _changes(steps)]
@@ -136,9 +142,9 @@ def _old(record: Record, steps: Sequence[Step]) -> list[Plan]:
 
 
 def _missed(steps: Sequence[Step]) -> list[Plan]:
-    """Plan runs with missed events.
+    """Return test plans in which the operator misses watch events.
 
-    Deletions rank first, followed by reverted or repeated changes.
+    Plans that hide a deletion, or a change that is later reverted or repeated, come first.
     """
     changes = _changes(steps)
     single = [(step.verb != "delete", Miss(number, number)) for number, step in changes]

@@ -53,9 +53,11 @@ class Search:
         return outcome
 
     def _try(self, plan: Plan) -> Result:
-        """Run a plan and return its result.
+        """Run the scenario with the fault that `plan` describes, repeating as needed, and return
+        the result.
 
-        Before a difference is reported, the baseline is run again in case it varies between runs.
+        Before a difference is reported, the scenario is also run again without faults, in case its
+        outcome varies anyway.
         """
         outcomes: list[Outcome] = []
         while True:

@@ -1,4 +1,7 @@
-"""Judges a disturbed run by comparing it with the baseline. This module does no I/O."""
+"""Gives the verdict on an operator test run with faults, by comparing it with fault-free runs.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +63,9 @@ class Report:
 
 
 def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
-    """Return the result of a single run."""
+    """Return the verdict on one run with an injected fault, by comparing it with fault-free
+    runs.
+    """
     if outcome.doubt:
         reason = f"the disturbance had no observed effect: {outcome.doubt}"
         return Result(plan, UNDECIDED, [reason, *outcome.problems])
@@ -71,9 +76,9 @@ def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
 
 
 def agreed(runs: Sequence[Result]) -> Result | None:
-    """Combine repeated runs of a plan, or return None if another run is needed.
+    """Combine the results of repeated runs of one test plan, or return None if more are needed.
 
-    Passing on the first run is enough. Any other verdict must occur twice.
+    A plan passes if its first run passes. Any other verdict must occur twice.
     """
     verdicts = [run.verdict for run in runs]
     if verdicts[:1] == [PASSED]:

@@ -54,6 +54,6 @@ class NodeRanges:
 
 
 def has_others(rule: Rule) -> bool:
-    """Whether another node on the host may have backends for clients of other nodes."""
+    """Whether a forwarding rule has separate backends for clients that run on other nodes."""
     near = rule.locality
     return near is not None and bool(near.rest or any(near.others.values()))

@@ -84,7 +84,10 @@ class Rule:
 
     @property
     def reachable(self) -> tuple[Backend, ...]:
-        """All backends that clients may reach through this rule, excluding those in `locality`."""
+        """All backends to which this rule can forward traffic.
+
+        The backends for clients on other nodes (`locality`) are not included.
+        """
         return self.backends if self.inside is None else (*self.backends, *self.inside.backends)
 
     def backends_of(self, client: str) -> tuple[Backend, ...]:
@@ -128,7 +131,10 @@ def build(
 def merge(
     owners: Collection[Mapping[Frontend, Rule]],
 ) -> tuple[dict[Frontend, Rule], list[tuple[Frontend, Rule]]]:
-    """Combine the rules of all Services and pods. Also return the rules that lost a conflict."""
+    """Combine the forwarding rules of all Services and pods into one mapping, keyed by frontend.
+
+    Also return the rules that were overridden by another rule for the same frontend.
+    """
     merged: dict[Frontend, Rule] = {}
     overridden = []
     for rules in owners:
@@ -329,7 +335,10 @@ def host_ports(pod: Object) -> list[Object]:
 
 
 def _locality(found: Sequence[Endpoint], ranges: Ranges, *, local: bool) -> Locality | None:
-    """Return the backends for other nodes' clients, or None if all clients are treated alike."""
+    """Return the backends to use for clients that run on other nodes.
+
+    Returns None if the choice of backend does not depend on the client's node.
+    """
     elsewhere = [each for each in found if ranges.is_elsewhere(each[1].host)]
     if local:
         others = defaultdict(list)

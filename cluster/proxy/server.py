@@ -254,7 +254,9 @@ class Proxy:
 
 
 def _reports(problems: Iterable[Problem]) -> dict[str, Report]:
-    """Return the first problem of each Service, by UID."""
+    """Return the first error of each Service, keyed by UID, for publishing in the Service's
+    status.
+    """
     found: dict[str, Report] = {}
     for subject, reason, message in problems:
         if subject["kind"] == "Service":

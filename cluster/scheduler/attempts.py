@@ -80,8 +80,9 @@ class Attempts:
     # Groups
 
     def _members(self, waiting: QueuedPod, cycle: Cycle) -> list[QueuedPod]:
-        """Take the pods of this pod's group from the queue, and return them after the pod
-        itself.
+        """Return the given pod, followed by the other queued pods of its gang scheduling group.
+
+        The other pods are taken out of the scheduling queue.
         """
         members, queue = [waiting], self._state.queue
         for pod in queue.pods():

@@ -46,9 +46,9 @@ class Binding:
         return self._waiting.pod
 
     def reserve(self) -> str:
-        """Assume the pod on its node and run the Reserve plugins.
+        """Add the pod to its node in the scheduler's cache, and run the Reserve plugins.
 
-        Return an error message, or "".
+        Return an error message, or "" on success.
         """
         self._state.assume(self._pod, self._node)
         try:

@@ -134,14 +134,14 @@ class ClusterState:
         self.nominations.remove(pod.uid)
 
     def overdue(self, before_s: float) -> list[tuple[str, PodInfo]]:
-        """Return the pods that were assumed before `before_s`."""
+        """Return the pods whose binding started before `before_s` and is still unconfirmed."""
         return [(uid, pod) for uid, (pod, since_s) in self.assumed.items() if since_s < before_s]
 
     def confirm(self, uid: str, pod: PodInfo, found: Object | None) -> None:
-        """Reconcile an assumed pod with `found`, its current state in the API.
+        """Update a pod whose binding is unconfirmed with `found`, its current state in the API.
 
-        The pod is forgotten if it no longer exists, and confirmed if it is bound. Otherwise it
-        stays assumed.
+        The pod is removed from the cache if it no longer exists, and is recorded as bound if it has
+        a node. Otherwise nothing changes.
         """
         if uid not in self.assumed:
             return

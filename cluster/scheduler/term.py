@@ -125,7 +125,11 @@ class Term:
             await self._confirm()
 
     async def _confirm(self) -> None:
-        """Fetch assumed pods whose binding no watch event has confirmed, as they may be deleted."""
+        """Fetch each pod whose binding has not appeared in the watch in time, and update the
+        cache.
+
+        Such a pod may have been deleted.
+        """
         for uid, pod in self._state.overdue(self._seams.clock.now() - self.overdue_s):
             handle = self._handles[pod.scheduler_name]
             with contextlib.suppress(ApiError, ClientError):

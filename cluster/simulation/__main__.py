@@ -114,7 +114,9 @@ def _end(
 
 
 def _shrunk(report: Report, kind: type[World], bug: str) -> Report:
-    """Rerun a failed seed with a minimal set of faults that still fails."""
+    """Reduce the faults of a failed simulation to a minimal subset, and return that run's
+    report.
+    """
 
     def run(numbers: Sequence[int]) -> Report:
         return run_with(bug, report.seed, kind, AtRandom(numbers))
@@ -164,7 +166,9 @@ def run_with(
 
 
 def find(seeds: int, bug: str) -> Report | None:
-    """Return the report of the first seed that detects a planted bug."""
+    """Simulate each seed with a deliberate bug, and return the report of the first run that
+    fails.
+    """
     reports = (run_with(bug, seed) for seed in range(1, seeds + 1))
     return next((report for report in reports if report.violations), None)
 

@@ -106,7 +106,10 @@ class Kubelet:
     # ---- one pod
 
     async def _step(self, uid: str) -> float | None:
-        """Sync a pod's container and status. Return when to sync it again."""
+        """Update a pod's simulated container and report the pod's status.
+
+        Returns when the pod must be synced again, or None if nothing is pending.
+        """
         pod = next(iter(self._pods.by_index("uid", uid)), None)
         container = self._containers.get(uid)
         now_s = self._clock.now()

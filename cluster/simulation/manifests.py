@@ -1,4 +1,4 @@
-"""The objects that simulated users create, varied by the seed. This module does no I/O."""
+"""Builds the objects that simulated users create, with random variations. Does no I/O."""
 
 from __future__ import annotations
 

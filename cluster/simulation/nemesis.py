@@ -1,4 +1,4 @@
-"""Plans and injects the faults of a seed."""
+"""Generates a random schedule of faults for a simulation run, and injects them."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ SCHEDULER = ("kill", "pause", "cut_off")
 
 
 def plan(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
-    """Plan a seed's faults, using only a few kinds so that each occurs often.
+    """Generate the random fault schedule of one simulation run.
 
-    Some seeds get none.
+    Each run uses only a few kinds of fault, so that each kind occurs often. Some runs get no
+    faults.
     """
     server = SERVER if world.links else [kind for kind in SERVER if not kind.startswith("store")]
     groups = {

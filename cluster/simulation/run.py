@@ -1,5 +1,6 @@
-"""Simulates one seed: runs a control plane with users and faults, lets it recover, and checks
-it.
+"""Runs one simulation of a control plane with users and faults, and checks its invariants.
+
+A random seed determines the whole run.
 """
 
 from __future__ import annotations
@@ -51,7 +52,10 @@ class Report:
 
 
 def run_seed(seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDOM) -> Report:
-    """Simulate one seed. The trace is identical in every process with the same PYTHONHASHSEED."""
+    """Run one simulation from the given random seed, and return its report.
+
+    The run is identical in every process that has the same PYTHONHASHSEED.
+    """
     unexpected: list[str] = []
     report = deterministic(lambda loop: _run(loop, seed, kind, schedule), unexpected)
     report.violations.extend(unexpected)

@@ -1,4 +1,4 @@
-"""Fault schedules: all or a subset of the faults that a seed generates."""
+"""Fault schedules, which determine the faults that are injected during a simulation run."""
 
 from __future__ import annotations
 

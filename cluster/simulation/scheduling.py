@@ -176,7 +176,11 @@ class Report:
 
 
 def run_seed(seed: int) -> Report:
-    """Simulate one seed. The trace is identical in every process with the same PYTHONHASHSEED."""
+    """Run one simulation of competing schedulers from the given random seed, and return its
+    report.
+
+    The run is identical in every process that has the same PYTHONHASHSEED.
+    """
     unexpected: list[str] = []
     report = deterministic(lambda loop: _run(loop, seed), unexpected)
     report.violations.extend(unexpected)

@@ -1,4 +1,7 @@
-"""Reduces a failing seed's faults to a minimal set that still fails. This module does no I/O."""
+"""Reduces the faults of a failed simulation to a minimal subset that still causes the failure.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 

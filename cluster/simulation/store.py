@@ -22,9 +22,9 @@ Observer = Callable[[int, Sequence[Event]], None]
 
 
 class ObservedStore(MemoryStore):
-    """A store that reports every revision to `observer` before any client sees it.
+    """An in-memory store that passes every revision to `observer` before any client sees it.
 
-    It calls `late` for each write that is fenced by a leader term that has already expired.
+    It calls `late` whenever it accepts a write from a leader whose term has already ended.
     """
 
     def __init__(self, observer: Observer, late: Callable[[str], None]) -> None:
@@ -47,7 +47,11 @@ class ObservedStore(MemoryStore):
 
 
 def _named(op: Op) -> Iterator[bytes]:
-    """Yield the leader terms that fence a write, except for a term that the write itself starts."""
+    """Yield the fencing keys that a write transaction checks, each of which identifies a leader
+    term.
+
+    The key of a term that the transaction itself starts is omitted.
+    """
     for compare in op.compare if isinstance(op, Txn) and op.success else ():
         begins = compare.target == "create" and compare.op == "="
         if compare.key.startswith(FENCES.encode()) and not begins:

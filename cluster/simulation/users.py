@@ -40,8 +40,9 @@ class Users:
         self._actions = self._choose()
 
     def _choose(self) -> list[Action]:
-        """Choose the actions for this seed from only a few categories, so that each action occurs
-        often.
+        """Choose the kinds of user action for this simulation run.
+
+        Only a few categories are used in each run, so that each action occurs often.
         """
         themes = {
             "deployments": [self._deployment] * 3 + [self._some_pod],

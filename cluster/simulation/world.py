@@ -1,4 +1,4 @@
-"""The simulated hosts of one seed, which run real components on a simulated clock and network."""
+"""The hosts of one simulation run, which run real components on a simulated clock and network."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class World:
             await self.start(name)
 
     def store_faults(self, until_s: float) -> Sequence[Any]:
-        """Plan the faults of the store itself, as opposed to those of its links."""
+        """Generate the faults to inject into the store's members. The in-memory store has none."""
         return ()
 
     async def break_store(self, faults: Sequence[Any]) -> None:

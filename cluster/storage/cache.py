@@ -155,7 +155,11 @@ class ResourceCache:
         return entry
 
     def _shared(self, labels: Fields) -> Fields:
-        """Return the equal labels of a recent entry, which saves memory and selector matches."""
+        """Return an existing dict that is equal to `labels`, so that cache entries share one
+        object.
+
+        This saves memory, and avoids matching a selector against the same labels repeatedly.
+        """
         if len(labels) > SHARED_LABELS_MAX:
             return labels
         if len(self._label_sets) >= SHARED_LABEL_SETS:

@@ -172,9 +172,10 @@ def content(claim: str, holder: str, uid: str, now_s: float) -> bytes:
 def operations(
     old: Mapping[str, str], new: Mapping[str, str], stored: Callable[[str], bytes]
 ) -> tuple[list[Compare], list[Op]]:
-    """Return the comparisons and operations that change an object's claims from `old` to `new`.
+    """Return the transaction comparisons and operations that allocate and release IPs and ports.
 
-    The `stored` callback returns the value to store for a claim.
+    `old` and `new` hold the store keys of an object's allocations before and after a write. The
+    `stored` callback returns the value to store under a new key.
     """
     if not old and not new:
         return [], []

@@ -153,9 +153,11 @@ class Feed:
             await self._seams.clock.sleep(backoff.next_s())
 
     async def _load(self) -> None:
-        """Load the caches at a past revision, so that the watch replays the recent history.
+        """Fill the watch caches from the store.
 
-        The caches become ready when they reach the revision that was current when loading began.
+        The first load reads an older revision, so that the watch then replays the recent history
+        into the caches. They become ready when they reach the revision that was current when
+        loading began.
         """
         self._newest = (await self._store.range(b"\0", count_only=True)).revision
         past = 0 if self.loaded else HISTORY_REVISIONS

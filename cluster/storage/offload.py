@@ -66,7 +66,9 @@ class Scope:
         return self._huge_write is not None
 
     async def reserve(self) -> None:
-        """Wait for the user's other huge writes, and block new ones until this scope exits."""
+        """Acquire the per-user lock for very large writes, and hold it until this request
+        finishes.
+        """
         if not self._may_reserve:
             return
         self._may_reserve = False
@@ -118,9 +120,11 @@ async def compute_if(large: bool, work: Callable[P, T], *args: P.args, **kwargs:
 
 
 async def evaluate(work: Callable[[], T]) -> T:
-    """Like `compute`, but also move to a worker thread if CEL in `work` turns out to be expensive.
+    """Call `work` on the event loop, or in a worker thread if it is expensive.
 
-    `work` may run twice, so it must not change anything that it has not created itself.
+    A worker thread is used if the current request is large, or if a CEL expression in `work` runs
+    too long on the event loop. In the latter case `work` runs twice, so it must have no side
+    effects on existing objects.
     """
     scope = _scope.get()
     if scope is None or not scope.large:

@@ -127,11 +127,11 @@ class Quotas:
         return charge
 
     def _with_devices(self, write: _Write) -> _Write:
-        """Attach the related objects needed to compute a ResourceClaim's extended resource
-        usage.
+        """If a write changes a ResourceClaim, add the objects needed to count its extended
+        resources.
 
-        They are omitted when a pod's claim is deleted, because the pod may no longer exist. The
-        quota controller then releases that usage.
+        These objects are omitted when a pod's claim is deleted, because the pod may no longer
+        exist. The quota controller then releases that usage.
         """
         if self._devices is None or write.resource.group_resource != quota.CLAIMS:
             return write

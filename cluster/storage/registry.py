@@ -360,7 +360,11 @@ class Registry:
         self.strategy.assign(new, old, lambda *_: free.pop(0), families)
 
     def _claimed_by(self, holder: bytes) -> Callable[[str], bytes]:
-        """Return a function that builds the stored value of a claim owned by `holder`."""
+        """Return a function that builds the store value for an allocated cluster IP or node
+        port.
+
+        `holder` is the store key of the object to which the IP or port is allocated.
+        """
         seams = self._env.seams
         now_s = seams.clock.wall()
         return lambda claim: claiming.content(claim, holder.decode(), new_uid(seams), now_s)

@@ -159,8 +159,8 @@ class VersionFeed:
     async def fresh_below(self, prefix: str) -> int:
         """Wait until the cached keys with this prefix are up to date, and return their revision.
 
-        If no object with this prefix awaits conversion or defaulting, other objects are not waited
-        for.
+        The call waits for the conversion queue only if the queue holds an object with this prefix,
+        or if the cache is being reloaded.
         """
         await self._feed.fresh()
         if not self._anew and not any(key.startswith(prefix) for key, _, _ in self._waiting):

@@ -41,9 +41,10 @@ def _convert(data: bytes, api_version: str) -> bytes:
 
 
 def deferred(resources: Collection[Resource]) -> dict[Resource, DeferredView]:
-    """Return the views whose caches may lag behind the cache of the stored version.
+    """Return a `DeferredView` for each resource that is served and stored in different versions.
 
-    Admission reads its policies from the cache without waiting, so their views never lag.
+    The cache of such a view may lag. Admission resources are therefore excluded, because admission
+    reads its policies from the cache without waiting.
     """
     return {
         resource: DeferredView(resource.api_version, stored.api_version)

@@ -89,7 +89,9 @@ class PodTracker:
 
 
 def essentials(pod: Object) -> Object:
-    """Return only the fields that a tracker reads."""
+    """Return a copy of a pod with only the fields that are needed to measure its startup
+    latency.
+    """
     metadata, status = pod["metadata"], pod.get("status") or {}
     return {
         "metadata": {name: metadata[name] for name in _METADATA if name in metadata},

@@ -41,7 +41,9 @@ class Profile:
     objects: Sequence[ObjectSet] = ()
 
     def pods(self, count: int, churn_per_s: float) -> ObjectSet:
-        """Return the built-in set of pods."""
+        """Return the default workload: `count` pods, of which `churn_per_s` are replaced each
+        second.
+        """
         p99_s = _applicable(self.p99_s, churn_per_s, has_pods=True)
         return ObjectSet(PODS, count, churn_per_s, p99_s, _pod)
 

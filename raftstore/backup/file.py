@@ -87,7 +87,9 @@ class Backup:
 
     @cached_property
     def head(self) -> Sequence[Any]:
-        """Return the state without its records, in the form of `Machine.dump`."""
+        """Return the backup's revisions, leases, users and alarms, in the format of
+        `Machine.dump`.
+        """
         return [
             self.revision,
             self.compacted[0],

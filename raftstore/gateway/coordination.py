@@ -26,7 +26,11 @@ DEFAULT_TTL_S = 60
 
 @contextmanager
 def _relaying(lost: str = "mutex: session is expired") -> Iterator[None]:
-    """Convert errors to Relayed. `lost` is the message for a claim that is no longer held."""
+    """Re-raise store errors as `Relayed` errors, which have etcd's message and the status
+    UNKNOWN.
+
+    `lost` is the message to use if a lock or a leadership is no longer held.
+    """
     try:
         yield
     except Relayed:
@@ -119,7 +123,7 @@ class Elections:
 
 
 def _claim(request: Any) -> Claim:
-    """Return the claim in a request's `leader` field. Raises Relayed."""
+    """Parse the `leader` field of an election request. Raises Relayed if the field is missing."""
     if not request.HasField("leader"):
         raise Relayed('"leader" field must be provided')
     return Claim(request.leader.key, request.leader.rev, request.leader.lease)

@@ -129,9 +129,11 @@ class Core:
         return result
 
     async def applied_locally(self, revision: int) -> None:
-        """Wait until the local member has applied a revision, so that its reads include the write.
+        """Wait until the local member has applied a write's revision, so that its reads include the
+        write.
 
-        The write is already committed, so a member that lags or is down only ends the wait.
+        If the member lags or is down, the wait ends without an error, because the write is already
+        committed.
         """
         if not self._is_follower:
             return

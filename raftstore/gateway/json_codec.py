@@ -109,7 +109,7 @@ def encode(message: Any) -> bytes:
 
 
 def encode_large(response: LargeResponse) -> AsyncIterator[bytes]:
-    """Yield the JSON of a sliced read, one slice at a time. Raises Unavailable."""
+    """Yield the JSON encoding of a large read result in pieces. Raises Unavailable."""
     return _encode_result(response, response.result, (), response.header)
 
 

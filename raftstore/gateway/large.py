@@ -1,7 +1,8 @@
-"""Encodes a sliced read as one protobuf message, without holding more than a slice in memory.
+"""Encodes a large read result as one protobuf message, without holding all of it in memory.
 
-Concatenated protobuf messages are read as one merged message. gRPC and nested messages need their
-length first, so each list of keys is fetched twice: to measure it, and to send it.
+The result is fetched from the store member in slices. Concatenated protobuf messages are read as
+one merged message. gRPC and nested messages need their length first, so each list of keys is
+fetched twice: to measure it, and to send it.
 """
 
 from __future__ import annotations
@@ -20,9 +21,10 @@ _RANGE_TAG, _TXN_TAG, _RESPONSES_TAG = b"\x0a", b"\x22", b"\x1a"
 
 
 class LargeResponse:
-    """A response that is encoded slice by slice. The caller must call `close`.
+    """A large etcd response that is encoded incrementally. The caller must call `close`.
 
-    `result` is the decoded head of `sliced`, without the long key lists.
+    `sliced` fetches the long lists of keys in parts, and `result` is the decoded result without
+    those lists.
     """
 
     def __init__(self, sliced: SlicedResult, result: Any, header: pb.ResponseHeader) -> None:
@@ -64,7 +66,7 @@ class LargeResponse:
 
     @staticmethod
     def without_slices(result: RangeResult | TxnResult, header: pb.ResponseHeader) -> Any:
-        """Return the response for one level of the result, without sliced or nested parts."""
+        """Build a RangeResponse or TxnResponse, leaving out long key lists and nested responses."""
         response: Any = (
             convert.range_response(result)
             if isinstance(result, RangeResult)

@@ -71,7 +71,10 @@ class ClientConnection(TurnProtocol):
 
 
 class PingPolicy:
-    """grpc-go's keepalive enforcement, except that connections without streams may ping too."""
+    """Detects clients that send HTTP/2 pings too often, like grpc-go's keepalive enforcement.
+
+    Unlike in grpc-go, a connection without streams may also send pings.
+    """
 
     def __init__(self) -> None:
         self._last_s = float("-inf")

@@ -18,9 +18,10 @@ SLICE = 2000
 
 
 def hashing(store: MvccStore, revision: int = 0) -> Generator[None, None, HashKv]:
-    """Hash the current records up to `revision` (0 means all), yielding between slices.
+    """Return a generator that hashes the store's records up to `revision` (0 means all).
 
-    Raises Compacted or FutureRevision before the first yield.
+    The generator yields periodically, so that the caller can do other work, and returns the hash.
+    Raises Compacted or FutureRevision immediately.
     """
     if revision > store.revision:
         raise FutureRevision(store.revision)

@@ -31,8 +31,9 @@ class Session:
         self.answers: dict[int, bytes] = {}
 
     def acknowledge(self, floor: int) -> None:
-        """Discard the responses that the client has received, in time proportional to their
-        count.
+        """Discard the recorded responses with sequence numbers below `floor`.
+
+        The client has received these responses, so it will not retry their requests.
         """
         if floor <= self.floor:
             return

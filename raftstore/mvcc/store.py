@@ -35,9 +35,9 @@ class MvccStore:
         return self.history.size_bytes
 
     def add(self, record: KeyValue, previous: KeyValue | None) -> None:
-        """Add a record of the uncommitted revision to the index.
+        """Add a new version of a key to the index, before its revision is committed.
 
-        The record supersedes `previous`.
+        `previous` is the version that it replaces, which may be queued for compression.
         """
         self.keys.add(record)
         if previous is None or len(previous.value) < MIN_VALUE_BYTES:

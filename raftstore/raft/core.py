@@ -83,7 +83,9 @@ class Raft(FlowControl):
 
     @property
     def has_work(self) -> bool:
-        """Whether another tick is needed to commit, to apply or to send a new commit index."""
+        """Whether Raft must run again now to commit entries, apply them or send a new commit
+        index.
+        """
         if self.commit_index > self.applied_index:
             return True
         if not self.is_leader:
@@ -256,7 +258,11 @@ class Raft(FlowControl):
         return {self._name, *(peer for peer in self._flows if self.last_reply_s(peer) > oldest_s)}
 
     def _finish_change(self) -> None:
-        """Once the configuration is applied, send the commit index to the removed members."""
+        """Finish a membership change once it has been applied, and stop replicating to removed
+        members.
+
+        The removed members are first sent the commit index, so that they learn of their removal.
+        """
         if self.applied_index < self._journal.configurations.index:
             return
         is_removed = self._name not in self.voters

@@ -59,7 +59,9 @@ class _NoSerializer:
     """
 
     def getTransmissionData(self, node: object) -> None:
-        """Return no data: the engine asks its driver to send the snapshot."""
+        """Return no snapshot data, because the Raft node sends snapshots itself instead of
+        PySyncObj.
+        """
 
     def cancelTransmisstion(self, node: object) -> None:
         """Do nothing: the library has no transfer to cancel."""

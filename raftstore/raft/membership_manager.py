@@ -55,11 +55,13 @@ class MembershipManager:
             callback(Outcome.REFUSED, None)
 
     def changed(self) -> None:
-        """Record that a new configuration applies."""
+        """Record that the membership has changed, so that the peer connections are updated next."""
         self._relink = True
 
     def applied(self, configuration: Configuration) -> None:
-        """Record that a configuration is committed."""
+        """Record that a membership configuration was committed, and whether it removes this
+        member.
+        """
         self.is_removed = self._key in configuration.removed
         self._relink = self._unpublished = True
 
@@ -84,7 +86,9 @@ class MembershipManager:
             self._follow(raft)
 
     def _publish(self, raft: Raft) -> None:
-        """Put the names and client addresses that members sent into the configuration."""
+        """Replicate the names and client addresses that members have announced, if any have
+        changed.
+        """
         self._unpublished = False
         told = {**self._transport.known, self._key: self._transport.me}
         published = raft.configuration.publishing(told)

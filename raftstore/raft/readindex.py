@@ -24,11 +24,17 @@ class ReadIndex:
         self._answers: set[str] = set()
 
     def add(self, done: Callable[[int | None], None]) -> None:
-        """Queue a read. `done` gets the index to wait for, or None if the leadership is lost."""
+        """Queue a linearizable read for the next leadership confirmation.
+
+        `done` is called with the log index that must be applied before the read, or with None if
+        this member has lost the leadership.
+        """
         self._next.append(done)
 
     def start(self, commit_index: int) -> None:
-        """Begin a round if reads are waiting and no round is running."""
+        """Start a round of leadership confirmation, if reads are waiting and no round is in
+        progress.
+        """
         if self._running or not self._next:
             return
         self._running, self._next = self._next, []

@@ -68,7 +68,9 @@ def run_with(bug: str, members: int, seed: int, removed: Sequence[str] = ()) -> 
 
 
 def find(seeds: int, members: int, bug: str) -> Report | None:
-    """Return the report of the first seed that reveals a planted bug."""
+    """Simulate each seed with a deliberate bug, and return the report of the first run that
+    fails.
+    """
     reports = (run_with(bug, members, seed) for seed in range(1, seeds + 1))
     return next((report for report in reports if report.violations), None)
 

@@ -1,4 +1,4 @@
-"""Derives a schedule of faults from the seed before the run starts, and executes it."""
+"""Generates a random schedule of faults before a simulation starts, and executes it."""
 
 from __future__ import annotations
 

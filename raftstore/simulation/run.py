@@ -1,6 +1,4 @@
-"""Runs the simulation for one seed: injects faults under load, heals them, and checks the
-history.
-"""
+"""Runs one store simulation: injects faults under load, removes them, and checks the history."""
 
 from __future__ import annotations
 

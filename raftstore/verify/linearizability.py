@@ -164,7 +164,10 @@ def _compared(txn: Txn, key: bytes) -> Iterator[Step]:
 
 
 def _possible_writes(op: Op, key: bytes) -> list[list[Step]]:
-    """Return the possible writes of an operation with an unknown outcome, one list per path."""
+    """Return the ways in which an operation with an unknown outcome could have written `key`.
+
+    The result has one list of steps for each combination of transaction branches.
+    """
     if isinstance(op, Txn):
         ways = []
         for branch, condition in ((op.success, [*_compared(op, key)]), (op.failure, [])):

@@ -124,7 +124,10 @@ def _unexplained(
     claimed: dict[int, Call],
     exempt: Exempt,
 ) -> Iterator[str]:
-    """Check that every revision is exempt or can be attributed to a distinct call."""
+    """Yield a violation for each store revision that no client request can have produced.
+
+    Each request can account for only one revision. Revisions that `exempt` accepts are skipped.
+    """
     open_calls = [c for c in calls if c.outcome in ("unknown", "open") and not c.serializable]
     makers: dict[int, int] = {}
 

@@ -125,8 +125,9 @@ class Chaos:
         return found | ({"reorderGap": gap} if gap else {})
 
     def _peers(self) -> list[Object]:
-        """Return one packet filter for all peers that have no port, and one filter for each
-        port.
+        """Return the packet filters that select the remote endpoints of a network fault.
+
+        Endpoints without a port share one filter. The other endpoints get one filter per port.
         """
         to, by_port = {}, dict[int, list[str]]()
         if "target" in self.spec:

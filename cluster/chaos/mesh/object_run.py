@@ -80,8 +80,9 @@ class ObjectRun:
         runner.record.request_stop()
 
     def _hit_nothing(self, runner: Runner) -> bool:
-        """Return whether every injection of a chaos object has failed, so that its run can end
-        early.
+        """Return whether every attempt to inject the Chaos Mesh object's fault has failed.
+
+        In that case the run can end early.
         """
         failed = [each.problem and not each.targets for each in runner.occurrences]
         is_late = runner.now() > TARGET_TRIES * TARGET_RETRY_S

@@ -50,7 +50,7 @@ class Objects:
         self._valid_schedules: dict[str, int] = {}
 
     def notice(self, objects: Sequence[Object]) -> None:
-        """Stop the runs whose objects are deleted, changed or paused."""
+        """Stop the experiment run of each Chaos Mesh object that was deleted, changed or paused."""
         current = {obj["metadata"]["uid"]: obj for obj in objects}
         for uid, run in [*self.runs.items()]:
             obj = current.get(uid)
@@ -82,7 +82,9 @@ class Objects:
             await api.set_finalizer(client, obj, present=False)
 
     async def advance(self, client: Client, obj: Object, children: Sequence[Object]) -> None:
-        """Start a run for an object that is not running, if one is due."""
+        """Reconcile a Chaos Mesh object that is not running, and start its experiment if it is
+        due.
+        """
         uid, status = obj["metadata"]["uid"], Status(obj, time.time())
         is_schedule = obj["kind"] == "Schedule"
         if not is_schedule and (status.verdict == RUNNING or api.FINALIZER in meta.finalizers(obj)):

@@ -135,7 +135,10 @@ def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:
 def _configure(
     cluster: compose.ClusterSpec, options: UpOptions, deadline: Deadline, progress: Progress
 ) -> None:
-    """Apply the options that require the API server. If any is set, wait even with `--wait 0`."""
+    """Apply the options that need a running cluster, such as node labels, taints and `--chaos`.
+
+    This waits for the cluster to become ready, even with `--wait 0`.
+    """
     if options.node_labels or options.node_taints or options.local_registry:
         from cluster.cli.nodes import real_nodes
 

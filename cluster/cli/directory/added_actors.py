@@ -10,8 +10,10 @@ from cluster.compose.adding import EXPERIMENT_CONTROLLER, experiment_controller
 
 
 def renew(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """Rebuild the specs of added actors for a cluster restart, dropping any that are in the
-    plan.
+    """Rebuild the saved specs of the actors that were added at runtime, before the cluster
+    restarts.
+
+    A saved spec is deleted if `plan` already contains that actor.
     """
     planned = {actor.name for actor in plan.actors}
     nodes = [s for s in added.read(cluster.folder) if s.kind == "node" and s.name not in planned]

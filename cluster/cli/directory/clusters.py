@@ -139,9 +139,11 @@ def _locked() -> Iterator[None]:
 
 
 def free_addresses(*, below_10: bool) -> tuple[int, int]:
-    """Return a free network and a free API server port on this host. Raises CommandError.
+    """Return an unused network number and API server port for a new cluster. Raises
+    CommandError.
 
-    Both stay reserved until this command exits.
+    The network number selects the cluster's address ranges. Both values stay reserved until this
+    command exits.
     """
     if given := os.environ.get(ADDRESSES):
         network, port = map(int, given.split())
@@ -169,7 +171,7 @@ def _free_network(*, below_10: bool) -> int:
 
 
 def reserve(cluster: ClusterSpec) -> None:
-    """Reserve the network of a cluster that is about to restart. Raises CommandError."""
+    """Reserve the address ranges of a cluster that is about to restart. Raises CommandError."""
     if not _reserve(cluster.network):
         raise CommandError(
             f"another command is starting a cluster at the addresses of {cluster.name}",
@@ -197,10 +199,10 @@ _reservations: list[socket.socket] = []
 
 
 def _reserve(network: int) -> bool:
-    """Reserve a network against concurrent `up` commands on this host, and return whether it
-    worked.
+    """Try to reserve a network number, so that no concurrent `raykube up` on this host uses it.
 
-    Ray would not detect the conflict, because two Ray heads can share one port.
+    Returns whether the reservation succeeded. Ray would not detect the conflict, because two Ray
+    heads can share one port.
     """
     reservation = socket.socket(socket.AF_UNIX)
     try:

@@ -135,8 +135,9 @@ def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
 
 @contextlib.contextmanager
 def _own_run(cluster: ClusterSpec, progress: Progress) -> Iterator[str]:
-    """Yield the ID of a new run, and delete the objects of all recorded runs before and after
-    it.
+    """Register a new stress test run and yield its ID.
+
+    Objects left by earlier runs are deleted on entry, and this run's objects are deleted on exit.
     """
     journal = Journal(Path(cluster.path(JOURNAL)))
 

@@ -145,9 +145,9 @@ def print_feed(name: str, once: bool, run: str) -> None:
 
 
 def _report(name: str) -> Row:
-    """Return the supervisor's part of the feed.
+    """Return the component states that the supervisor last published, for the dashboard.
 
-    Raises CommandError if the cluster directory is gone.
+    Raises CommandError if the cluster directory no longer exists.
     """
     cluster = clusters.load(name)
     components, age_s, found = status.observe(cluster.folder, cluster)

@@ -130,14 +130,18 @@ def _namespaces() -> namespaces.Namespaces:
 
 
 def with_added_fleets(cluster: ClusterSpec) -> ClusterSpec:
-    """Add the fleets that were created at runtime to the cluster spec."""
+    """Return the cluster spec with its fleet count raised to include fleets added at runtime.
+
+    A fleet is an actor that runs many simulated nodes.
+    """
     fleets = [spec for spec in added.read(cluster.folder) if spec.kind == "fleet"]
     return replace(cluster, fleets=max(cluster.fleets, len(fleets)))
 
 
 def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
-    """Merge the new certificates into the kubeconfig, and return its path if it is not the
-    default.
+    """Merge the cluster's new certificates into the user's kubeconfig file.
+
+    Returns the file's path, or None if it is the default kubeconfig.
     """
     noted = client_files.recorded(cluster)
     path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()

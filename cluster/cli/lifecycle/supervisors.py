@@ -80,7 +80,8 @@ def _exclusive(name: str) -> AbstractContextManager[None]:
 
 
 def follow_members(cluster: ClusterSpec, layout: Layout) -> None:
-    """Move standbys and scheduled backups to the current hosts of the members.
+    """Move the standby supervisors and the backup actors to the hosts that now run store
+    members.
 
     Raises ActorError.
     """

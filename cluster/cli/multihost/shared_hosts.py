@@ -66,7 +66,11 @@ def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:
 
 
 def with_ports(cluster: ClusterSpec, used: Sequence[Machine], *, is_new: bool) -> ClusterSpec:
-    """Assign a free port to each instance that has none yet. Raises HostUnavailable."""
+    """Return the cluster spec with a free port assigned to each component that does not have
+    one.
+
+    Raises HostUnavailable.
+    """
     usual = {
         address: {place: port for place, port in ports.items() if place not in cluster.ports}
         for address, ports in usual_ports(layout(cluster, used)).items()

@@ -34,7 +34,8 @@ def move(cluster: ClusterSpec, member: str) -> ActorSpec:
 
 
 def move_per_host_actors(cluster: ClusterSpec) -> None:
-    """Move the standbys and scheduled backups to the members' current hosts.
+    """Move the standby supervisors and the backup actors to the hosts that now run store
+    members.
 
     Raises CommandError.
     """
@@ -77,7 +78,10 @@ def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSp
 def planned(
     cluster: ClusterSpec, used: Sequence[Machine], live: Sequence[Machine], *later: Machine
 ) -> compose.Plan:
-    """Plan the cluster and save the placement. `later` lists hosts that were added after `used`."""
+    """Assign the cluster's actors to hosts, save the assignment and return the plan.
+
+    `used` lists the cluster's original hosts, and `later` the hosts that were added since.
+    """
     from actors.hosts import ray as ray_host
 
     cluster = clusters.save(shared_hosts.with_ports(cluster, [*used, *later], is_new=False))

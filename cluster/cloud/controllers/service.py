@@ -175,9 +175,9 @@ class ServiceLbController(Controller):
             await self._patch(service, {"status": status}, kind="merge")
 
     async def _patch(self, service: Object, patch: Object, kind: str = "strategic") -> None:
-        """Patch a Service's status subresource.
+        """Patch a Service through its status subresource.
 
-        As in upstream, the account may change nothing else.
+        As in upstream, this controller's service account has no permission to change anything else.
         """
         metadata = service["metadata"]
         patch = {**patch, "metadata": {**patch.get("metadata", {}), "uid": metadata["uid"]}}

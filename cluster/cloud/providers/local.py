@@ -65,7 +65,10 @@ class Addresses:
         return found
 
     def _kept(self, held: Collection[str], family: str, wanted: str) -> str:
-        """Return an already allocated address that is still valid, or ""."""
+        """Return an address that the Service already holds and may keep, or "" if there is none.
+
+        The address must be in the pool, belong to `family`, and equal `wanted` if that is set.
+        """
         usable = [each for each in held if each in self._pool and wanted in ("", each)]
         return ip_families.first(usable, family)
 

@@ -81,7 +81,10 @@ class LegacyTokenCleaner(Controller):
         )
 
     def _unused(self, secret: Object, now_s: float) -> bool:
-        """Whether the token has been unused for a whole period since tracking began."""
+        """Whether a token has gone unused for the whole cleanup period.
+
+        Only the time since the API server began to track token usage counts.
+        """
         tracking = self.informers.of("configmaps").get(TRACKING) or {}
         times = [
             _day_s((tracking.get("data") or {}).get("since")),

@@ -99,7 +99,10 @@ class GarbageCollector(Controller):
         self._unknown.clear()
 
     async def _follow(self) -> None:
-        """Update the watches from discovery. Unavailable group versions keep their old entries."""
+        """Start and stop informers to match the resources that API discovery reports.
+
+        If discovery fails for a group version, its existing informers are kept.
+        """
         served = await discovery.served(self.client)
         kept = {k: r for k, r in self._kinds.items() if r.api_version in served.failed}
         self._kinds = kept | {(r.api_version, r.kind): r for r in served.resources}
@@ -146,9 +149,10 @@ class GarbageCollector(Controller):
             self._graph.remove(obj["metadata"]["uid"])
 
     def _begin(self) -> None:
-        """Start garbage collection after the first sync.
+        """Build the ownership graph and enable garbage collection, once the informers have
+        synced.
 
-        Before it, unlisted owners would look deleted.
+        Any earlier, an owner that had not been listed yet would appear to be deleted.
         """
         if self._ready:
             return

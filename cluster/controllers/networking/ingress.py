@@ -107,7 +107,7 @@ def _addresses(ingress: Object) -> list[Object]:
 
 
 def _failing_ports(report: Report) -> list[Object]:
-    """Return the port statuses that report a node's failure to serve an Ingress.
+    """Build the `ports` entries of an Ingress's status for an error that a node has reported.
 
     The Ingress keeps its addresses, because other nodes may still serve it.
     """

@@ -1,4 +1,4 @@
-"""Reads the nodes' reports about objects that they failed to program, for use by controllers."""
+"""Reads the ConfigMap in which nodes list the objects, such as Services, that they cannot apply."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ class NodeRejections:
         return rejection_reports.about(self._config_maps.get(self._key), obj)
 
     def keys(self, config_map: Object, *kinds: str) -> list[str]:
-        """Return the keys of the objects that are listed in a changed rejection report
-        ConfigMap.
+        """Return the keys of the objects of these kinds that nodes have failed to apply.
+
+        The result is empty unless `config_map` is the ConfigMap in which nodes list those failures.
         """
         if meta.key(config_map) != self._key:
             return []

@@ -104,7 +104,8 @@ class DisruptionController(Controller):
         return None
 
     async def _custom(self, mine: Sequence[Object]) -> dict[str, Object | None]:
-        """Return the Scale objects of the pods' controllers that have no informer here, by UID.
+        """Fetch the scale subresource of each pod owner whose kind is not cached, keyed by owner
+        UID.
 
         Raises ApiError for a kind without a scale subresource.
         """

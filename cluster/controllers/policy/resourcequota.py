@@ -80,7 +80,9 @@ class ResourceQuotaController(Controller):
             await self.client.update(QUOTAS, {**found, "status": status}, subresource="status")
 
     def _classes(self, counted: Sequence[Resource]) -> dict[str, str]:
-        """Return the extended resource name of each DeviceClass, if claims are counted."""
+        """Map each DeviceClass to its extended resource name, if the quota counts
+        ResourceClaims.
+        """
         found = self.informers.of(CLASSES).list() if CLAIMS in counted else ()
         return {meta.name(each): each["spec"].get("extendedResourceName") or "" for each in found}
 

@@ -98,7 +98,10 @@ def fs_type(parameters: dict[str, str]) -> str:
 
 
 def about_claim(volume: str, claim: Object) -> dict[str, str]:
-    """Return the parameters that identify the claim, which drivers use for names and tags."""
+    """Return the CSI parameters that give a driver the names of a claim and its volume.
+
+    Drivers use these parameters to name and tag the storage that they create.
+    """
     metadata = claim["metadata"]
     return {
         f"{_PREFIX}pvc/name": metadata["name"],
@@ -120,7 +123,9 @@ def marks_of_claim(volume: str, claim: Object) -> dict[str, str]:
 
 
 def about_snapshot(content: Object) -> dict[str, str]:
-    """Return the parameters that identify the snapshot."""
+    """Return the CSI parameters that give a driver the names of a VolumeSnapshot and its
+    content.
+    """
     of = content["spec"]["volumeSnapshotRef"]
     return {
         f"{_PREFIX}volumesnapshot/name": of["name"],
@@ -130,7 +135,7 @@ def about_snapshot(content: Object) -> dict[str, str]:
 
 
 def marks_of_snapshot(content: Object) -> dict[str, str]:
-    """Like `marks_of_claim`, for a VolumeSnapshotClass."""
+    """Return the values for the `${...}` variables in a VolumeSnapshotClass's Secret references."""
     of = content["spec"]["volumeSnapshotRef"]
     return {
         "volumesnapshot.name": of["name"],

@@ -55,9 +55,9 @@ class CsiProvisioner(Provisioner):
         return [*super().watches(), *(Watch(kind, lambda _: ()) for kind in (CSI_NODES, "nodes"))]
 
     def serves(self, driver: str) -> bool:
-        """Whether `driver` is a possible CSI driver name.
+        """Whether `driver` has the form of a CSI driver name.
 
-        A missing driver causes an error later.
+        This does not check that the driver is installed. If it is not, provisioning fails later.
         """
         return bool(driver) and "/" not in driver
 
@@ -225,7 +225,7 @@ def _made(
     kind: str,
     annotations: dict[str, str],
 ) -> ProvisionedVolume:
-    """Build the parts of a PersistentVolume from the driver's response."""
+    """Build a PersistentVolume's CSI source and size from the driver's CreateVolume response."""
     csi: Object = {"driver": driver, "volumeHandle": volume.volume_id}
     if volume.volume_context:
         csi["volumeAttributes"] = dict(volume.volume_context)

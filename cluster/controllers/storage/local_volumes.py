@@ -48,7 +48,9 @@ class LocalVolumeProvisioner(Provisioner):
         return driver == local_volumes.PROVISIONER
 
     def _keys_of_node(self, node: Object) -> Iterable[str]:
-        """Yield the keys of the volumes that a node may have removed."""
+        """Map a changed Node to the queue keys of its local volumes that are released or
+        terminating.
+        """
         released = local_volumes.names_in(node, local_volumes.RELEASED)
         ending = [
             meta.name(volume)
@@ -100,8 +102,10 @@ class LocalVolumeProvisioner(Provisioner):
         return ProvisionedVolume({"csi": csi}, size, {"required": {"nodeSelectorTerms": terms}})
 
     def _node(self, claim: Object, storage_class: Object, name: str) -> Object:
-        """Return the node selected by the scheduler or, with immediate binding, choose a
-        schedulable one.
+        """Return the Node on which to create a claim's volume.
+
+        `name` is the node that the scheduler selected. If it is empty, a schedulable node is
+        chosen.
         """
         nodes = self.informers.of("nodes")
         if name:
@@ -136,7 +140,10 @@ class LocalVolumeProvisioner(Provisioner):
         return True
 
     async def _tell(self, node: Object, released: set[str]) -> None:
-        """Write the node's list of released volumes, with a precondition against lost updates."""
+        """Set the Node annotation that lists the local volumes that its kubelet must delete.
+
+        The patch includes the resource version, so that a concurrent update is not overwritten.
+        """
         text = local_volumes.listed(released) or None
         metadata = {"annotations": {local_volumes.RELEASED: text}}
         metadata["resourceVersion"] = node["metadata"]["resourceVersion"]

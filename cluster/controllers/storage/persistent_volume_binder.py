@@ -157,7 +157,10 @@ class PersistentVolumeBinder(Controller):
         self.events.event(claim, "Normal", "ExternalProvisioning", message)
 
     async def _bind(self, claim: Object, volume: Object) -> None:
-        """Update the volume, its phase, the claim and its phase, skipping steps already done."""
+        """Bind a claim to a volume, by updating both objects and setting their phases to Bound.
+
+        The volume is written first. Writes that have already been made are skipped.
+        """
         volume = await self._bind_volume(claim, volume)
         await self._write_volume_phase(volume, "Bound")
         annotations = claim["metadata"].get("annotations") or {}

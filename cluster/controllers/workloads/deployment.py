@@ -177,7 +177,10 @@ class DeploymentController(Controller):
     async def _note_new(
         self, deployment: Object, new: Object, progress: tuple[str, str] | None
     ) -> None:
-        """Record the new revision and the start of the progress deadline in one write."""
+        """Update a Deployment with its new ReplicaSet's revision and a Progressing condition.
+
+        The condition starts the progress deadline. Both changes are made in one write.
+        """
         changed = copy.deepcopy(deployment)
         revision = facts.annotation(new, facts.REVISION)
         changed["metadata"].setdefault("annotations", {})[facts.REVISION] = revision
@@ -307,9 +310,10 @@ class DeploymentController(Controller):
 
 
 def _take_metadata(deployment: Object, patched: Object) -> None:
-    """Copy the patched resource version and annotations for later writes in this pass.
+    """Copy the resource version and annotations of a patch response into the local Deployment.
 
-    The generation is kept, because this pass still works on the spec that it read earlier.
+    Later writes in the same reconciliation need them. The generation is not copied, because the
+    reconciliation still acts on the spec that it read earlier.
     """
     changed = {k: patched["metadata"].get(k) for k in ("resourceVersion", "annotations")}
     deployment["metadata"] = deployment["metadata"] | changed

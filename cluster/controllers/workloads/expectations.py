@@ -43,7 +43,7 @@ class Expectations:
         self._by_uid |= dict.fromkeys(uids, key)
 
     def created(self, key: str, name: str) -> None:
-        """Clear an expected creation that was observed or has failed."""
+        """Stop waiting for a pod's creation, because the pod was observed or the request failed."""
         self._by_name.pop((_namespace(key), name), None)
         if key in self._expected:
             self._expected[key].creations.discard(name)

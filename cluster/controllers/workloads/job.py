@@ -62,8 +62,10 @@ class JobController(Controller):
         return [Watch(JOBS), Watch("pods", self._keys_of_pod)]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Return the key of a pod's Job, plus an orphan key if the pod has a finalizer but no
-        Job.
+        """Return the work queue keys to reconcile when a pod changes.
+
+        These are the key of its Job and, if the pod has the tracking finalizer but no Job, a key
+        that triggers the removal of the finalizer.
         """
         keys = list(self._control.keys_of_pod(pod))
         return [*keys, ORPHAN + meta.key(pod)] if self._is_stray(pod) else keys
@@ -305,7 +307,7 @@ class JobController(Controller):
 
 
 def may_have(job: Object, pod: Object) -> bool:
-    """Whether a Job with a matching name or selector owns the pod or could adopt it."""
+    """Whether the Job owns the pod, or could adopt it because the pod has no controller."""
     reference = meta.controller_of(pod)
     return reference is None or bool(reference["uid"] == job["metadata"]["uid"])
 

@@ -17,9 +17,10 @@ MAX_UNCOUNTED = 500
 
 
 def settle(status: Object, tracked: Collection[str]) -> bool:
-    """Count the uncounted pods whose finalizer has been removed.
+    """Move pods from `uncountedTerminatedPods` into the Job's succeeded and failed counts.
 
-    Return whether the status changed.
+    Pods whose UIDs are in `tracked` still have their finalizer and are skipped. Returns whether the
+    status changed.
     """
     uncounted = status.setdefault("uncountedTerminatedPods", {})
     changed = False

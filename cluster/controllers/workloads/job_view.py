@@ -81,9 +81,9 @@ class View:
 
     @cached_property
     def valid(self) -> list[Object]:
-        """The tracked pods that count towards the Job.
+        """The pods that have the tracking finalizer and count towards the Job's status.
 
-        In an Indexed Job, they need a valid index.
+        In an Indexed Job, pods without a valid completion index are excluded.
         """
         return [p for p in self.tracked if not self.indexed or self.index(p) is not None]
 

@@ -41,8 +41,10 @@ class StatefulSetController(Controller):
         ]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Map a pod to its owner, or else to the StatefulSet that needs the pod's name to become
-        free.
+        """Return the key of the StatefulSet to reconcile when a pod changes.
+
+        This is the pod's owner, or else a StatefulSet that cannot create its own pod because this
+        pod has the same name.
         """
         waits = f"{meta.namespace(pod)}/{pod['metadata']['name'].rpartition('-')[0]}"
         return [*self._control.keys_of_pod(pod)] or ([waits] if self._sets.get(waits) else [])

@@ -134,7 +134,10 @@ def _take_down(owner: Object, by_ordinal: Mapping[int, Object], result: Step, no
 def _replace(
     owner: Object, by_ordinal: Mapping[int, Object], update: str, result: Step, now_s: float
 ) -> None:
-    """Plan updates from the highest ordinal down to the partition, within maxUnavailable."""
+    """Add outdated pods to the step's deletions, so that a rolling update replaces them.
+
+    Pods are chosen from the highest ordinal down to the partition, within maxUnavailable.
+    """
     wanted = ordinals(owner)
     present = {n: by_ordinal[n] for n in wanted if n in by_ordinal}
     limit = max_unavailable(owner)
@@ -161,7 +164,7 @@ def max_unavailable(owner: Object) -> int:
 
 
 def identity(owner: Object, ordinal: int, revision: str) -> Object:
-    """Return the template with one pod's name, host name, labels and volumes."""
+    """Return the pod template with the labels, host name and volumes for one ordinal filled in."""
     name = f"{owner['metadata']['name']}-{ordinal}"
     template: Object = copy.deepcopy(owner["spec"]["template"])
     labels = template.setdefault("metadata", {}).setdefault("labels", {})

@@ -92,9 +92,9 @@ def _progress(page: Page, row: Row) -> Content:
 
 
 def run(page: Page) -> Content:
-    """Render a run.
+    """Render the page of the experiment run that the `id` query parameter names.
 
-    Without an `id` parameter, wait for the run that the latest action has started.
+    Without an `id`, redirect to the running experiment as soon as it has started.
     """
     state, wanted = page.state, page.parameter("id")
     if not wanted:

@@ -40,7 +40,9 @@ class AttachmentResult:
 
     @property
     def entries(self) -> dict[Entry, bool]:
-        """The entry points that are served, and whether each uses TLS."""
+        """The Service ports on which Gateway listeners are served, mapped to whether they use
+        TLS.
+        """
         return {each.entry: each.is_secure for each in self.listeners if each.is_served}
 
 

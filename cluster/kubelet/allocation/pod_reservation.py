@@ -40,7 +40,10 @@ class PodReservation:
         self.defers_resize = False
 
     async def before_start(self, pod: Object) -> str:
-        """Reserve the pod's requests. Return why its containers must wait, or ""."""
+        """Reserve the pod's requested resources in Ray before its containers start.
+
+        Returns "" on success, or a message that explains why the containers must wait.
+        """
         error = await self._reserve(pod)
         problem = f"Failed to reserve resources in Ray: {error}" if error else ""
         now_s = self._node.seams.clock.now()

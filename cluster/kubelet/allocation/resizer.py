@@ -98,7 +98,11 @@ class Resizer:
         return again
 
     def _loosen(self, pod: Object) -> None:
-        """Temporarily remove the pod's cgroup limits, which container limits may never exceed."""
+        """Temporarily remove the limits of the pod's cgroup, so that its containers can be
+        resized.
+
+        This is needed because a container's limits may never exceed those of its pod.
+        """
         if self._groups is not None:
             self._groups.refuse_less_than_used(pod)
             self._groups.loosen(self._uid)

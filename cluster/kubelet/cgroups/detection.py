@@ -213,11 +213,11 @@ def _usable_v2(folder: str, name: str) -> Tree | None:
 
 
 def by_preference(folders: Iterable[str]) -> list[str]:
-    """Sort this process's cgroup and its ancestors by how well they suit as the tree's parent.
+    """Sort the candidate parent directories for the node's cgroups, best first.
 
-    `folders` lists the nearest cgroup first. In the result, delegated cgroups come first. The
-    others follow from the root down, because the root is not removed when a login session or
-    service stops.
+    `folders` lists this process's cgroup and its ancestors, nearest first. In the result, delegated
+    cgroups come first. The others follow from the root down, because the root is not removed when a
+    login session or service stops.
     """
     found = list(folders)
     ours = [folder for folder in found if is_delegated(folder)]

@@ -39,7 +39,10 @@ class DevicePlugin(Channel):
     async def prefer(
         self, available: Sequence[str], needed: Sequence[str], amount: int
     ) -> list[str]:
-        """Ask the plugin which `amount` of the available devices it prefers, including `needed`."""
+        """Ask the plugin to choose `amount` devices from `available` (GetPreferredAllocation).
+
+        The choice must include the devices in `needed`.
+        """
         if not self._options.get_preferred_allocation_available:
             return []
         wanted = pb.ContainerPreferredAllocationRequest(

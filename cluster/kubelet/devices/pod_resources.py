@@ -85,7 +85,7 @@ class PodResources:
 
 
 def _devices(found: Mapping[str, Sequence[str]]) -> list[Any]:
-    """Build one entry per device, as upstream does."""
+    """Build one ContainerDevices message for each device, as the upstream kubelet does."""
     return [
         pb.ContainerDevices(resource_name=resource, device_ids=[device])
         for resource, devices in found.items()

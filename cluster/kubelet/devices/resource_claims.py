@@ -76,9 +76,11 @@ class ResourceClaims:
         return replace(known, pods=known.pods | {pod_uid})
 
     async def release(self, pod_uid: str) -> bool:
-        """Unprepare the claims that only this pod uses. Idempotent. Raises DevicesNotReady.
+        """Unprepare the ResourceClaims that no other pod on the node uses. Raises
+        DevicesNotReady.
 
-        Returns whether the pod had any claims, which other pods may be waiting for.
+        Returns whether the pod held any claims, in which case other pods may now be able to start.
+        This method is idempotent.
         """
         self._pods.discard(pod_uid)
         keys = [claim.key for claim in claims.used_by(pod_uid, self._records.all())]

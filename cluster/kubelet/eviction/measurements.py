@@ -16,7 +16,10 @@ from cluster.machinery.meta import Object
 
 
 def signals(data_dir: str, image_dir: str = "") -> dict[str, SignalValue]:
-    """Read the signals of the host, the kubelet's file system and the image file system."""
+    """Measure the eviction signals: available memory, PIDs, and disk space and inodes.
+
+    The disk signals cover the kubelet's file system (nodefs) and the image file system (imagefs).
+    """
     node = node_usage.read(data_dir)
     found = {"memory.available": SignalValue(node.available_bytes, node.memory_bytes)}
     limit = node.processes_max

@@ -62,7 +62,7 @@ class _Helper:
         self.exited = asyncio.Event()
 
     async def run(self) -> None:
-        """Start the process and read its reports until it exits."""
+        """Start the helper process, and read the fault effects that it reports until it exits."""
         try:
             with self._theirs:
                 module = bundle.read(*os.path.split(self.path))["helper"]

@@ -77,7 +77,9 @@ class PidExhaustion:
 
 
 def _is_fork_refused(tree: Tree) -> bool:
-    """Verify the PID limit by trying to fork in a test cgroup that shares it with the pods."""
+    """Return whether fork fails in a test cgroup that is subject to the same PID limit as the
+    pods.
+    """
     command = [sys.executable, "-I", "-S", "-c", _TEST, *tree.members_files(_TEST_GROUP)]
     try:
         tree.create(_TEST_GROUP)

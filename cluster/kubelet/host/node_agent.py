@@ -131,7 +131,9 @@ class NodeAgent:
         self.registered.set()
 
     async def _tell_changes(self) -> None:
-        """Report immediately if readiness, devices or extended resources have changed."""
+        """Update the Node's status now if its readiness, devices or extended resources have
+        changed.
+        """
         if not self.registered.is_set():
             return
         facts, devices = self._facts, self._facts.devices()

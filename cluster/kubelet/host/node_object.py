@@ -162,9 +162,10 @@ def handler(name: str, *, maps_users: bool, read_only_below: bool) -> Object:
 
 
 def all_addresses(own: Sequence[Object], old: Object) -> list[Object]:
-    """Build a patch that replaces the node's addresses but keeps other types set by a cloud.
+    """Build a patch that replaces the Node's `status.addresses` with the addresses in `own`.
 
-    A strategic merge would keep only one address of each type.
+    Existing addresses of other types, which a cloud provider may have set, are kept. The whole list
+    is replaced, because a strategic merge would keep only one address of each type.
     """
     types = {each["type"] for each in own}
     present = (old.get("status") or {}).get("addresses") or ()

@@ -77,7 +77,7 @@ def is_used(image: Image, in_use: Collection[str]) -> bool:
 def update(
     seen: Mapping[str, ImageUsage], images: Sequence[Image], in_use: Collection[str], now_s: float
 ) -> dict[str, ImageUsage]:
-    """Return the updated records of the current images."""
+    """Return a usage record for each image on the node, marking those in use as used at `now_s`."""
     found = {}
     for image in images:
         old = seen.get(image.id) or ImageUsage(now_s)

@@ -89,7 +89,9 @@ class LocalImages:
         return HOST_IMAGE if is_host else None
 
     def _asks(self, name: Reference) -> bool:
-        """Whether this node contacts the image's registry."""
+        """Whether this node pulls the image from its registry, instead of running on the host's
+        files.
+        """
         return self.host_files != "always" or self._registries.knows(name.registry)
 
     def _find(self, reference: str, name: Reference) -> StoredImage | None:

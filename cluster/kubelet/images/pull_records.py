@@ -68,7 +68,7 @@ class PullRecords:
         return bool(glob.glob(glob.escape(self._note(image, "")) + "*"))
 
     def begin(self, image: str) -> None:
-        """Record the intent to pull an image."""
+        """Write an ImagePullIntent file, which marks a pull of this image as in progress."""
         self._count[image] += 1
         note = {"kind": "ImagePullIntent", "apiVersion": _VERSION, "image": image}
         self._write(self._note(image, self._node), note)

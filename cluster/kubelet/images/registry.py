@@ -97,7 +97,10 @@ class RepositoryClient:
             await asyncio.to_thread(store.finish_part, blob)
 
     async def _part(self, path: str) -> BinaryIO:
-        """Open and lock the partial file, because the nodes of a host share the store."""
+        """Open the file of a partial download, waiting until it can be locked.
+
+        The lock is needed because all nodes on a host share one image store.
+        """
         while True:
             part = _locked(path)
             if part is not None:

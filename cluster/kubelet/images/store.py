@@ -165,10 +165,10 @@ class ImageStore:
     def name(
         self, manifest: Descriptor, names: Iterable[Reference], *, loaded: bool = False
     ) -> StoredImage:
-        """Assign names to a manifest whose blobs are all stored. Raises BadImage.
+        """Add names for an image to the store's index. Raises BadImage.
 
-        A tag that points to another image is moved. The digest in a name is the digest by which the
-        image was pulled.
+        All of the image's blobs must already be stored. A tag that points to another image is moved
+        to this one. If a name includes a digest, it is the digest by which the image was pulled.
         """
         stored = _stored(self, manifest, [])
         with self.locked():
@@ -297,7 +297,10 @@ def _entry(manifest: Descriptor, name: Reference, *, loaded: bool) -> Object:
 
 
 def _is_replaced(entry: Object, name: Reference, digest: str) -> bool:
-    """Whether a new name replaces this index entry or duplicates it."""
+    """Whether adding the image name `name` makes this entry of `index.json` obsolete.
+
+    This is the case if the entry has the same tag, or the same name and digest.
+    """
     notes = entry.get("annotations") or {}
     if name.tag:
         return bool(notes.get(_NAME) == name.tagged)

@@ -95,7 +95,9 @@ class PodLinkFaults:
             await self._clean_up(node)
 
     async def _clean_up(self, node: NodeNetwork) -> None:
-        """Stop queueing the packets that no remaining rule needs."""
+        """Update or remove the iptables rules that divert packets to the NFQUEUE, after a fault
+        ends.
+        """
         if self._rules:
             try:
                 await asyncio.to_thread(_divert, node, [*self._rules])

@@ -270,7 +270,10 @@ def close_firewall(pod_cidr: str) -> None:
 
 
 def _firewall_rules(pod_cidr: str) -> list[list[str]]:
-    """Return the rules as iptables arguments, or none if iptables is not installed."""
+    """Return the iptables arguments of the rules that accept traffic from and to a pod CIDR.
+
+    The list is empty if iptables is not installed.
+    """
     if not shutil.which(families.of(pod_cidr).iptables):
         return []
     ways = (("INPUT", "-s"), ("FORWARD", "-s"), ("FORWARD", "-d"))

@@ -129,10 +129,11 @@ class PacketRule:
         )
 
     def _draw(self, lane: Lane, effect: str, randomness: random.Random) -> float:
-        """Return a uniform random number for one effect on a packet.
+        """Return a random number in [0, 1) that decides whether an effect, such as loss, hits a
+        packet.
 
-        With the configured correlation, the previous number is reused, which does not change the
-        effect's overall probability.
+        The previous number is reused with a probability equal to the effect's configured
+        correlation. This does not change the effect's overall probability.
         """
         correlation = self.settings.correlation.get(effect, 0.0)
         if (lane, effect) not in self._draws or randomness.random() >= correlation:

@@ -100,7 +100,10 @@ class Shaper:
         self._queue.decide(packet_id, passes=True, data=verdict.data, mark=mark)
 
     def close(self) -> None:
-        """Accept the packets that are still queued after the last rule, and close the queue."""
+        """Accept the packets that remain in the NFQUEUE, and close it.
+
+        Call this after the last fault rule has been removed.
+        """
         self._loop.remove_reader(self._queue.fileno())
         self._take(packet_queue.MOST_PACKETS)
         self._queue.close()

@@ -346,7 +346,9 @@ class PodRunner:
         return math.inf if due_s is None else due_s
 
     def _current(self) -> Object:
-        """Return the pod with our latest status, which the API may not show yet."""
+        """Return the pod with the kubelet's latest status, which the API server may not have
+        yet.
+        """
         status = dict(self.pod.get("status") or {})
         if self._status:
             own = {entry["type"]: entry for entry in self._status["conditions"]}

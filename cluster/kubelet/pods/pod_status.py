@@ -74,7 +74,9 @@ def rejected(pod: Object, reason: str, message: str, now_s: float) -> Object:
 
 
 def _verdict(pod: Object, observed: ObservedPod, now_s: float) -> Object:
-    """Return the phase, and the reason and message of a pod-level failure."""
+    """Return the pod's `phase` status field, plus `reason` and `message` if the whole pod
+    failed.
+    """
     old = pod.get("status") or {}
     if is_terminal(pod):
         return {k: old[k] for k in ("phase", "reason", "message") if old.get(k)}

@@ -110,7 +110,10 @@ def _limits() -> Limits:
 
 
 def _is_staged(mount: Mount, placement: Placement) -> bool:
-    """Check whether `helpers.rootfs` must prepare the mount before the executor uses it."""
+    """Return whether a volume needs an intermediate mount before the container is started.
+
+    `helpers.rootfs` creates such mounts for mount propagation and for user namespaces.
+    """
     needs_work = mount.propagation != "None" or bool(placement.first_user)
     return needs_work and placement.isolation != "plain"
 

@@ -15,9 +15,9 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def of(spec: ContainerSpec, image: UnpackedImage | None) -> dict[str, Any]:
-    """Return the image-dependent part of a container's record. Raises RuntimeFailure.
+    """Combine a container's command, environment, user and working directory with its image's.
 
-    `image` is None for a container that runs on the host's files.
+    `image` is None for a container that runs on the host's files. Raises RuntimeFailure.
     """
     refuse_root(spec, image.config.user.partition(":")[0] if image is not None else "")
     if image is None:

@@ -330,7 +330,10 @@ class ProcessRuntime:
                 os.close(image.lock)
 
     async def _prepare(self, spec: ContainerSpec) -> UnpackedImage | None:
-        """Prepare a container's image, or return None for host files. Raises RuntimeFailure."""
+        """Unpack and lock a container's image. Raises RuntimeFailure.
+
+        Returns None if the container will run on the host's file system instead of an image.
+        """
         if self._images is None or not spec.image:
             return None
         try:

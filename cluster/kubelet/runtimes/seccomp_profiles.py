@@ -41,7 +41,10 @@ def file_of(spec: ContainerSpec, node_folder: str) -> str:
 
 
 def add(config: Object, spec: ContainerSpec, isolation: str, node_folder: str) -> None:
-    """Add the profile, and its compiled form for the built-in executor. Raises RuntimeFailure."""
+    """Add a container's seccomp profile to its OCI configuration. Raises RuntimeFailure.
+
+    The compiled BPF program is added too, for raykube's built-in OCI executor.
+    """
     if spec.privileged or spec.seccomp.kind == "Unconfined":
         return
     if spec.seccomp.kind == "RuntimeDefault":
@@ -148,7 +151,7 @@ def _version(text: str) -> tuple[int, ...]:
 
 
 def _numbers(rule: Object) -> Iterator[int]:
-    """Yield a rule's call numbers. As in runc, unknown calls are skipped."""
+    """Yield the numbers of the system calls that a seccomp rule names, skipping unknown names."""
     found = (number_of(str(name)) for name in rule["names"])
     return (number for number in found if number is not None)
 

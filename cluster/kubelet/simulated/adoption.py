@@ -58,7 +58,10 @@ def is_all_seen(pod: Object, written: Object, status: Object) -> bool:
 
 
 def _of_others(pod: Object, status: Object) -> Object:
-    """Return the pod fields that other clients write. The generation represents the spec."""
+    """Return the pod's metadata and the conditions that clients other than the kubelet have set.
+
+    The spec is omitted, because any change to it also changes `metadata.generation`.
+    """
     ours = {condition["type"] for condition in status.get("conditions") or ()}
     known = (pod.get("status") or {}).get("conditions") or ()
     passing = ("resourceVersion", "managedFields")

@@ -1,4 +1,7 @@
-"""The fleet component, which simulates every Node that is labelled with the fleet's name."""
+"""The fleet component: one process that acts as the kubelet of many simulated nodes.
+
+It simulates every Node that is labelled with the fleet's name.
+"""
 
 from __future__ import annotations
 

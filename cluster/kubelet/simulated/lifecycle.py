@@ -140,7 +140,9 @@ class _Advance:
         return (container for container in self._containers if container.running)
 
     def _pod(self) -> Object:
-        """Return the pod with our latest status, which the API may not show yet."""
+        """Return the pod with its latest simulated status, which the API server may not have
+        yet.
+        """
         began = {"startTime": meta.format_time(self._life.began_s)}
         status: Object = began | (self._given.get("status") or {})
         own = self._life.status
@@ -190,7 +192,11 @@ class _Advance:
                 self._containers[index] = _ended(container, end)
 
     def _end_of(self, container: Container) -> End | None:
-        """Return a container's exit, whether spontaneous or requested, whichever comes first."""
+        """Return the time and exit code of a simulated container's exit, or None if it keeps
+        running.
+
+        A container exits either on its own or after a stop request, whichever comes first.
+        """
         asked, own = self._kills.get(container.container_id), self._own_end(container)
         found = [end for end in (own, asked) if end is not None]
         return min(found, key=lambda end: end.at_s, default=None)
@@ -216,7 +222,7 @@ class _Advance:
         return True
 
     def _is_due(self, name: str) -> bool:
-        """Whether the start delay of a container's first attempt has passed."""
+        """Whether the simulated delay before a container's first start has elapsed."""
         if name not in self._due:
             delay_s = self._behaviour.start.at(self._draw("start", name))
             self._due[name] = self._now_s + delay_s

@@ -26,7 +26,7 @@ def count(logs: Logs, container: Container, now_s: float) -> int:
 
 
 def first(logs: Logs, container: Container, now_s: float, tail_lines: int | None) -> int:
-    """Return the number of the first line to show."""
+    """Return the number of the first log line to send, so that at most `tail_lines` are sent."""
     wanted = LINES_MAX if tail_lines is None else min(tail_lines, LINES_MAX)
     return max(0, count(logs, container, now_s) - wanted)
 

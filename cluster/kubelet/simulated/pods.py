@@ -223,7 +223,7 @@ class Pods:
             account.release(record.uid)
 
     async def _take(self, pod: Object) -> Record:
-        """Create the record for a newly seen pod, adopting or admitting the pod as needed."""
+        """Start tracking a newly seen pod: restore its state from its status, and run admission."""
         uid, node = pod["metadata"]["uid"], _node_of(pod)
         account = self._accounts[node]
         record = Record(uid, node, adoption.adopted(pod, self._clock.wall()))

@@ -94,9 +94,9 @@ class VolumeManager:
                 await plugin.check(placed)
 
     def look_again(self, uid: str) -> bool:
-        """Mark a pod's claim-backed and republishable volumes to be checked again.
+        """Mark a pod's volumes for another check if they come from a claim or need republishing.
 
-        Return whether the pod has any such volumes.
+        Returns whether the pod has any such volumes.
         """
         standing = self._placements.of_pod(uid)
         found = [p for p in standing if p.claim or self._is_renewed(p)]
@@ -221,7 +221,12 @@ class VolumeManager:
         return Mount(source, target, read_only, recursive=recursive)
 
     def _inside(self, pod: Object, mount: Object, outer: Mount) -> list[Mount]:
-        """Return additional mounts for the node's remapped directories that lie inside a volume."""
+        """Return the extra mounts that a hostPath volume needs if it contains per-node
+        directories.
+
+        Nodes that share a host each have their own version of directories such as /var/lib/kubelet,
+        which is mounted over the host's.
+        """
         placed = self._placements.get(pod["metadata"]["uid"], mount["name"])
         if placed is None or mount.get("subPath") or mount.get("subPathExpr"):
             return []
@@ -285,8 +290,8 @@ class VolumeManager:
         self._told = names
 
     async def begin(self) -> None:
-        """Report the volumes that were in use before the kubelet restarted, as the Node may be
-        stale.
+        """Write the Node's `status.volumesInUse` at kubelet startup, because it may be out of
+        date.
         """
         self._told = ["unknown"]
         await self._report(self.in_use())

@@ -135,7 +135,10 @@ class Plugin(Protocol):
     def supports(self, wanted: VolumeSpec) -> bool: ...
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
-        """Plan a volume's mount without creating anything. Raises ConfigError."""
+        """Return where and how a volume will be mounted, without creating anything.
+
+        Raises ConfigError.
+        """
         ...
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:

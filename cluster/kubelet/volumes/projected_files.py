@@ -39,7 +39,11 @@ def bring_up_to_date(
 
 
 def _is_sensitive(volume: Object) -> bool:
-    """Whether the volume must be kept in memory. As in Kubernetes, all but ConfigMaps must be."""
+    """Whether a volume's files must be kept in a tmpfs rather than on disk.
+
+    As in Kubernetes, this applies to secret, downwardAPI and projected volumes, but not to
+    configMap volumes.
+    """
     return payload.kind_of(volume) != "configMap"
 
 

@@ -53,7 +53,10 @@ class _OfFrontend:
         return f"{self._names.own}{kind}-{_hash(self._id, backend)}"
 
     def _entries(self) -> Iterator[tuple[Element, str]]:
-        """Yield the jumps for allowed sources. Other sources fall through and are rejected."""
+        """Yield the rules that jump to the Service's chain, one for each allowed source range.
+
+        Traffic from other sources matches none of them and is rejected later.
+        """
         names = self._names
         where = f"nat/{names.ports if self._rule.at_node else names.services}"
         why = f'-m comment --comment "{self._rule.owner[:_COMMENT_MAX]}" -j {self._chain("SVC")}'

@@ -35,7 +35,7 @@ def why_not() -> str:
 
 
 def is_balanced(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> bool:
-    """Whether the first node's IPVS table handles this frontend."""
+    """Whether a Service address is load-balanced by IPVS rather than by iptables rules."""
     depends = rule.is_sticky or rule.locality or rule.inside or rule.sources
     own = not ranges.is_first and frontend.host == ranges.address
     pods = rule.backends and all(ranges.is_pod(each.host) for each in rule.backends)

@@ -131,7 +131,10 @@ def without_shared(gone: Objects, left: Callable[[], Objects]) -> Objects:
 
 
 def shares(rule: Rule, ranges: NodeRanges) -> bool:
-    """Whether the rule has objects that other rules may share."""
+    """Whether a forwarding rule needs nftables objects that other rules may also use.
+
+    Such objects exist for session affinity and for endpoints that are not pods.
+    """
     return rule.is_sticky or not all(ranges.is_pod(each.host) for each in rule.reachable)
 
 

@@ -92,10 +92,10 @@ class Cycle:
     # Filters
 
     def feasible(self, pod: PodInfo) -> tuple[Mask, Evaluation | None, Refused | None]:
-        """Return a mask of the nodes that pass all filters, the cached evaluation and any
-        refusal.
+        """Run the PreFilter and Filter plugins for a pod.
 
-        If a PreFilter plugin refuses the pod, the mask is meaningless.
+        Returns a boolean mask of the nodes that pass, the cached plugin results, and the refusal of
+        a PreFilter plugin, if there is one. After a refusal, no node passes.
         """
         only, refused = self._pre_filter(pod)
         if refused is not None:

@@ -131,7 +131,9 @@ class FilterPlugin(Plugin, ABC):
         return event.is_("nodes", "add", "update") and self.fits(event, columns, pod)
 
     def fits(self, event: ClusterEvent, columns: Columns, pod: PodInfo) -> bool:
-        """Whether the event's node passes the filter."""
+        """Whether the node that `event` added or updated passes this plugin's filter for the
+        pod.
+        """
         row = columns.rows.get(event.obj["metadata"]["name"])
         if row is None:
             return False

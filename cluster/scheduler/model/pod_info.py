@@ -82,7 +82,11 @@ class PodInfo:
         return self.namespace, frozenset(self.labels.items()), self.terminating
 
     def counts_like(self, other: PodInfo) -> bool:
-        """Whether both pods use a node in the same way, so that the node's totals stay valid."""
+        """Whether two pods have the same effect on a node, such as equal requests, ports and
+        affinity.
+
+        If so, one can replace the other without recomputing the node's totals.
+        """
         return (
             self.kind == other.kind
             and self.requests == other.requests

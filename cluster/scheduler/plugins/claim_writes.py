@@ -20,7 +20,11 @@ _TRIES = 10
 
 
 def is_waiting(claim: Object, told: Object) -> bool:
-    """Whether `told`, the API's version of the claim, does not show our allocation yet."""
+    """Whether a ResourceClaim is still unallocated in the API, and has not been deleted or
+    replaced.
+
+    `claim` is the scheduler's copy, and `told` is the version that the API server reported.
+    """
     metadata = told["metadata"]
     same = metadata.get("uid") == claim["metadata"].get("uid")
     return same and not metadata.get("deletionTimestamp") and not allocation(told)
@@ -52,7 +56,8 @@ async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
 
 
 async def _newer(handle: Handle, wanted: Object) -> tuple[Object | None, bool]:
-    """Fetch the latest version of a claim, and add our allocation if it is unallocated.
+    """Fetch the latest version of a ResourceClaim, and copy in the status of `wanted` if
+    unallocated.
 
     Return the claim and whether its allocation is already stored in the API. The claim is None if
     it was deleted or has been allocated different devices.
@@ -67,7 +72,7 @@ async def _newer(handle: Handle, wanted: Object) -> tuple[Object | None, bool]:
 
 
 async def _write(handle: Handle, claim: Object) -> None:
-    """Add the finalizer, and then write the allocation and reservation."""
+    """Add the protection finalizer to a ResourceClaim, and then update the claim's status."""
     metadata = claim["metadata"]
     if FINALIZER not in (metadata.get("finalizers") or ()):
         finalizers = [*(metadata.get("finalizers") or ()), FINALIZER]

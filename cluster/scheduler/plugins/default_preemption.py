@@ -41,7 +41,9 @@ class DefaultPreemption(PostFilterPlugin):
         return Nomination(message=_message(diagnosis, len(rows), dry_run.reasons))
 
     def _offered(self, cycle: CycleState, diagnosis: Diagnosis) -> NDArray[np.intp]:
-        """Return the rows where preemption might help, starting at a random offset."""
+        """Return the indexes of the nodes on which preemption might help, rotated by a random
+        offset.
+        """
         if diagnosis.resolvable is None or not diagnosis.resolvable.any():
             return np.zeros(0, np.intp)
         rows = np.flatnonzero(diagnosis.resolvable)

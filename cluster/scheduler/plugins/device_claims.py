@@ -81,7 +81,10 @@ def taken(catalog: Catalog, pod: PodInfo) -> Iterable[tuple[Identity, Amounts]]:
 def allocated(
     claim: Object, number: int, picked: Sequence[ChosenDevice], node: str, find_class: FindClass
 ) -> Object:
-    """Return a copy of the claim with its allocation. `number` is the claim's search index."""
+    """Return a copy of a ResourceClaim with `status.allocation` set to the chosen devices.
+
+    `picked` holds the devices for all of the pod's claims, and `number` is this claim's index.
+    """
     mine = [each for each in picked if each.claim == number]
     results = []
     for each in mine:
@@ -102,7 +105,7 @@ def allocated(
 
 
 def _terms(claim: Object, picked: ChosenDevice) -> Object:
-    """Return a device's binding conditions and the request's tolerations."""
+    """Return the binding conditions and tolerations to record in a device's allocation result."""
     given = picked.device.given
     found = {part: given.get(part) for part in ("bindingConditions", "bindingFailureConditions")}
     asked = dict(_chosen(claim, {picked.request})).get(picked.request) or {}

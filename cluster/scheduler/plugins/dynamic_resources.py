@@ -210,7 +210,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
             columns.catalog.restore(CLAIMS, meta.key(claim))
 
     def _assumed(self, columns: Columns, pod: PodInfo) -> list[Object]:
-        """Return the assumed versions of the pod's claims."""
+        """Return the pod's ResourceClaims that were changed in the cache but not yet in the API."""
         catalog = columns.catalog
         named = {meta.key(claim) for claim in claims_of(pod, catalog)}
         return [
@@ -270,7 +270,10 @@ def _lacking(view: View, pod: PodInfo) -> Iterable[Classes]:
 
 
 def _made_for(pod: PodInfo, classes: Classes) -> tuple[list[Object], list[Object]]:
-    """Return the generated claim for these resources, if any, and its container mappings."""
+    """Build the ResourceClaim for a pod's DRA-backed extended resources.
+
+    Returns a list with at most one claim, and the mappings from containers to the claim's requests.
+    """
     requests, mappings = extended_resources.requests_and_mappings(pod.spec, dict(classes))
     return [extended_resources.claim(pod, requests)] if requests else [], mappings
 

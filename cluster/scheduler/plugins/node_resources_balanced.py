@@ -29,7 +29,9 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
         return tuple(pod.requests.get(name, 0) for name in self._resources)
 
     def scores(self, pod: PodInfo, columns: Columns) -> bool:
-        """Skip pods that request none of the resources."""
+        """Return whether to score nodes for this pod: it must request one of the balanced
+        resources.
+        """
         return any(pod.requests.get(name) for name in self._resources)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:

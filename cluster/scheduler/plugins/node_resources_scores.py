@@ -68,7 +68,11 @@ class RequestedToCapacityRatio(LeastAllocated):
         return np.where(weight > 0, (2 * total + weight) // np.maximum(2 * weight, 1), 0)
 
     def _line(self, share: Numbers) -> Scores:
-        """Interpolate in integers, truncating towards zero as Go does."""
+        """Map each node's utilization to a score by linear interpolation between the shape's
+        points.
+
+        The calculation uses integers and truncates towards zero, as Go does.
+        """
         result = np.full(len(share), self.shape[-1][1], np.int64)
         for (x0, y0), (x1, y1) in zip(self.shape[-2::-1], self.shape[:0:-1], strict=True):
             rise = (y1 - y0) * (share - x0)

@@ -145,7 +145,11 @@ def _skewed(columns: Columns, pod: PodInfo, constraint: Constraint, eligible: Ma
 def _soft(
     columns: Columns, pod: PodInfo, constraint: Constraint, candidates: Mask, labelled: Mask
 ) -> Any:
-    """Return one constraint's score: the matching pods, weighted by the number of domains."""
+    """Return each node's raw score for one ScheduleAnyway topology spread constraint.
+
+    The score is based on the number of matching pods in the node's topology domain, weighted by the
+    number of domains.
+    """
     domain = View(columns).values(constraint.key)
     counts = columns.count(constraint.question)
     if constraint.key == HOSTNAME:

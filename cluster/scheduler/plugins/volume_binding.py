@@ -113,7 +113,9 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         return not all(map(is_bound, claims_of(pod, columns.catalog)))
 
     async def pre_bind(self, handle: Handle, pod: PodInfo, node: str) -> None:
-        """Write the assumed bindings, then wait until all claims are bound."""
+        """Write the volume bindings chosen for the pod to the API, and wait until its claims are
+        bound.
+        """
         catalog = handle.columns.catalog
         claims = [*claims_of(pod, catalog)]
         mine = {claim["metadata"]["uid"] for claim in claims}

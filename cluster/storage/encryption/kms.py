@@ -155,7 +155,11 @@ class Kms:
         return self._writing is not None and source == self._writing.source
 
     def lacks(self, sealed: bytes) -> Source | None:
-        """Return the seed that must be fetched before the value can be decrypted, if any."""
+        """Return the encrypted key seed of a stored value, or None if that seed is already
+        cached.
+
+        The KMS plugin must decrypt the seed (see `fetch`) before the value can be decrypted.
+        """
         source, _ = envelope.source_of(sealed[len(self.prefix) :])
         if source not in self._known:
             return source
@@ -163,7 +167,10 @@ class Kms:
         return None
 
     async def fetch(self, source: Source) -> None:
-        """Decrypt a seed. Concurrent callers share one request. Raises Unavailable."""
+        """Ask the KMS plugin to decrypt a key seed, and cache the result. Raises Unavailable.
+
+        Concurrent callers share one request.
+        """
         if source not in self._fetching:
             task = self._tasks.run("kms seed", self._fetch(source), expected=KmsError)
             self._fetching[source] = task

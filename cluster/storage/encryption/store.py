@@ -88,7 +88,9 @@ class EncryptedStore:
     # -- out ---------------------------------------------------------------------------------
 
     async def _fetch(self, found: Iterable[KeyValue]) -> None:
-        """Fetch the KMS seeds that these values need. Raises Unavailable."""
+        """Load from the KMS plugin any key material needed to decrypt these values. Raises
+        Unavailable.
+        """
         if not self.rules.remote:
             return
         for kv in found:

@@ -112,7 +112,7 @@ class Creation:
             self._created[slot] = resource, {"kind": resource.kind, "metadata": identity}
 
     def _groups(self) -> dict[tuple[int, Resource], list[Slot]]:
-        """Group the slots by entry and resource, oldest first."""
+        """Group the objects that the job has created by template and resource, oldest first."""
         groups = defaultdict(list)
         for slot, (resource, _) in self._created.items():
             groups[slot.index, resource].append(slot)

@@ -88,7 +88,9 @@ class Jobs:
             await creation.wait_ready()
 
     async def _await_pods(self, job: Job) -> None:
-        """Wait until each of the job's pods has met its thresholds or is overdue."""
+        """Wait until each starting pod has reached the measured conditions or exceeded their
+        thresholds.
+        """
         await asyncio.sleep(POLL_S)  # The watch may lag behind the job's last request.
         thresholds = [*_thresholds(self._config.settings), *_thresholds(job.fields)]
         while any(  # noqa: ASYNC110

@@ -157,7 +157,10 @@ def protocols(target: Target) -> list[str]:
 
 
 def rules_of(group: Object) -> set[Rule]:
-    """Return the rules that raykube manages: single ports, and port ranges with its description."""
+    """Return the inbound rules of a security group that raykube manages.
+
+    These are the single-port rules, and the port range rules whose description raykube has set.
+    """
     return {
         Rule(given["IpProtocol"], given["FromPort"], given["ToPort"], source[key])
         for given in group.get("IpPermissions") or ()

@@ -97,7 +97,10 @@ class Ec2Instances:
 
 
 def _addresses(node: Object, instance: Object) -> list[Object]:
-    """Return a node's addresses. With pod networking, its address differs from the instance's."""
+    """Build a Node's `status.addresses` from its EC2 instance.
+
+    If the kubelet has provided its own IP address, that address becomes the InternalIP.
+    """
     private = instance.get("PrivateIpAddress") or ""
     own = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP) or private
     outer = instance.get("PublicIpAddress") or (private if own != private else "")

@@ -154,8 +154,10 @@ class NetworkLoadBalancers:
                 await self._aws.call("elbv2", operation, TargetGroupArn=arn, Targets=some)
 
     async def _listen(self, arn: str, groups: Mapping[Target, str], seen: set[str]) -> None:
-        """Reconcile a load balancer's listeners, and add the target groups that they use now to
-        `seen`.
+        """Create, update and delete a load balancer's listeners so that they forward to
+        `groups`.
+
+        The ARNs of the target groups that were in use before the change are added to `seen`.
         """
         found = await self._aws.pages(
             "elbv2", "describe_listeners", "Listeners", LoadBalancerArn=arn

@@ -103,7 +103,10 @@ def tables_of(
 
 
 def routes_in(tables: Sequence[Object], nodes: Sequence[Object]) -> Iterator[Route]:
-    """Yield the routes that target instances. A valid route is omitted if any table lacks it."""
+    """Yield the routes in these VPC route tables that point to EC2 instances.
+
+    A working route to a node is omitted unless every table has it, so that it gets created again.
+    """
     found = Counter(
         (cidr, entry.get("InstanceId") or "", entry.get("State") == "blackhole")
         for table in tables

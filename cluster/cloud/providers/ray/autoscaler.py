@@ -78,9 +78,9 @@ class RayAutoscaler(MachinesController):
             await self._grow(waiting, actors)
 
     async def _is_missing_one(self, actors: Sequence[str]) -> bool:
-        """Return whether an added node has not registered yet.
+        """Return whether any node that the autoscaler added is still waiting to register.
 
-        Remove any that take longer than START_S.
+        Nodes that have not registered within `START_S` seconds are removed and no longer counted.
         """
         missing = [name for name in actors if self._is_added(name) and not self._nodes.get(name)]
         now_s = self.clock.now()

@@ -40,7 +40,11 @@ class RayInstances:
         return await asyncio.to_thread(self._machines)
 
     def among(self, node: Object, live: Sequence[Machine]) -> Machine | None:
-        """Find a node's host in `live`. A node that was added later is matched by address."""
+        """Return the host in `live` that runs this node, or None.
+
+        The host is matched by provider ID, then by the node's original placement. Nodes that were
+        added at runtime have no such placement, and are matched by IP address.
+        """
         provider_id = (node.get("spec") or {}).get("providerID") or ""
         address = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP)
         for machine in live:

@@ -43,9 +43,9 @@ def _is_unschedulable(pod: Object) -> bool:
 
 
 def bundle(pod: Object) -> Bundle:
-    """Convert a pod's requests to a Ray resource bundle.
+    """Convert a pod's resource requests to a Ray resource bundle.
 
-    The bundle is never empty, as Ray requires.
+    The result is never empty, because Ray rejects empty bundles.
     """
     requests = ray_resources.reservable(admission.requests(pod))
     return ray_resources.to_ray({name: n for name, n in requests.items() if n}) or {"CPU": 0.001}

@@ -72,7 +72,10 @@ def _instruction_pointer(thread: int, deadline_s: float, is_refused: bool) -> in
 
 
 def events() -> Iterator[Event]:
-    """Yield pending events. Each thread continues after its event has been handled."""
+    """Yield the pending ptrace events of the traced threads, without blocking.
+
+    Each stopped thread is resumed after the caller has handled its event.
+    """
     for _ in range(_EVENTS_MAX):
         try:
             thread, status = os.waitpid(-1, os.WNOHANG | _ALL_CHILDREN)

@@ -47,7 +47,7 @@ _PROPAGATION = {
 
 
 def owned(node_folder: str, pod_uid: str = "") -> dict[str, str]:
-    """Return the labels that select the objects of a node, or of one of its pods."""
+    """Return the labels that select the CRI sandboxes and containers of a node, or of one pod."""
     return {NODE_FOLDER: node_folder} | ({POD_UID: pod_uid} if pod_uid else {})
 
 

@@ -141,7 +141,9 @@ class Attachments:
 
     @property
     def timed(self) -> bool:
-        """Whether any client is subject to the inactivity timeout."""
+        """Whether any attached client can time out, because it has unread output or has closed
+        stdin.
+        """
         return any(c.pending or c.leaves for c in self._clients.values())
 
     def _accept(self, _events: int) -> None:

@@ -48,7 +48,10 @@ class Bundle(NamedTuple):
 
 
 class StartedProcess(NamedTuple):
-    """A process that an executor has started. Its parent is the closest subreaper or the caller."""
+    """A container process that an OCI executor has started.
+
+    The process is a child of the caller, or of the nearest subreaper if the executor has detached.
+    """
 
     pid: int
     terminal: int | None = None

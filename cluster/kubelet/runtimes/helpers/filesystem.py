@@ -62,7 +62,10 @@ def detach_all(config: Json) -> list[int]:
 
 
 def attach_all(root: int, config: Json, trees: list[int]) -> None:
-    """Attach the result of `detach_all` below the root, in order. Raises OSError."""
+    """Attach the detached mounts in `trees` at their mount points in the container's root.
+
+    `trees` is the result of `detach_all`. Raises OSError.
+    """
     all_devices = config["linux"]["resources"]["devices"][0]["allow"]
     for mount, tree in zip(config["mounts"], trees, strict=True):
         with _explained(mount):

@@ -51,7 +51,10 @@ def prepare(bundle: Bundle) -> None:
 
 
 def _enter_user_namespace(bundle: Bundle) -> None:
-    """Become root in a new user namespace, or in the target's for an ephemeral container."""
+    """Enter a new user namespace as root.
+
+    An ephemeral container joins the user namespace of its target container instead.
+    """
     if target := bundle.namespaces.get("pid"):
         linux.enter_owner_of(target)
     else:

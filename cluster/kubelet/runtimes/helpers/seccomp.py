@@ -142,7 +142,7 @@ def _masked(call: str, mask: int, value: int) -> dict[str, Any]:
 
 
 def _rules(have: set[str], column: int, *, has_x32: bool = False) -> list[Instruction]:
-    """Return the rules for one architecture."""
+    """Return the BPF instructions of the default seccomp filter for one architecture."""
     found: list[Instruction] = [(_LOAD, 0, 0, _NUMBER_AT)]
     if has_x32:
         found += [(_JUMP_AT_LEAST, 0, 1, _X32), (_RETURN, 0, 0, _ENOSYS)]

@@ -215,7 +215,10 @@ class _Shim:
             self._poller.watch(descriptor, select.POLLIN, partial(self._copy, descriptor))
 
     def _throttle(self) -> None:
-        """Pause reading output while an attached client is behind."""
+        """Stop reading the container's output while an attached client has too much unread data.
+
+        Reading resumes once the client has caught up or has been disconnected.
+        """
         self._attachments.drop_silent()
         if self._attachments.full == self._throttled:
             return

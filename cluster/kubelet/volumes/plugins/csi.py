@@ -68,9 +68,10 @@ class Csi:
         return bool({"ReadWriteOnce", "ReadWriteOncePod"} & {*modes} and csi.get("fsType"))
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
-        """Plan a volume's mount.
+        """Return where and how a CSI volume will be mounted, without calling its driver.
 
-        This requires a registered driver, because otherwise the mount could not be torn down later.
+        The driver must already be registered, because otherwise the mount could not be torn down
+        later.
         """
         if not self._facts.are_known:
             raise NotReady("the CSIDrivers of the cluster are not known yet")
