@@ -115,7 +115,7 @@ class Bounds:
 
     def known(self, revision: int) -> str:
         """Describe the response that first revealed a revision, for use in a stale read message."""
-        return f"was known by {self._told[bisect_left(self._floors, revision)]}"
+        return f"had already been observed by {self._told[bisect_left(self._floors, revision)]}"
 
     def ceiling(self, time_s: float) -> float:
         """Return the highest revision that the store could have had at this time.
@@ -143,7 +143,7 @@ def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]
         if call is None:
             yield f"revision {write.revision}: no client wrote {write.value}"
         elif call.outcome in ("refused", "failed"):
-            yield f"revision {write.revision} is of {call}, which was {call.outcome}"
+            yield f"revision {write.revision} was written by {call}, reported as {call.outcome}"
         if write.value in seen:
             yield f"revision {write.revision}: {write.value} was written twice"
         seen.add(write.value)
@@ -156,16 +156,19 @@ def _answered(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
         yield from _listed(call, truth) if call.verb == "list" else ()
     elif call.verb == "delete":
         if not any(w.value is None for w in truth.changes(call.name, low, high)):
-            yield f"{call}: nothing was deleted between {low} and {high}"
+            yield f"{call} succeeded, but nothing was deleted between revisions {low} and {high}"
     elif call.verb == "get":
         later = truth.changes(call.name, call.revision, low)
         if later:
             known = bounds.known(later[0].revision)
-            yield f"{call} is stale: {call.revision}, though {later[0]} {known}"
+            yield f"{call} is stale: got revision {call.revision}, but {later[0]} {known}"
         yield from _is_there(call, truth)
     else:
         if call.revision <= low:
-            yield f"{call} is revision {call.revision}, but {low} {bounds.known(low)}"
+            yield (
+                f"{call} was written at revision {call.revision}, "
+                f"but revision {low} {bounds.known(low)}"
+            )
         yield from _is_there(call, truth)
         yield from _in_place(call, truth)
 
@@ -173,43 +176,48 @@ def _answered(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
 def _is_there(call: Call, truth: StoreHistory) -> Iterator[str]:
     write = truth.at(call.name, call.revision)
     if write is None or write.revision != call.revision or write.value != call.value:
-        yield f"{call} reported {call.value} at {call.revision}, the store has {write or 'nothing'}"
+        yield (
+            f"{call} returned {call.value} at revision {call.revision}, "
+            f"but the store has {write or 'nothing'}"
+        )
 
 
 def _in_place(call: Call, truth: StoreHistory) -> Iterator[str]:
     """Check that a write's preconditions held in the state that it was applied to."""
     before = truth.at(call.name, call.revision - 1)
     existed = before is not None and before.value is not None
-    made_on = f"was based on {before or 'nothing'}"
+    made_on = f"was applied to {before or 'an object that did not exist'}"
     if existed == (call.verb == "create"):
-        yield f"{call} at {call.revision} {made_on}"
+        yield f"{call} at revision {call.revision} should have been rejected, but {made_on}"
     if call.basis and (before is None or before.revision != call.basis):
-        yield f"{call} insists on {call.basis}, but {made_on}: a lost update"
+        yield f"{call} caused a lost update: it required revision {call.basis}, but {made_on}"
 
 
 def _of_its_time(call: Call, low: int, high: float, bounds: Bounds) -> Iterator[str]:
     if call.revision < low:
-        yield f"{call} is stale: {call.revision}, though {low} {bounds.known(low)}"
+        yield (
+            f"{call} is stale: got revision {call.revision}, but revision {low} {bounds.known(low)}"
+        )
     if call.revision > high:
-        yield f"{call} is of {call.revision}, which did not exist before {high}"
+        yield f"{call} returned revision {call.revision}, but the store was at most at {high}"
 
 
 def _listed(call: Call, truth: StoreHistory) -> Iterator[str]:
     state = truth.state(call.revision)
     if call.found != state:
         wrong = sorted(set(call.found.items()) ^ set(state.items()))
-        yield f"{call} at {call.revision} is no state of the store: {wrong[:4]}"
+        yield f"{call} does not match the store at revision {call.revision}: {wrong[:4]} differ"
 
 
 def _refused(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
     low, high = bounds.floor(call.invoked_s), bounds.ceiling(call.returned_s)
     states = truth.within(call.name, low, high)
     if call.detail == "NotFound" and all(states):
-        yield f"{call} found nothing, but it was there from {low} to {high}"
+        yield f"{call} got NotFound, but the object existed from revision {low} to {high}"
     if call.detail == "AlreadyExists" and not any(states):
-        yield f"{call} found an object that did not exist from {low} to {high}"
+        yield f"{call} got AlreadyExists, but the object was absent from revision {low} to {high}"
     if call.detail == "Conflict" and not truth.changes(call.name, call.basis, high):
-        yield f"{call} met a conflict, but nothing has changed since {call.basis}"
+        yield f"{call} got a Conflict, but the object has not changed since revision {call.basis}"
 
 
 def _followed(watched: WatchRecord, truth: StoreHistory) -> Iterator[str]:
@@ -218,12 +226,12 @@ def _followed(watched: WatchRecord, truth: StoreHistory) -> Iterator[str]:
     last = watched.start
     for seen in watched.seen:
         if seen.revision <= last:
-            yield f"{seen} came after revision {last}"
+            yield f"{seen} is repeated or out of order: it arrived after revision {last}"
         last = max(last, seen.revision)
     expected = list(truth.events(watched.start, watched.reached))
     missed = sorted(set(expected) - set(watched.seen), key=lambda seen: seen.revision)
     invented = sorted(set(watched.seen) - set(expected), key=lambda seen: seen.revision)
     if missed:
-        yield f"{len(missed)} events missed, first {missed[0]}"
+        yield f"{len(missed)} events were missed, starting with {missed[0]}"
     if invented:
-        yield f"{len(invented)} spurious events, first {invented[0]}"
+        yield f"{len(invented)} spurious events, starting with {invented[0]}"

@@ -72,7 +72,10 @@ class Budgets:
         healthy = _healthy(budget, history)
         if healthy + lost < least:
             name = budget["metadata"]["name"]
-            yield f"{change.key} is evicted: {healthy} healthy (+{lost} lost), {name} wants {least}"
+            yield (
+                f"eviction of {change.key} violates PodDisruptionBudget {name}: "
+                f"{healthy} healthy pods (+{lost} lost for other reasons), {least} required"
+            )
 
 
 def _disrupted(budget: Object) -> set[str]:

@@ -31,7 +31,7 @@ def check(change: Change, history: History) -> Iterator[str]:
         return
     owner = history.by_uid.get(reference["uid"])
     if owner is None:
-        yield f"{change.key} was created for an owner that never was"
+        yield f"{change.key} was created for an owner that never existed"
     elif change.old is None:
         yield from _created(change, owner, history)
     elif losses.taken_by_controller(change, history):
@@ -49,7 +49,10 @@ def _created(change: Change, owner: Object, history: History) -> Iterator[str]:
     here = sum(is_active(pod) and node_of(pod) == node for pod in pods)
     surges = any(_rolling(spec, "maxSurge", 0) not in (0, "0%") for spec in specs)
     if here > (2 if surges else 1):
-        yield f"{change.key} is pod {here} of {owner['metadata']['name']} on {node}"
+        yield (
+            f"{change.key} is an extra pod: "
+            f"DaemonSet {owner['metadata']['name']} has {here} pods on {node}"
+        )
 
 
 def _taken(change: Change, owner: Object, history: History) -> Iterator[str]:
@@ -70,7 +73,10 @@ def _taken(change: Change, owner: Object, history: History) -> Iterator[str]:
     )
     lost = history.losses(uid, change.now_s)
     if up + lost + down < sum(map(_serves, nodes)):
-        yield f"{change.key} is taken: {up} of {len(nodes)} nodes served (+{lost} lost)"
+        yield (
+            f"deletion of {change.key} exceeds maxUnavailable: "
+            f"{up} of {len(nodes)} nodes have a ready pod (+{lost} lost for other reasons)"
+        )
 
 
 def _serves(node: Object | None) -> bool:

@@ -49,18 +49,21 @@ class Jobs:
     def _created(self, change: Change, uid: str, history: History) -> Iterator[str]:
         job = history.by_uid.get(uid)
         if job is None:
-            yield f"{change.key} was created for a job that never was"
+            yield f"{change.key} was created for a Job that never existed"
             return
         specs = history.recent_specs(job, change.now_s)
         pods = history.of(uid, "Pod")
         running = sum(map(is_active, pods))
         most = max(int(spec.get("parallelism", 1)) for spec in specs)
         if running > most:
-            yield f"{change.key} is running pod {running}, parallelism is {most}"
+            yield f"{change.key} exceeds parallelism {most}: the Job has {running} active pods"
         goals = [spec.get("completions") for spec in specs]
         done = len(self._succeeded.get(uid, set()) - self._going)
         if None not in goals and running + done > max(int(goal) for goal in goals if goal):
-            yield f"{change.key}: {running} run and {done} have succeeded, of {goals}"
+            yield (
+                f"{change.key} exceeds completions {goals}: "
+                f"the Job has {running} active and {done} succeeded pods"
+            )
         yield from _same_index(change, pods)
 
     def _let_go(self, change: Change, uid: str, history: History) -> Iterator[str]:
@@ -80,24 +83,34 @@ class Jobs:
         released.add(change.obj["metadata"]["uid"])
         counted, waiting = _counts(job)
         if job["spec"].get("completionMode") != "Indexed" and len(released) > counted + waiting:
-            yield f"{change.key} is let go uncounted: {len(released)} > {counted} + {waiting}"
+            yield (
+                f"{change.key} lost its finalizer before it was counted: "
+                f"{len(released)} finalizers were removed, "
+                f"but the Job's status has {counted} succeeded and {waiting} uncounted pods"
+            )
 
     def _job(self, change: Change, new: Object) -> Iterator[str]:
         uid = new["metadata"]["uid"]
         counted, waiting = _counts(new)
         seen = len(self._succeeded.get(uid, ()))
         if counted + waiting > seen:
-            yield f"{change.key} counts {counted} + {waiting} successes, there were {seen}"
+            yield (
+                f"{change.key} reports {counted} succeeded and {waiting} uncounted pods, "
+                f"but only {seen} succeeded"
+            )
         status = new.get("status") or {}
         failed, lost = int(status.get("failed") or 0), len(self._failed.get(uid, ()))
         if failed > lost:
-            yield f"{change.key} counts {failed} failures, there were {lost}"
+            yield f"{change.key} reports {failed} failed pods, but only {lost} failed"
         before = (change.old or {}).get("status") or {}
         if change.old is None or change.old["metadata"]["uid"] != uid:
             return
         for name in ("succeeded", "failed"):
             if int(status.get(name) or 0) < int(before.get(name) or 0):
-                yield f"{change.key}: {name} goes from {before[name]} to {status.get(name)}"
+                yield (
+                    f"{change.key}: status.{name} decreased "
+                    f"from {before[name]} to {status.get(name)}"
+                )
         yield from _ended(change, new, before, status)
 
 
@@ -110,9 +123,9 @@ def _ended(change: Change, new: Object, before: Object, status: Object) -> Itera
     goal = new["spec"].get("completions")
     fresh = "Complete" in now and "Complete" not in ended
     if fresh and goal is not None and int(status.get("succeeded") or 0) < int(goal):
-        yield f"{change.key} is complete with {status.get('succeeded')} of {goal}"
+        yield f"{change.key} is Complete with only {status.get('succeeded')} of {goal} completions"
     if final <= now:
-        yield f"{change.key} is both complete and failed"
+        yield f"{change.key} is both Complete and Failed"
 
 
 def _same_index(change: Change, pods: list[Object]) -> Iterator[str]:
@@ -121,7 +134,7 @@ def _same_index(change: Change, pods: list[Object]) -> Iterator[str]:
         return
     found = [p for p in pods if (p["metadata"].get("annotations") or {}).get(INDEX) == index]
     if sum(map(is_active, found)) > 1:
-        yield f"{change.key}: two pods have index {index}"
+        yield f"{change.key}: two active pods have completion index {index}"
 
 
 def _uid(obj: Object) -> str:

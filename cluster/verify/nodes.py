@@ -40,7 +40,7 @@ class Nodes:
         fresh = not meta.condition_is(change.old or {}, "Ready", "Unknown")
         silent_s = self._silent_s(name, change.now_s)
         if unknown and fresh and silent_s < self._grace_s - 1.0:
-            yield f"{name} is given up {silent_s:.1f} s after its last sign of life"
+            yield f"{name} was marked unreachable only {silent_s:.1f} s after its last heartbeat"
 
     def _silent_s(self, name: str, now_s: float) -> float:
         """Return the time since the last renewal that the controller could have seen."""
@@ -57,7 +57,7 @@ class Nodes:
         if _evicts(history.objects.get(f"nodes/{node}") or {}):
             return
         if change.now_s - self._tainted_s.get(node, -1e9) > EXCUSED_S:
-            yield f"{change.key} is evicted from {node}, which is in no trouble"
+            yield f"{change.key} was evicted from {node}, which has no NoExecute taint"
 
 
 def _evicts(node: Object) -> bool:

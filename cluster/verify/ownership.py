@@ -39,7 +39,7 @@ class Ownership:
         reference = meta.controller_of(change.new)
         going_s = self._going_s.get(reference["uid"]) if reference else None
         if reference is not None and going_s is not None and change.now_s - going_s > self.asked_s:
-            yield f"{change.key} is adopted by {reference['name']}, which is going"
+            yield f"{change.key} was adopted by {reference['name']}, which is being deleted"
 
     def _collected(self, change: Change, old: Object, history: History) -> Iterator[str]:
         """Check that a garbage-collected object has no owners left, except ones that are being
@@ -52,7 +52,10 @@ class Ownership:
         for reference in references:
             owner = history.alive(reference["uid"])
             if owner is not None and not is_going(owner):
-                yield f"{change.key} is collected while its owner {reference['name']} is there"
+                yield (
+                    f"{change.key} was garbage-collected, "
+                    f"but its owner {reference['name']} still exists"
+                )
 
     def _namespace(self, change: Change, history: History) -> Iterator[str]:
         if change.kind == "Namespace":
@@ -66,17 +69,17 @@ class Ownership:
                 if obj["metadata"].get("namespace") == name and obj.get("kind") != "Event"
             ]  # fmt: skip
             if left:
-                yield f"namespace {name} is gone and {left[:3]} are not"
+                yield f"namespace {name} was deleted, but still contains {left[:3]}"
         elif change.old is None and meta.namespace(change.obj) in self._gone_namespaces:
-            yield f"{change.key} is created in a namespace that is gone"
+            yield f"{change.key} was created in a deleted namespace"
 
 
 def _controller(change: Change, old: Object, new: Object) -> Iterator[str]:
     before, after = meta.controller_of(old), meta.controller_of(new)
     if old["metadata"]["uid"] != new["metadata"]["uid"]:
-        yield f"{change.key} changes its uid"
+        yield f"the UID of {change.key} changed"
     elif before and after and before["uid"] != after["uid"]:
-        yield f"{change.key} goes from one controller to another without being let go"
+        yield f"{change.key} changed its controller without being released first"
     controllers = [r for r in new["metadata"].get("ownerReferences") or () if r.get("controller")]
     if len(controllers) > 1:
         yield f"{change.key} has {len(controllers)} controllers"
@@ -87,4 +90,5 @@ def orphans(history: History) -> Iterator[tuple[str, str]]:
     for key, obj in history.objects.items():
         references = obj["metadata"].get("ownerReferences") or ()
         if references and not any(history.alive(r["uid"]) for r in references):
-            yield key, f"is left without its owner {references[0]['name']}"
+            name = references[0]["name"]
+            yield key, f"was not garbage-collected after its owner {name} was deleted"

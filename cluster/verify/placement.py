@@ -31,7 +31,7 @@ class Placement:
         before, after = _node(change.old), _node(change.new)
         uid = change.obj["metadata"]["uid"]
         if before and change.new is not None and after != before:
-            yield f"{change.key} moved from {before} to {after or 'nowhere'}"
+            yield f"{change.key}: spec.nodeName changed from {before!r} to {after!r}"
         if before and (change.new is None or is_over(change.new)):
             self._bound.get(before, {}).pop(uid, None)
         elif after and change.old is not None and not before and change.new is not None:
@@ -44,7 +44,10 @@ class Placement:
         has = amounts((node.get("status") or {}).get("allocatable"))
         for resource, amount in has.items():
             if (taken := self.taken(name, resource)) > amount:
-                yield f"{name} has given {taken} of {amount} {resource} after {change.key}"
+                yield (
+                    f"{name} is overcommitted after binding {change.key}: "
+                    f"{taken} {resource} requested, {amount} allocatable"
+                )
 
 
 def _node(pod: Object | None) -> str:

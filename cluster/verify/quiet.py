@@ -71,7 +71,7 @@ def _daemon_set(obj: Object, history: History) -> Iterator[str]:
     yield from _differs(obj, dict.fromkeys(names, nodes))
     pods = history.of(obj["metadata"]["uid"], "Pod")
     if len({node_of(p) for p in pods if is_ready(p)}) != nodes or len(pods) != nodes:
-        yield f"{len(pods)} pods for {nodes} nodes"
+        yield f"expected one ready pod on each of {nodes} nodes, found {len(pods)} pods in total"
 
 
 def _job(obj: Object, history: History) -> Iterator[str]:
@@ -106,7 +106,7 @@ def _service(obj: Object, history: History) -> Iterator[str]:
             ready = [e for e in each.get("endpoints") or () if e["conditions"].get("ready")]
             told |= {e["targetRef"]["name"] for e in ready}
     if told != wanted:
-        yield f"endpoints are {sorted(told)}, ready pods {sorted(wanted)}"
+        yield f"the ready endpoints are {sorted(told)}, but the ready pods are {sorted(wanted)}"
 
 
 def _node(obj: Object, history: History) -> Iterator[str]:
@@ -123,7 +123,7 @@ def _pod(obj: Object, history: History) -> Iterator[str]:
     if phase not in ("Running", "Succeeded", "Failed"):
         yield f"is {phase}"
     if node_of(obj) and f"nodes/{node_of(obj)}" not in history.objects:
-        yield "is on a node that is gone"
+        yield "is assigned to a node that no longer exists"
 
 
 _RULES = {

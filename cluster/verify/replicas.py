@@ -47,12 +47,12 @@ def _created(change: Change, history: History) -> Iterator[str]:
         return
     owner = history.by_uid.get(reference["uid"])
     if owner is None:
-        yield f"{change.key} was created for an owner that never was"
+        yield f"{change.key} was created for an owner that never existed"
         return
     count = sum(map(is_active, history.of(reference["uid"], "Pod")))
     most = max(map(replicas, history.recent_specs(owner, change.now_s)))
     if count > most:
-        yield f"{change.key} is pod {count} of {reference['name']}, which asks for {most}"
+        yield f"{change.key} is an extra pod: {reference['name']} has {count} pods, desired {most}"
 
 
 def _grown(change: Change, new: Object, history: History) -> Iterator[str]:
@@ -66,7 +66,10 @@ def _grown(change: Change, new: Object, history: History) -> Iterator[str]:
     total = sum(replicas(s["spec"]) for s in history.of(reference["uid"], "ReplicaSet"))
     most = max(limits(spec)[0] for spec in history.recent_specs(owner, change.now_s))
     if total > most:
-        yield f"{change.key} grows to {replicas(new['spec'])}: {total} in all, at most {most}"
+        yield (
+            f"scaling {change.key} to {replicas(new['spec'])} exceeds maxSurge: "
+            f"{total} replicas in total, at most {most} allowed"
+        )
     yield from _recreated(change, owner, history)
 
 
@@ -80,7 +83,10 @@ def _recreated(change: Change, owner: Object, history: History) -> Iterator[str]
             continue
         for pod in history.of(sibling["metadata"]["uid"], "Pod"):
             if not is_over(pod):
-                yield f"{change.key} grows while {pod['metadata']['name']} still runs (Recreate)"
+                yield (
+                    f"{change.key} was scaled up while the old pod {pod['metadata']['name']} "
+                    "was still running, which violates the Recreate strategy"
+                )
 
 
 def _taken(change: Change, history: History) -> Iterator[str]:
@@ -104,4 +110,7 @@ def _taken(change: Change, history: History) -> Iterator[str]:
     lost = history.losses(uid, change.now_s)
     if ready + lost < least:
         name = deployment["metadata"]["name"]
-        yield f"{change.key} is taken: {name} has {ready} ready (+{lost} lost) of {least}"
+        yield (
+            f"deletion of {change.key} exceeds maxUnavailable: {name} has {ready} ready pods "
+            f"(+{lost} lost for other reasons), {least} required"
+        )

@@ -65,7 +65,7 @@ class StatefulSets:
                 continue
             name = f"{meta.namespace(owner)}/{owner['metadata']['name']}-{number}"
             if change.now_s - self._ready_s.get(name, -1e9) > WINDOW_S:
-                yield f"{change.key} is created before {name} was ready"
+                yield f"{change.key} was created before {name} was ready"
 
     def _taken(self, change: Change, owner: Object, history: History) -> Iterator[str]:
         """Check that when the controller deletes a pod, it has not taken down another pod of the
@@ -78,7 +78,10 @@ class StatefulSets:
         least = min(map(replicas, history.recent_specs(owner, change.now_s))) - 1
         ready, lost = sum(map(is_ready, mine)), history.losses(uid, change.now_s)
         if ready + lost < min(least, len(mine) - 1):
-            yield f"{change.key} is taken: {ready} ready (+{lost} lost) of {least} needed"
+            yield (
+                f"{change.key} was deleted while another pod of its StatefulSet was down: "
+                f"{ready} ready pods (+{lost} lost for other reasons), {least} required"
+            )
 
 
 def same_identity(
@@ -90,5 +93,5 @@ def same_identity(
             same = (container.namespace, container.name) == (started.namespace, started.name)
             other_pod = container.uid != started.uid and container.uid not in forced
             if same and container.running and other_pod:
-                return f"{started.namespace}/{started.name} runs on {node} and on {other}"
+                return f"{started.namespace}/{started.name} is running on both {node} and {other}"
     return None

@@ -26,4 +26,4 @@ def test_without_the_check_of_what_a_scheduler_has_seen_nodes_are_overcommitted(
 
     monkeypatch.setattr(BindingConflicts, "charge", unchecked)
     found = (run_seed(seed).violations for seed in (2, 6))
-    assert any("of 4000 cpu after" in text for violations in found for text in violations)
+    assert any("cpu requested, 4000 allocatable" in text for each in found for text in each)

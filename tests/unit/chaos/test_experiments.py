@@ -249,8 +249,9 @@ def test_a_stale_read_is_told_with_the_write_before_it_in_the_times_of_the_run(
     seen = observed(calls=[wrote(7, "value-1"), update, stale], writes=writes)
     seen.begun_s = 0.5
     assert judge(experiment, seen)["reasons"] == [
-        "get object-0 (2.500 to 2.600 s) is stale: 7, though value-2 of object-0 at revision 8 "
-        "was known by update object-0 (1.500 to 1.600 s)"
+        "get object-0 (2.500 to 2.600 s) is stale: got revision 7, "
+        "but value-2 of object-0 at revision 8 "
+        "had already been observed by update object-0 (1.500 to 1.600 s)"
     ]
 
 
@@ -329,7 +330,7 @@ def test_a_member_that_does_not_know_the_newest_revision_is_found(experiment: Ex
     late = Call("revision", "*", 2.0, server="store-0", returned_s=2.1, outcome="ok", revision=6)
     [reason] = judge(experiment, observed(calls=[wrote(7, "value-1"), late]))["reasons"]
     assert "at store-0" in reason
-    assert "is stale: 6, though 7 was known" in reason
+    assert "is stale: got revision 6, but revision 7 had already been observed" in reason
 
 
 def test_components_that_run_in_another_process_have_restarted() -> None:

@@ -54,7 +54,10 @@ def test_a_node_that_got_more_pods_than_it_can_hold_is_told() -> None:
             await store.write(f"pods/default/{name}", "Pod", **pod("600m", "small"))
         await checks.complete()
         await checks.stop()
-        assert checks.broken == ["small has given 1200 of 1000 cpu after pods/default/second"]
+        assert checks.broken == [
+            "small is overcommitted after binding pods/default/second: "
+            "1200 cpu requested, 1000 allocatable"
+        ]
 
     asyncio.run(scenario())
 

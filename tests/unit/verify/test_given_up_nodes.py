@@ -33,8 +33,8 @@ def _given_up(now_s: float) -> Change:
     [
         ([20.0], []),
         ([21.9, 29.997], []),
-        ([27.0], ["node-0 is given up 3.0 s after its last sign of life"]),
-        ([27.0, 29.997], ["node-0 is given up 3.0 s after its last sign of life"]),
+        ([27.0], ["node-0 was marked unreachable only 3.0 s after its last heartbeat"]),
+        ([27.0, 29.997], ["node-0 was marked unreachable only 3.0 s after its last heartbeat"]),
     ],
     ids=["silent", "silent until a moment ago", "alive", "alive until a moment ago"],
 )
