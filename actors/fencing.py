@@ -99,7 +99,10 @@ class Fence:
         return decide(self._own, self._known, self._clock.now())
 
     async def until(self, *verdicts: Verdict) -> Verdict:
-        """Wait until the current verdict is one of `verdicts`, and return it."""
+        """Wait until the decision on whether this supervisor may act is one of `verdicts`.
+
+        Returns that decision.
+        """
         while (verdict := self.verdict) not in verdicts:
             await self._changed.wait()
         return verdict

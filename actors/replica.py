@@ -70,9 +70,10 @@ def version(folder: str, names: Iterable[str]) -> Version:
 
 
 def read(folder: str, names: Iterable[str]) -> Replica:
-    """Read the named files into a replica, skipping files that do not exist.
+    """Read the named files of a cluster directory into a `Replica`, skipping missing files.
 
-    The version is read first, so a concurrent write shows up later as a newer version.
+    The directory's version is read before the files, so a concurrent write shows up later as a
+    newer version.
     """
     names = list(names)
     found, contents = version(folder, names), {}
@@ -83,7 +84,10 @@ def read(folder: str, names: Iterable[str]) -> Replica:
 
 
 def write(folder: str, replica: Replica) -> None:
-    """Write a replica's files in order, readable only by their owner, and preserve its version."""
+    """Write the files of a `Replica` to `folder`, readable only by their owner.
+
+    Their modification times are set so that the directory has the same version as the replica.
+    """
     for name, content in replica.contents.items():
         path = Path(folder, name)
         path.parent.mkdir(mode=0o700, exist_ok=True)

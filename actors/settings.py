@@ -17,7 +17,10 @@ POSITIVE = "0 stands for the default, as null does for every setting"
 
 
 def read(kind: type[T], config: Mapping[str, Any]) -> T:
-    """Build the settings. Raises ValueError for an unknown, missing or invalid setting."""
+    """Convert a config mapping to an instance of the settings dataclass `kind`.
+
+    Raises ValueError for an unknown, missing or invalid setting.
+    """
     types, needed = _fields(kind)
     for name in config:
         if name not in types:

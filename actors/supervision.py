@@ -54,7 +54,10 @@ class SupervisionState:
     last_error: str = ""
 
     def starting(self) -> None:
-        """Record a start attempt. An actor whose host is missing stays in the phase AWAY."""
+        """Record an attempt to start the actor.
+
+        If the actor's host is unavailable, its phase remains AWAY instead of becoming STARTING.
+        """
         self.phase = Phase.AWAY if self.phase is Phase.AWAY else Phase.STARTING
         self.silent_s = 0.0
 

@@ -301,7 +301,9 @@ class Connector:
             await self._use(connection)
 
     async def _try_next(self) -> ServerConnection | None:
-        """Probe one more member for leadership, and wait briefly for all pending probes."""
+        """Ask one more member whether it is the leader, and wait briefly for any pending
+        response.
+        """
         endpoint = self._next_endpoint()
         if endpoint not in self._asked:
             self._asked[endpoint] = self._tasks.run("leader search", self._ask(endpoint), endpoint)

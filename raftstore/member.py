@@ -276,7 +276,10 @@ class Member:
             raise InvalidRequest(f"malformed question: {error}") from error
 
     def _when_confirmed(self, work: Any, answer: Answer) -> None:
-        """Respond with `work()` once this member is confirmed as the up-to-date leader."""
+        """Confirm with a quorum that this member is the leader, and then respond with `work()`.
+
+        If it is not the leader, the response is a NotLeader error.
+        """
 
         def done(leads: bool) -> None:
             try:

@@ -73,7 +73,10 @@ class Watcher:
         self._hub.forget(self)
 
     def offer(self, revision: int, events: Sequence[Event], size_bytes: int) -> None:
-        """Queue the matching events of one revision. The hub calls this."""
+        """Queue one revision's matching events for delivery to this watcher.
+
+        If the queue is full, the watcher catches up from the store's history instead.
+        """
         if not self._synced or revision < self.next_revision:
             return
         if self._queued_events >= MAX_QUEUED_EVENTS or self._queued_bytes >= MAX_QUEUED_BYTES:

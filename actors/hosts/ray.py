@@ -273,7 +273,7 @@ async def _look_for(pin: str) -> None:
 
 @dataclass(frozen=True)
 class Plan:
-    """The arguments of a supervisor, which Ray passes again when it restarts the supervisor."""
+    """The supervisor's constructor arguments, which Ray passes again when it restarts the actor."""
 
     name: str
     folder: str
@@ -547,7 +547,7 @@ def ask(machine: Machine, function: str, *arguments: Any) -> Any:
 
 
 def ask_each(machines: Sequence[Machine], function: str, *arguments: Any) -> list[Any]:
-    """Like `ask`, but on several hosts concurrently. The results are in the hosts' order."""
+    """Call `module:function` on several hosts concurrently, and return the results in order."""
     return ask_apart(function, [(machine, arguments) for machine in machines])
 
 
@@ -567,7 +567,7 @@ def ask_apart(function: str, asked: Sequence[tuple[Machine, Sequence[Any]]]) -> 
 
 
 def follow(machine: Machine, function: str, *arguments: Any) -> Iterator[Any]:
-    """Like `ask`, but run a generator and yield its values as they arrive."""
+    """Run the generator `module:function` in a Ray worker on a host, and yield its values."""
     call = ray.remote(_generate_by_name).options(
         num_cpus=0, max_retries=0, num_returns="streaming", **ray_cluster.on(machine.pin)
     )

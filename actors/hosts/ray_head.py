@@ -178,9 +178,10 @@ def load(folder: str) -> RayHead | None:
 
 
 def hold_files(folder: str) -> None:
-    """Lock the private head's directory, if there is one, for the lifetime of this process.
+    """Lock the temporary directory of the cluster's own Ray head until this process exits.
 
-    systemd-tmpfiles removes old files in /tmp unless they are locked.
+    Without the lock, systemd-tmpfiles would remove old files from it. Nothing happens if the
+    cluster uses an external Ray head.
     """
     head = load(folder)
     if head is not None and os.path.isdir(head.temp_folder):

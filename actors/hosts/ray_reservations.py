@@ -165,7 +165,7 @@ class Demand:
         self._calls = _Calls()
 
     async def set(self, shapes: Collection[Shape], present: Collection[str]) -> None:
-        """Replace the requested resources with `shapes`.
+        """Ask Ray's autoscaler for the resources in `shapes`, replacing the previous request.
 
         `present` lists the IDs of Ray's live nodes.
         """

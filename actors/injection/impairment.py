@@ -28,11 +28,13 @@ class Impairment:
         return self.delay_s + randomness.uniform(0.0, self.jitter_s)
 
     def backlog_s(self, lane: Hashable, now_s: float) -> float:
-        """Return the time until the lane's queue is empty."""
+        """Return the seconds needed to transmit the data already queued in one direction of the
+        link.
+        """
         return max(0.0, self._free_s.get(lane, now_s) - now_s)
 
     def queue(self, size_bytes: int, lane: Hashable, now_s: float) -> float:
-        """Queue bytes on a lane, and return the time until they have been transmitted."""
+        """Queue bytes in one direction of the link, and return the seconds until they are sent."""
         if not self.bytes_per_s:
             return 0.0
         wait_s = self.backlog_s(lane, now_s) + size_bytes / self.bytes_per_s

@@ -40,7 +40,7 @@ _numbers = itertools.count()
 
 
 def inject_from_thread(actor: Any, injection: Injection) -> dict[str, Evidence]:
-    """Call `inject` in the event loop of a Ray actor's components, from another thread."""
+    """Inject a fault into a Ray actor's components from a thread outside their event loop."""
     group = getattr(actor, "_group", None)
     if group is None or group.loop is None:
         raise ActorError("the component has not started yet")

@@ -209,7 +209,7 @@ class SlowLink(Relay):
         return queued_s + sum(rule.late_s(self._faults.randomness) for rule in rules)
 
     def mend(self) -> None:
-        """Deliver all delayed data immediately if no rule applies to this address any more."""
+        """Deliver all delayed data immediately if this connection is no longer impaired."""
         if not self._faults.rules(self._address):
             self._in.flush()
             self._out.flush()

@@ -148,9 +148,7 @@ def _cpu(injection: Injection) -> Undo:
 
 
 def _memory(injection: Injection) -> Undo:
-    """Start a process on the host that allocates as much memory as the setting `bytes`
-    specifies.
-    """
+    """Start a process that allocates the number of bytes given in the fault's `bytes` setting."""
     script = "import sys, time; held = b'x' * int(sys.argv[1]); time.sleep(1e6)"
     size = str(int(injection.settings["bytes"]))
     group = _beside([sys.executable, "-c", script, size], injection)
@@ -205,7 +203,7 @@ def _ray_head(injection: Injection) -> Undo:
 
 
 def _nothing() -> None:
-    """Do nothing. This is the undo function of faults that a detached process removes."""
+    """Do nothing. This serves as the undo callback if another process removes the fault."""
 
 
 def _beside(command: list[str], injection: Injection) -> ProcessGroup:

@@ -82,7 +82,10 @@ class Fabric:
                 end.lose(ConnectionResetError("reset"))
 
     def ended(self, process: Process, *, silently: bool) -> None:
-        """Reset a dead process's connections, unless its host has lost power."""
+        """Close the simulated connections of a process that has died.
+
+        The peers receive a reset, unless `silently` is set because the host has lost power.
+        """
         for end in [end for end in self.ends if end.process is process]:
             if not silently:
                 end.out.send(None)
@@ -114,7 +117,7 @@ class _Pipe:
         self.size_bytes = 0
 
     def hold(self, delay_s: float) -> None:
-        """Delay the data in flight."""
+        """Add `delay_s` to the delivery time of all data that is in flight."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -100,9 +100,10 @@ class Actions:
         return names
 
     def _randomness_for(self, fault: Fault) -> Randomness:
-        """Return the random generator that chooses a fault's targets.
+        """Return the random number generator to use for choosing a fault's targets.
 
-        Faults of the same group that start at the same time get identically seeded generators.
+        Faults that have the same `group` and start at the same time get identically seeded
+        generators, so that they make the same choices.
         """
         if not fault.group:
             return self._randomness

@@ -79,7 +79,9 @@ class Chart:
         return f"-{_time(self._seconds - at_s)}" if self._ends_now else _time(at_s)
 
     def _distinct(self, rows: Iterable[Row]) -> list[Row]:
-        """Thin out rows so that each column of the chart has at most one, keeping the first."""
+        """Keep only the first row at each horizontal position of the chart, so that none
+        overlap.
+        """
         columns: dict[int, Row] = {}
         for row in rows:
             columns.setdefault(int(self._x(row["atSeconds"]) * COLUMNS / 100), row)

@@ -104,8 +104,9 @@ class ComponentActions:
     def _observe_processes(
         self, names: Collection[str], before: Picture, *, silence: bool = False
     ) -> None:
-        """Observe whether the components exit and, if `silence` is true, whether they stop
-        responding.
+        """Start monitoring whether the named components exit, as evidence that the fault worked.
+
+        If `silence` is true, also monitor whether they stop responding to health probes.
         """
 
         async def observer() -> Mapping[str, Evidence]:
@@ -161,7 +162,10 @@ class ComponentActions:
         self._observe_processes(affected, before, silence=self._fault.action == "UnplugHost")
 
     async def _kill_ray_head(self) -> None:
-        """Kill Ray's head by trying one component on each host until the head's host is found."""
+        """Kill the Ray head process.
+
+        Its host is not known, so one component on each host is asked in turn to kill it.
+        """
         problems, picture = [], self._components.picture()
         for host in targets.by_machine(picture):
             try:

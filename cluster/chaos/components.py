@@ -49,10 +49,10 @@ class Components(Protocol):
     async def break_links(
         self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool
     ) -> list[str]:
-        """Impair the links between a component and `others`.
+        """Impair the network links between the component `name` and the components in `others`.
 
-        Returns the components that record the fault's effects. With `one_way`, only connections
-        that the component opens are affected.
+        Returns the names of the components from which the fault's effects can be collected. With
+        `one_way`, only the connections that `name` opens are affected.
         """
         ...
 

@@ -102,7 +102,7 @@ class ControlPlaneLoad:
         return self._load.calls
 
     def silent_s(self, begun_s: float) -> float:
-        """Return the time since the last response."""
+        """Return the seconds since any client of the load generator last received a response."""
         recent = [c.returned_s for c in self._load.calls[-500:] if c.outcome in ("ok", "refused")]
         return time.monotonic() - max(recent, default=begun_s)
 
@@ -117,7 +117,7 @@ class ControlPlaneLoad:
         seen.calls, seen.watched = [*self._load.calls, *self._members.calls], self._load.watched
 
     async def report_store(self, seen: Observations) -> None:
-        """Add the store's write history and any differences between members to `seen`.
+        """Copy the store's write history, and any data differences between members, into `seen`.
 
         Raises StoreError.
         """

@@ -77,7 +77,10 @@ class Occurrence:
 
     @property
     def unaffected(self) -> list[str]:
-        """The targets that should have shown an effect of the fault but did not."""
+        """The targets on which no effect of the fault has been observed.
+
+        For a fault that affects network traffic, an effect on any one target is sufficient.
+        """
         affected = {target for _, target, _ in self._seen}
         if self.fault.action in TRAFFIC:
             return [] if affected else self.targets

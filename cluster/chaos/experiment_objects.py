@@ -50,7 +50,7 @@ async def define(client: Client, definition: bytes) -> None:
 
 
 async def next_waiting(client: Client) -> Object | None:
-    """Return the oldest Experiment without a verdict for its current generation."""
+    """Return the oldest Experiment whose current spec has not been run to completion, or None."""
     waiting = [obj for obj in (await client.list(EXPERIMENTS))["items"] if _is_waiting(obj)]
     return min(waiting, key=lambda obj: str(obj["metadata"]["creationTimestamp"]), default=None)
 

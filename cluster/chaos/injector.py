@@ -29,7 +29,10 @@ class Injector:
         self._prefix = f"{occurrence.id}/"
 
     def injection(self, fault: str, target: str, more: Mapping[str, Any]) -> Injection:
-        """Build an injection request whose observed effects are attributed to `target`."""
+        """Build the request that injects this fault into a component.
+
+        The request's ID includes `target`, so that observed effects can be attributed to it.
+        """
         settings = {**self.fault.settings, **more}
         return Injection(fault, settings, self.fault.for_s, self._prefix + target, self.dry_run)
 
@@ -38,7 +41,7 @@ class Injector:
         self.poll(component)
 
     def poll(self, component: str) -> None:
-        """Register an observer that fetches this fault's effects from a component."""
+        """Register a component to be polled for the effects that this fault has had on it."""
 
         async def observer() -> Mapping[str, Evidence]:
             found = await self.components.inject(component, Injection(EVIDENCE, id=self._prefix))
@@ -52,7 +55,7 @@ class Injector:
         self._occurrence.observers.append(observer)
 
     def observed(self, target: str, evidence: Evidence) -> None:
-        """Record effects on `target` that are already known and need no polling."""
+        """Record effects of the fault on `target` that the caller has already observed."""
 
         async def observer() -> Mapping[str, Evidence]:
             return {target: evidence}

@@ -149,7 +149,10 @@ class Load:
     # ---- watchers
 
     async def watch(self) -> None:
-        """List once, and then keep watching, switching to another server for each new stream."""
+        """List the ConfigMaps once, and then watch them and record every event until cancelled.
+
+        Whenever a watch stream closes, it is resumed on another API server.
+        """
         watched = await self._begin()
         self.watched.append(watched)
         while True:
@@ -198,7 +201,7 @@ class Load:
 
 
 def _fill(call: Call, answer: Object) -> None:
-    """Copy the revision and content of a response into the call."""
+    """Record the resource version and the data of an API response in the `Call` history entry."""
     if call.verb == "list":
         call.revision = int(answer["metadata"]["resourceVersion"])
         items = [item["metadata"] for item in answer["items"]]

@@ -38,7 +38,9 @@ class Members:
             tasks.run("member", self._keep_asking(name, tasks), name)
 
     async def _keep_asking(self, name: str, tasks: Tasks) -> None:
-        """Query a member repeatedly, even while it is paused, to check that late responses are not
+        """Send queries to a store member at a fixed interval, without waiting for the responses.
+
+        Queries therefore also reach a paused member, which tests that its late responses are not
         stale.
         """
         async with self._store.member(self._places[name], ANSWER_S) as member:

@@ -45,7 +45,9 @@ class PodLives:
         self.slowest_s = max(self.slowest_s, now_s - since_s)
 
     def end(self, now_s: float) -> None:
-        """Record the time waited so far as the startup time of each pod that is still not ready."""
+        """Finish measuring. For pods that are not ready yet, the time so far counts as startup
+        time.
+        """
         for uid in [*self._waiting]:
             self._waited(uid, now_s)
 

@@ -21,7 +21,10 @@ PERIOD_S, REQUEST_S = 0.4, 5.0
 
 
 def request(folder: str) -> None:
-    """Ask the runs of a cluster to publish their progress for the next `REQUEST_S` seconds."""
+    """Ask running experiments to write progress reports for the next `REQUEST_S` seconds.
+
+    The request is made by touching a file in the cluster directory.
+    """
     Path(folder, REQUEST).touch()
 
 
@@ -67,8 +70,7 @@ class LoadTimeline:
 
 
 def observations(phase: str, seconds: float, **parts: object) -> Row:
-    """Build the progress report of a running experiment from `parts`, with defaults for the
-    rest.
+    """Build the progress report of a running experiment from the sections in `parts`.
 
     `seconds` is the length of the time axis in the report's charts.
     """

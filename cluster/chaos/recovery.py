@@ -20,7 +20,7 @@ class Recovery:
     _took_s: float | None = None
 
     def faults_end(self, at_s: float) -> None:
-        """Restart the measurement from `at_s`."""
+        """Set the time at which the last fault ends, from which the recovery time is measured."""
         self.faults_end_s, self._took_s = at_s, None
 
     def note(self, now_s: float, *, whole: bool) -> None:

@@ -35,9 +35,9 @@ class Run:
 
     @cached_property
     def about(self) -> Row:
-        """The run's metadata, which is known at its start.
+        """The metadata that was written to `run.json` when the experiment run started.
 
-        `id` labels the objects that the run creates.
+        Its `id` is the label value of the objects that the run creates.
         """
         found: Row = json.loads((self.directory / "run.json").read_bytes())
         return found

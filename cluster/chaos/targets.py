@@ -94,7 +94,7 @@ def fitting_pods(
 
 
 def told(hit: Sequence[str], problem: str) -> str:
-    """Format the list of targets that a fault affected, with the error if it missed any."""
+    """Format the targets that a fault affected, with the error if it missed any."""
     if not hit:
         return f"nothing: {problem}"
     return ", ".join(hit) + (f", but not all: {problem}" if problem else "")

@@ -61,7 +61,9 @@ class Observations:
     """The faults and objects that could not be removed."""
 
     def doubts(self) -> Iterable[str]:
-        """Yield the reasons why the observations are incomplete."""
+        """Yield the reasons why the run's data is incomplete, such as an interruption or a
+        crash.
+        """
         if self.interrupted:
             yield "the run was stopped before its end"
         for kind in self.crashed:
@@ -154,7 +156,10 @@ def objective(name: str, measured: float | None, limit: float, unit: str = "s") 
 def _objectives(
     experiment: Experiment, seen: Observations, figures: Row
 ) -> Iterable[tuple[Row, str]]:
-    """Yield the result entry for each objective, with the message to report if it is missed."""
+    """Compare each of the experiment's objectives, such as the longest outage, with its limit.
+
+    Yields the entry for the result, and the message to report if the objective is missed.
+    """
     calls = [call for call in seen.calls if not call.server]
     has_responses = any(call.outcome == "ok" for call in calls)
     for name, measured_s, limit_s in (

@@ -101,14 +101,16 @@ class WorkloadChecks:
         return self._judged is None or key.split("/")[-2] in self._judged
 
     def unready(self, uids: Collection[str]) -> Iterator[str]:
-        """Describe each of these pods that has no controller and is no longer ready."""
+        """Yield a message for each of these pods that has no controller and is no longer ready."""
         for uid in sorted(self._ownerless.keys() & uids):
             pod = self._history.alive(uid)
             if pod and not is_ready(pod) and pod["status"].get("phase") != "Succeeded":
                 yield f"{_key(pod)}: is no longer ready"
 
     def lost(self, uids: Collection[str]) -> Iterator[str]:
-        """Describe each of these pods that has no controller, was deleted and was not recreated."""
+        """Yield a message for each of these pods that has no controller and was deleted
+        permanently.
+        """
         for uid in sorted(self._ownerless.keys() & uids):
             if (key := _key(self._ownerless[uid])) not in self._history.objects:
                 yield f"{key}: was deleted, and has no controller that would replace it"

@@ -151,7 +151,7 @@ class LeaderElector:
 
     @property
     def _long_enough_s(self) -> float:
-        """The lease duration that the current load on this host requires."""
+        """The lease duration to request, which is extended if recent renewals were slow."""
         wanted_s = min(self.longest_lease_s, self.renewals_in_lease * self._slowest_s)
         return max(self._lease_s, wanted_s)
 
@@ -198,7 +198,7 @@ class LeaderElector:
             self._observed = None
 
     def _goes_on(self, term: Term) -> bool:
-        """Whether the last observed Lease still belongs to `term`."""
+        """Whether the most recently observed Lease shows that this leadership term continues."""
         return self._observed is not None and term.is_of(self._observed)
 
     def _held_by_other(self) -> bool:

@@ -32,7 +32,7 @@ class Term:
         self.header = "" if fence is None else str(fence)
 
     def is_of(self, lease: Mapping[str, Any]) -> bool:
-        """Whether this Lease belongs to the term."""
+        """Whether the Lease is still held under this leadership term."""
         return self._fence is not None and Fence.of(lease) == self._fence
 
     @property

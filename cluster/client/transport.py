@@ -248,7 +248,10 @@ class Transport:
     # ---- servers that have gone silent
 
     def _suspect(self, endpoint: _Endpoint) -> None:
-        """Probe a server that may be frozen, because its watches would otherwise hang."""
+        """Start a health probe of an API server that may be frozen.
+
+        Without the probe, watches on a frozen server would hang instead of failing over.
+        """
         if endpoint.probing is None and len(self._endpoints) > 1 and not self._closed:
             endpoint.probing = self._tasks.run("server probe", self._probe(endpoint))
 

@@ -33,10 +33,10 @@ def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> Acto
 
 
 def fleet(cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority) -> ActorSpec:
-    """Build the spec of the first fleet of simulated nodes, on the host of an API server.
+    """Build the spec of the first fleet, the actor that runs simulated nodes.
 
-    `picture` is the actors' state from `actors.discovery`. Raises ValueError if no API server has
-    an address yet.
+    It is placed on the host of an API server. `picture` is the actors' state from
+    `actors.discovery`. Raises ValueError if no API server has an address yet.
     """
     builder = _builder(cluster, picture, authority)
     first = builder.layout.api_servers[0]
@@ -109,7 +109,7 @@ class Growth:
         return cls(spec, tuple(Instance(**each) for each in servers))
 
     def usual_ports(self, index: int, machine: Machine) -> dict[str, int]:
-        """Return the default ports of a node on this host. See `layout.usual_ports`."""
+        """Return the default ports that a new node with this index would use on the given host."""
         placed = Instance(f"node-{index}", machine, machine.address)
         return usual_ports(Layout((), (), (), (), (placed,), ()))[machine.address]
 

@@ -170,7 +170,7 @@ class ClusterSpec:
 
     @property
     def groups(self) -> int:
-        """The number of controller manager groups, including the default group."""
+        """The number of controller groups, each of which has its own controller managers."""
         return 1 + len(self.controller_groups)
 
     @property
@@ -232,9 +232,11 @@ class ClusterSpec:
 
     @property
     def doorway(self) -> str:
-        """The address prefix through which the host reaches a rootless cluster's load balancers.
+        """The loopback prefix, such as "127.2.", of a rootless cluster's load balancers on the
+        host.
 
-        The last two octets of each address are the same as inside the cluster's namespaces.
+        A load balancer's address on the host is this prefix followed by the last two octets of its
+        address inside the cluster. The prefix is empty if the cluster is not rootless.
         """
         return f"127.{self.network + 1}." if self.in_namespaces else ""
 

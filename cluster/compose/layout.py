@@ -154,7 +154,10 @@ def _endpoint(cluster: ClusterSpec) -> str:
 def _machines(
     cluster: ClusterSpec, kind: str, count: int, machines: Sequence[Machine]
 ) -> list[Machine]:
-    """Return a host for each instance. Stateless instances are moved off unavailable hosts."""
+    """Choose a host for each of `count` actors of one kind.
+
+    Store members stay with their hosts. Other actors avoid hosts that are unavailable.
+    """
     found = spread(count, machines)
     if kind in KINDS:
         pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
@@ -190,7 +193,7 @@ def _at(one: Instance) -> str:
 
 
 def usual_ports(placed: Layout) -> dict[str, dict[str, int]]:
-    """Return the default ports of the instances that use their host's address.
+    """Return the default ports of the actors that listen on their host's IP address.
 
     The result is keyed by that address and then by `NAME@ADDRESS:PORT`.
     """
@@ -231,8 +234,11 @@ def own_port(placed: Sequence[Instance], one: Instance, port: int) -> int:
 
 
 def _port(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Like `own_port`, but allow ports in Ray's worker range, because the user may have chosen
-    them.
+    """Return the port that an actor listens on in place of `port`, even if Ray's workers may use
+    it.
+
+    Unlike `own_port`, this does not avoid Ray's port range, because the user may have chosen the
+    port.
     """
     return one.ports.get(str(port)) or _apart(placed, one, port)
 
@@ -243,7 +249,7 @@ def _is_own_ray(machine: Machine) -> bool:
 
 
 def _apart(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Offset the port by ten for each earlier instance that shares the same address."""
+    """Add 10 to the port for each earlier actor with the same IP address, to avoid conflicts."""
     sharing = [other.name for other in placed if other.address == one.address]
     return port + 10 * sharing.index(one.name)
 

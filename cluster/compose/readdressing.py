@@ -110,7 +110,9 @@ class Readdressing:
         return changes
 
     def _unregistered(self, old: Object, position: int) -> Object:
-        """Return the Node as its kubelet would create it, with the old labels and taints."""
+        """Replace a Node from the backup with a newly registered one, keeping its labels and
+        taints.
+        """
         placed, cluster = self.layout.nodes[position], self.cluster
         index = cluster.node_indices[position]
         external_ip = placed.address if cluster.has_external_cloud else ""

@@ -21,10 +21,10 @@ TIMEOUT_S = 3.0
 
 
 async def exchange(folder: str, own: Term) -> Term:
-    """Publish the term `own` if it is the highest, and return the highest term found.
+    """Write this supervisor's term (generation number) to the store if it is the highest.
 
-    This also works if the store has no quorum or is not running, because the supervisor must be
-    able to start the store.
+    Returns the highest term found. This also works if the store has no quorum or is not running,
+    because the supervisor must be able to start the store.
     """
     cluster = replica.read_term(folder)[1]
     key = (PREFIX + cluster).encode()
@@ -42,7 +42,9 @@ async def exchange(folder: str, own: Term) -> Term:
 
 
 async def _publish(client: StoreClient, key: bytes, term: Term, revision: int) -> None:
-    """Write the term unless the key has changed since `revision`."""
+    """Write the supervisor's term to `key` in the store, unless the key changed after
+    `revision`.
+    """
     await client.start(system_seams())
     try:
         with contextlib.suppress(StoreError):  # The next exchange tries again.
@@ -53,7 +55,10 @@ async def _publish(client: StoreClient, key: bytes, term: Term, revision: int) -
 
 
 async def _read(member: MemberClient, key: bytes) -> tuple[Term, int] | None:
-    """Return one member's term with its revision, or None if the member does not respond."""
+    """Read the supervisor's term and its revision from one store member.
+
+    Returns None if the member does not respond.
+    """
     async with member:
         try:
             found = (await member.execute(Range(key))).kvs

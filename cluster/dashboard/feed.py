@@ -85,9 +85,9 @@ class Producer:
 
 
 def apply(state: State, parts: Row, directory: Path) -> None:
-    """Apply one line of the feed to `state`.
+    """Update the dashboard's state with one message from the supervisor's host.
 
-    Credential files are written to the private `directory`.
+    Credential files in the message are written to the private `directory`.
     """
     for name, text in parts.get("access", {}).items():
         (directory / name).parent.mkdir(exist_ok=True)
@@ -107,7 +107,9 @@ def apply(state: State, parts: Row, directory: Path) -> None:
 
 
 async def follow(state: State, commands: Commands, directory: Path) -> None:
-    """Run the feed until cancelled, and start it again when it fails."""
+    """Run `raykube dashboard-feed` and apply its output until cancelled, restarting it on
+    failure.
+    """
     while True:
         try:
             await follow_once(state, commands, directory)
@@ -119,7 +121,10 @@ async def follow(state: State, commands: Commands, directory: Path) -> None:
 
 
 async def follow_once(state: State, commands: Commands, directory: Path, *more: str) -> None:
-    """Run the feed command once, and apply its output. Raises CommandFailed or TimeoutError."""
+    """Run `raykube dashboard-feed` once, and apply its output to the dashboard's state.
+
+    Raises CommandFailed or TimeoutError.
+    """
     lines = cast(AsyncGenerator[bytes, Any], commands.lines(COMMAND, *more))
     async with contextlib.aclosing(lines), asyncio.timeout(SILENCE_S) as silence:
         async for line in lines:

@@ -96,8 +96,10 @@ class Probe:
         self._outages.update({("", ""): problem} if problem else {}, now_s)
 
     def as_check(self, start_s: float) -> Row:
-        """Return the probe's history since `start_s`, in the format of an experiment's check
-        result.
+        """Return the probe's outages and latencies since `start_s`.
+
+        The format is that of a health check in an experiment's result, so the same chart can show
+        it.
         """
         outages = (span for _, _, span in self._outages.all if span.end_s > start_s)
         return {

@@ -22,7 +22,10 @@ class _CachedReply:
     turned_bytes: int = 0
 
     def next(self) -> bytes:
-        """Return the reply with its addresses rotated, because clients use the first one."""
+        """Return the encoded DNS reply with its A records rotated by one position.
+
+        This spreads the load, because most clients use the first address.
+        """
         if self.start == self.end:
             return self.answer
         self.turned_bytes = (self.turned_bytes + _ADDRESS_BYTES) % (self.end - self.start)

@@ -61,7 +61,10 @@ async def start(
 
 
 async def _drop_lease(client: Client, name: str) -> None:
-    """Delete the leader Lease of a killed process, which would otherwise last for an hour."""
+    """Delete a leader election Lease that a killed process may have left behind.
+
+    Otherwise the new process would wait up to an hour for the Lease to expire.
+    """
     try:
         await client.delete("leases", name, "kube-system")
     except ApiError as error:

@@ -57,8 +57,9 @@ class Attempt:
         }
 
     def without(self, error: str) -> Attempt | None:
-        """Return a copy without the sockets that an HAProxy error names, or None if it names
-        none.
+        """Return a copy of this configuration without the addresses that HAProxy failed to bind.
+
+        The addresses are taken from the `error` message. Returns None if it mentions none of them.
         """
         taken = {each for found in self.sockets.values() for each in found if f"[{each}]" in error}
         if not taken:

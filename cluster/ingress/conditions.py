@@ -33,7 +33,10 @@ def of(match: Match) -> Iterator[str]:
 
 
 def _host(match: Match) -> Iterator[str]:
-    """Yield the condition for the host. A wildcard matches one label, or several with `deep`."""
+    """Yield the HAProxy condition that matches the request's host name.
+
+    A wildcard matches exactly one DNS label, or several if `match.deep` is set.
+    """
     host = match.host.lower()
     if host.startswith("*.") and match.deep:
         yield f"var(txn.host) -m end -- {word(host[1:])}"

@@ -56,7 +56,7 @@ class Options:
 
 
 def own(ingress: Object) -> dict[str, str]:
-    """Return the annotations of ingress-nginx, without their prefix."""
+    """Return an Ingress's ingress-nginx annotations, with the prefix removed from their keys."""
     annotations = ingress["metadata"].get("annotations") or {}
     prefixed = (key for key in annotations if key.startswith(PREFIX))
     return {key.removeprefix(PREFIX): (annotations[key] or "").strip() for key in prefixed}

@@ -94,7 +94,7 @@ def list_name(auth: BasicAuth) -> str:
 
 
 def list_lines(auth: BasicAuth) -> Iterator[str]:
-    """Yield the lines of a `userlist` section, for the hashes that crypt(3) supports."""
+    """Yield an HAProxy `userlist` line for each user whose password hash crypt(3) supports."""
     for name, hashed in auth.users:
         if not hashed.startswith((_APR1, _SHA1)):
             yield f"user {word(name)} password {word(hashed)}"

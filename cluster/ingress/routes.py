@@ -203,9 +203,9 @@ _CLOSED = Backend(actions=(Reply(503, "This route is not served. See the events 
 
 
 def closed(route: Route) -> Route:
-    """Return a replacement route that responds with 503 to all of this route's requests.
+    """Return a route that responds with 503 to every request that `route` matches.
 
-    The replacement may match additional requests.
+    A regular expression is reduced to its literal prefix, so the result may match more requests.
     """
     pattern = route.match.pattern and patterns.literal_prefix(route.match.pattern)
     return replace(route, match=replace(route.match, pattern=pattern), backends=((1, _CLOSED),))

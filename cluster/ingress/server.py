@@ -218,7 +218,7 @@ class IngressProxy:
     async def _load(
         self, wanted: object, attempt: Attempt, places: Mapping[ServicePort, Places]
     ) -> None:
-        """Load a configuration, leaving out any parts that HAProxy identifies as invalid."""
+        """Load a configuration into HAProxy, retrying without the parts that HAProxy rejects."""
         self._refusal = ""
         while True:
             try:
@@ -275,7 +275,7 @@ class IngressProxy:
                     await self._write(wanted, known)
 
     async def _write(self, wanted: Object, known: Collection[str]) -> None:
-        """Apply an EndpointSlice if it has changed or is missing from `known`."""
+        """Write this node's EndpointSlice to the API, unless it exists and is unchanged."""
         assert self._client is not None
         name = wanted["metadata"]["name"]
         if wanted == self._registered.get(name) and name in known:

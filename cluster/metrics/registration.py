@@ -121,7 +121,10 @@ class Registration:
         return True
 
     async def _is_changed(self, resource: str, obj: Object) -> bool:
-        """Server-side apply an object, and return True if that conflicts with another manager."""
+        """Server-side apply an object, and return whether that failed with a field conflict.
+
+        A conflict means that another client has changed the object.
+        """
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
         try:
             await self._client.patch(resources.find(resource), name, obj, namespace, kind="apply")

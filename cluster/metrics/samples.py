@@ -105,7 +105,11 @@ class Samples:
         self._before: dict[str, NodeSamples] = {}
 
     def put(self, node: str, found: NodeSamples) -> None:
-        """Store the result of a scrape, unless it repeats a sample that the kubelet had cached."""
+        """Store the samples scraped from a node, unless they are too close in time to the last
+        ones.
+
+        That happens if the kubelet responds with a cached measurement.
+        """
         last = self._last.get(node)
         if last is not None and last.node and found.node:
             if found.node.at_s - last.node.at_s < MIN_WINDOW_S:

@@ -38,7 +38,10 @@ def first(name: str) -> str:
 
 
 def changes(old: Objects, new: Objects, hooks: Collection[Hook]) -> str:
-    """Return the iptables-restore input for a change. It fails if one of the `hooks` is missing."""
+    """Return the iptables-restore input that changes the rules from `old` to `new`.
+
+    Applying it fails if any of the jumps in `hooks` has been removed from a built-in chain.
+    """
     return _text(old, new, {hook: _check(hook) for hook in hooks})
 
 

@@ -1,4 +1,4 @@
-"""Injects the disturbance that a plan describes while the scenario runs."""
+"""Injects the faults of an operator test, such as a crash or missed events, during a run."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from cluster.operator_tests.record import Record
 
 
 class Run(Protocol):
-    """The operations that a disturbance needs from its run."""
+    """The interface through which a fault controls the operator and the API server in a test
+    run.
+    """
 
     record: Record
 
@@ -42,7 +44,10 @@ class Run(Protocol):
 
 
 class Disturbance:
-    """The base class of disturbances, which does nothing. Steps are numbered from 1."""
+    """The base class of the faults in an operator test. On its own, it injects nothing.
+
+    The steps of the test scenario are numbered from 1.
+    """
 
     doubt = ""
     """Why the disturbance is not known to have taken effect. Only an observation clears it."""
@@ -57,10 +62,14 @@ class Disturbance:
     def after(self, step: int) -> None: ...
 
     def tick(self) -> None:
-        """Advance the disturbance. Called repeatedly while the run waits."""
+        """Perform any fault action that is due. The test run calls this repeatedly while it
+        waits.
+        """
 
     def leaves_out(self, step: int) -> bool:
-        """Return whether to skip this wait step."""
+        """Return whether the scenario's `wait` step with this number must be skipped for this
+        fault.
+        """
         return False
 
 

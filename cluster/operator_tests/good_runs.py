@@ -45,7 +45,9 @@ class GoodRuns:
 
     @property
     def unsteady(self) -> list[str]:
-        """The fields that differed between undisturbed runs and are therefore not compared."""
+        """The object fields that differ even between fault-free runs, and are therefore not
+        compared.
+        """
         return sorted(f"{place} {path}".rstrip() for place, path in self._expected.unsteady)
 
     def ended_as(self, state: State) -> bool:

@@ -47,7 +47,7 @@ class Report:
 
     @property
     def reasons(self) -> list[str]:
-        """Return the reason why no plan was tried, or an empty list if some were."""
+        """Return a list with the reason why no fault was tested, or an empty list if any was."""
         return [] if self.results else [self.problem or NO_PLANS]
 
     @property

@@ -105,7 +105,10 @@ class KernelProxy:
         return frontend.host in self._own or needs_socket(frontend, rule)
 
     async def _program(self, wanted: Rules, among: Collection[Frontend]) -> Rejected:
-        """Update the kernel. `among` holds all frontends whose rules may have changed."""
+        """Write the changed forwarding rules to the kernel.
+
+        `wanted` holds all desired rules, but only the frontends in `among` are checked for changes.
+        """
         changed = [f for f in among if self._in_force.get(f) is not wanted.get(f)]
         old = {f: self._in_force[f] for f in changed if f in self._in_force}
         new = {f: wanted[f] for f in changed if f in wanted}
@@ -134,9 +137,10 @@ def needs_socket(frontend: Frontend, rule: Rule) -> bool:
 def answering_udp(
     old: Mapping[Frontend, Rule], new: Mapping[Frontend, Rule]
 ) -> dict[tuple[str, int], set[Backend]]:
-    """Return the valid backends of each changed UDP frontend, across all nodes of the host.
+    """Return the backends that remain valid for each UDP Service address whose rule has changed.
 
-    Conntrack entries for other backends must be deleted, or active clients would keep using them.
+    The result covers all nodes on the host. Conntrack entries for any other backend must be
+    deleted, or active clients would keep using it.
     """
     found = {(f.host, f.port): set[Backend]() for f in old if f.protocol == "UDP"}
     for frontend, rule in new.items():

@@ -290,10 +290,10 @@ def balancer_addresses(service: Object, family: str) -> Iterator[str]:
 
 
 def _sources(spec: Object, node_ip: str, address: str) -> tuple[str, ...]:
-    """Return the allowed sources of a load balancer address.
+    """Return the client CIDRs that may use a load balancer address (`loadBalancerSourceRanges`).
 
-    If the node is allowed, so is the address itself, because the node's connections originate from
-    it.
+    If the ranges include the node, the load balancer address is added too, because connections from
+    the node have that source address.
     """
     given = [each.strip() for each in spec.get("loadBalancerSourceRanges") or ()]
     same = ip_families.among(given, ip_families.of(address))
@@ -384,7 +384,9 @@ class OwnedRules:
             self._of.pop(owner, None)
 
     def all(self) -> tuple[dict[Frontend, Rule], list[tuple[Frontend, Rule]]]:
-        """Return the rules that apply, and the rules that lose their frontend to another owner."""
+        """Return the forwarding rules in effect, and the rules overridden because of an address
+        conflict.
+        """
         return merge(self._of.values())
 
 

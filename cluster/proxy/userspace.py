@@ -28,10 +28,10 @@ class _Open:
     steer: Callable[[bool], None]
 
     def follow(self, rule: Rule) -> None:
-        """Update the frontend's rule.
+        """Switch this listener to a new forwarding rule.
 
-        With session affinity, the kernel steers all clients to one of the proxies that share the
-        socket.
+        If the rule has session affinity, the kernel is configured to send all clients to just one
+        of the proxies that share the address.
         """
         if rule.is_sticky != self.balancer.rule.is_sticky:
             self.steer(rule.is_sticky)

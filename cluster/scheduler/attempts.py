@@ -163,7 +163,10 @@ class Attempts:
             await self._preempt(pod, nomination)
 
     async def _preempt(self, pod: PodInfo, nomination: Nomination) -> None:
-        """Evict the victims, and clear the node's nominations of lower-priority pods."""
+        """Evict the pods chosen for preemption, to make room for `pod` on its nominated node.
+
+        Pods with a lower priority that were nominated for the same node lose their nomination.
+        """
         handle, node = self._handles[pod.scheduler_name], nomination.node
         nominations = self._state.nominations
         for other in [*nominations.on(node)]:

@@ -84,9 +84,9 @@ class ClusterState:
             self._pending(old, new)
 
     def _gone(self, before: Object, now: Object | None) -> None:
-        """Remove a deleted or finished pod.
+        """Remove a deleted or finished pod from the scheduler's cache and queue.
 
-        A binding in progress detects the removal separately.
+        If the pod is being bound, the binding cycle detects the removal on its own.
         """
         uid = before["metadata"]["uid"]
         self.queue.remove(meta.key(before))
@@ -152,7 +152,10 @@ class ClusterState:
             self.on_pod("update", None, found)
 
     def forget(self, pod: PodInfo) -> bool:
-        """Remove an assumed pod from its node. Return False if the pod is no longer assumed."""
+        """Undo the tentative placement of a pod whose binding has not been confirmed.
+
+        Returns False, and does nothing, if the pod has no such placement.
+        """
         if self.assumed.pop(pod.uid, None) is None:
             return False
         self.columns.remove_pod(pod.uid)

@@ -114,9 +114,7 @@ def _end(
 
 
 def _shrunk(report: Report, kind: type[World], bug: str) -> Report:
-    """Reduce the faults of a failed simulation to a minimal subset, and return that run's
-    report.
-    """
+    """Find a minimal subset of a failed run's faults that still fails, and return its report."""
 
     def run(numbers: Sequence[int]) -> Report:
         return run_with(bug, report.seed, kind, AtRandom(numbers))
@@ -166,9 +164,7 @@ def run_with(
 
 
 def find(seeds: int, bug: str) -> Report | None:
-    """Simulate each seed with a deliberate bug, and return the report of the first run that
-    fails.
-    """
+    """Run each seed with a deliberate bug, and return the first failing run's report."""
     reports = (run_with(bug, seed) for seed in range(1, seeds + 1))
     return next((report for report in reports if report.violations), None)
 

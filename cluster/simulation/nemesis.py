@@ -144,7 +144,9 @@ class Nemesis:
         world.fabric.heal()
 
     async def _answers_lost(self, server: str, lasts_s: float) -> None:
-        """Drop a server's responses to the managers while still delivering their requests."""
+        """Block traffic from an API server to the controller managers, but not in the other
+        direction.
+        """
         ways = {(server, manager) for manager in self._world.managers}
         self._world.fabric.cut |= ways
         await asyncio.sleep(lasts_s)

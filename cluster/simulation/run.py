@@ -83,8 +83,9 @@ def deterministic(
 
 
 def _numbered() -> Any:
-    """Return a task factory that hashes tasks by number, to make cancellation order
-    deterministic.
+    """Return an asyncio task factory whose tasks use their creation number as their hash.
+
+    Sets of tasks then iterate, and are cancelled, in the same order in every run.
     """
 
     class Task(asyncio.Task[Any]):

@@ -48,7 +48,8 @@ class FenceCopies:
         self._aux, self._main = aux, main
 
     async def revoke(self, key: bytes) -> Compare:
-        """Delete the copy of a fencing key from the main store.
+        """Delete the main store's copy of a leader's fencing key, so that the leader cannot
+        write.
 
         Returns the comparison to add to the transaction that ends the leadership term.
         """
@@ -57,7 +58,10 @@ class FenceCopies:
         return Compare(key, "mod", "=", found.kvs[0].mod_revision if found.kvs else 0)
 
     async def create(self, key: bytes) -> bool:
-        """Try to copy a fencing key to the main store. Returns False if its term has ended."""
+        """Copy a leader's fencing key from the auxiliary store to the main store.
+
+        Returns False if the key no longer exists, which means that the leadership term has ended.
+        """
         revoked = await self._main.range(_REVOKED)
         exists = Compare(key, "create", ">", 0)
         if not (await self._aux.txn([exists], [Put(key, b"", ignore_value=True)])).succeeded:

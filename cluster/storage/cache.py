@@ -190,7 +190,11 @@ class ResourceCache:
         return int(entries.bisect_right(prefix + LAST) - start)
 
     def entries_at(self, revision: int, prefix: str, after: str = "") -> Iterator[Entry]:
-        """Like `entries`, as of a revision that is not older than `floor`."""
+        """Iterate over the entries with a key prefix as they were at `revision`, starting after
+        `after`.
+
+        The revision must be within the cache's retained history (see `floor`).
+        """
         current = self.entries(prefix, after)
         if not (earlier := self._earlier(revision, prefix, after)):
             return current
@@ -199,13 +203,21 @@ class ResourceCache:
         return heapq.merge(unchanged, restored, key=attrgetter("key"))
 
     def count_at(self, revision: int, prefix: str, after: str = "") -> int:
-        """Like `count`, as of a revision that is not older than `floor`."""
+        """Count the entries with a key prefix that existed at `revision`, starting after
+        `after`.
+
+        The revision must be within the cache's retained history (see `floor`).
+        """
         earlier = self._earlier(revision, prefix, after).items()
         missing = sum((entry is not None) - (key in self._entries) for key, entry in earlier)
         return self.count(prefix, after) + missing
 
     def _earlier(self, revision: int, prefix: str, after: str) -> dict[str, Entry | None]:
-        """Return the entry at `revision` of each key that has changed since, or None if absent."""
+        """Return the entries, as they were at `revision`, of the keys that have changed since
+        then.
+
+        A key that did not exist at that revision maps to None.
+        """
         found = {}
         for change in reversed(self._window):
             if change.revision <= revision:

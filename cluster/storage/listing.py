@@ -90,7 +90,9 @@ class Lister:
         return await self._from_cache(asked, "", self._feed.revision)
 
     async def _newest(self, asked: ListOptions, after: str) -> Page:
-        """List the newest state. As upstream, read from the store if the cache lags."""
+        """Serve a consistent list from the watch cache, or from the store if the cache lags
+        behind.
+        """
         try:
             revision = await self._feed.fresh_below(asked.selection.prefix)
         except status.ResourceVersionTooLarge:

@@ -163,7 +163,10 @@ class Quotas:
     async def _count(
         self, write: _Write, stored: bytes, revision: int, cache: ResourceCache
     ) -> bytes | None:
-        """Return the encoded quota with its updated usage, or None if the usage is unchanged."""
+        """Add a write's resource usage to a ResourceQuota, and return the encoded result.
+
+        Returns None if the usage is unchanged.
+        """
         found, hard, used = await offload.compute(_decoded, stored)
         if write.beside is None:
             delta = await offload.compute(_limited_delta, write, found, hard)

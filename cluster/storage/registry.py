@@ -496,7 +496,11 @@ class Registry:
         dry_run: bool,
         more: Charge,
     ) -> Written | Stored:
-        """Write the object. Returns the version in the store if the update must be retried."""
+        """Make one attempt to write an updated object to the store.
+
+        If the attempt must be retried, the object's current stored version is returned instead of
+        the result.
+        """
         new, old, finished = changed
         name, namespace = old["metadata"]["name"], old["metadata"].get("namespace", "")
         key = self.key(namespace, name).encode()

@@ -69,7 +69,9 @@ class Population:
                 group.create_task(some())
 
     async def unready(self) -> int:
-        """Return the number of workloads whose pods are not all Ready."""
+        """Return how many of these objects are workloads, such as Deployments, that are not
+        ready.
+        """
         test = readiness.TESTS.get(self._resource.group_kind)
         if not test or self._resource.kind in ("Pod", "Job", "PersistentVolumeClaim"):
             return 0

@@ -54,8 +54,10 @@ class Progress:
     problems: dict[str, str] = field(default_factory=dict)
 
     def update(self, actors: Mapping[str, Any]) -> int:
-        """Return the bytes received since the last update, and record generators that are not
-        running.
+        """Return how many bytes of watch events the load generators received since the last
+        call.
+
+        A load generator that is not running or has restarted is recorded in `problems`.
         """
         new_bytes = 0
         for name, before in self.received_bytes.items():

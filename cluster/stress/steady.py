@@ -95,7 +95,9 @@ class SteadyLoad:
             await asyncio.sleep(self._plan.duration_s)
 
     async def _settle(self) -> int:
-        """Wait as long as pods keep becoming Ready, and return the number of unready objects."""
+        """Wait until all objects are ready or no more pods start, and return the number still
+        unready.
+        """
         started, progress_s = 0, time.monotonic()
         while True:
             left = self.tracker.pending + sum([await each.unready() for each in self._populations])

@@ -44,7 +44,10 @@ class Findings:
 
 
 def latencies(calls: Sequence[Call], verb: str, limit_s: float, ended_s: float) -> list[float]:
-    """Return the latencies of successful requests, and of all requests that are overdue."""
+    """Return the latencies of the requests with this verb.
+
+    A request that failed or did not finish is included only if it took longer than `limit_s`.
+    """
     took = ((c, min(c.returned_s, ended_s) - c.invoked_s) for c in calls if c.verb == verb)
     return [took_s for call, took_s in took if call.outcome == "ok" or took_s > limit_s]
 

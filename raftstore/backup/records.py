@@ -42,7 +42,9 @@ class InvalidBackup(Exception):
 
 
 def key_items(records: Sequence[KeyValue]) -> Iterator[Item]:
-    """Yield the bucket items of one revision. A record's position is its sub-revision."""
+    """Convert one revision's records to (key, value) pairs of the `key` bucket in etcd's
+    database.
+    """
     for sub, kv in enumerate(records):
         key = _REVISION.pack(kv.mod_revision, b"_", sub)
         if kv.version:
@@ -65,7 +67,10 @@ def _key_value(kv: KeyValue) -> bytes:
 
 
 def buckets(head: Sequence[Any]) -> dict[bytes, list[Item]]:
-    """Return the sorted items of every bucket except `key`."""
+    """Convert the store's leases, users, roles and other metadata to etcd's database buckets.
+
+    The result has the sorted items of every bucket except `key`, which holds the actual data.
+    """
     _, compacted, (_, leases), _, auth, alarms = head
     enabled, revision, _, users, roles = auth
     found = {

@@ -133,7 +133,7 @@ def _edited(backup: Backup, edit: Edit) -> list[KeyValue]:
 def _state(
     backup: Backup, bump_revision: int, edit: Edit | None
 ) -> tuple[list[Any], Iterable[Any]]:
-    """Convert a backup to a snapshot's head and chunks, in the format of `ReplicatedState.cut`."""
+    """Convert a backup to a Raft snapshot: its metadata, and its records in chunks."""
     finished, scheduled = backup.compacted
     head = list(backup.head)
     records: Iterable[list[KeyValue]] = backup.records()

@@ -57,7 +57,9 @@ class Outflow:
         stream.drained()
 
     def next_turn(self) -> None:
-        """Continue sending after the socket has accepted the previous data."""
+        """Renew the byte budget, and send more of the streams' data now that the socket has
+        room.
+        """
         self._room = TURN_BYTES
         self._go_on()
 

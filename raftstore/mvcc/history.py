@@ -37,7 +37,7 @@ class History:
         )
 
     def forget(self, records: Sequence[KeyValue]) -> None:
-        """Remove records, rebuilding each affected revision only once."""
+        """Remove these key versions from the revision history."""
         self.size_bytes -= sum(map(record_size_bytes, records))
         forgotten = set(map(id, records))
         for revision in {record.mod_revision for record in records}:

@@ -251,7 +251,10 @@ class Machine:
         return Transaction(self.store).run(txn.plan(self.store, request, ()))
 
     def dump(self) -> list[Any]:
-        """Return the head of a snapshot, which is the state without its records."""
+        """Return the state other than the key-value records, for inclusion in a snapshot.
+
+        It consists of the revision numbers, leases, sessions, users and alarms.
+        """
         store = self.store
         parts = self.leases, self.sessions, self.auth
         dumped = [part.dump() for part in parts]

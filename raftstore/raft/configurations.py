@@ -46,7 +46,11 @@ class Configurations:
         return True
 
     def truncated(self, index: int) -> bool:
-        """Record a truncation from `index` on, and return whether the configuration reverted."""
+        """Forget the membership configurations at or after `index`, because the log was
+        truncated.
+
+        Returns whether the current configuration has changed as a result.
+        """
         kept = [known for known in self._known if known[0] < index] or self._known[:1]
         changed = len(kept) < len(self._known)
         self._known = kept

@@ -71,7 +71,10 @@ def _check_uncommitted(index: int, commit_index: int) -> None:
 
 
 def before_conflicting_term(log: Log, commit_index: int, index: int) -> int:
-    """Return the index just before the first entry of the conflicting term (end of section 5.3)."""
+    """Return the last log index before the term of the conflicting entry at `index`.
+
+    The leader can then skip that whole term when it retries (end of section 5.3 of the Raft paper).
+    """
     conflicting = log.term_at(index)
     while index > max(commit_index, log.first_index) and log.term_at(index) == conflicting:
         index -= 1

@@ -435,13 +435,15 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return True
 
     def may_truncate(self) -> bool:
-        """Decide whether the current AppendEntries request may truncate the log after its previous
-        entry.
+        """Return whether the current AppendEntries request may delete the entries after its
+        prevLogIndex.
         """
         return True
 
     def retry_after(self, previous: int, proposed: int) -> int:
-        """Choose the index after which the leader retries a rejected append."""
+        """Return the prevLogIndex with which the leader should retry a rejected AppendEntries
+        request.
+        """
         return proposed
 
     def limit_commit(self, before: int, proposed: int) -> int:

@@ -419,8 +419,10 @@ class RaftNode:
         return Configuration.unpack(packed)
 
     def _join(self, position: Position) -> None:
-        """Align the log with the snapshot. Raises CorruptLog if entries between them are
-        missing.
+        """Make the write-ahead log continue from the snapshot at `position`, resetting it if
+        necessary.
+
+        Raises CorruptLog if entries are missing between the snapshot and the start of the log.
         """
         wal = self.wal
         first = wal.first_index if wal.entries else position.index

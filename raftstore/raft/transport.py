@@ -214,7 +214,11 @@ class PeerTransport:
         self._retarget()
 
     def _retarget(self) -> None:
-        """Dial the members, and also peers that have connected but are not yet known as members."""
+        """Update the set of peers to connect to.
+
+        It consists of the other members, and of peers that have connected to this member but are
+        not in its membership configuration yet.
+        """
         strangers = {
             peer: told.peer_addresses
             for peer, told in self.known.items()

@@ -68,9 +68,7 @@ def run_with(bug: str, members: int, seed: int, removed: Sequence[str] = ()) -> 
 
 
 def find(seeds: int, members: int, bug: str) -> Report | None:
-    """Simulate each seed with a deliberate bug, and return the report of the first run that
-    fails.
-    """
+    """Run each seed with a deliberate bug, and return the first failing run's report."""
     reports = (run_with(bug, members, seed) for seed in range(1, seeds + 1))
     return next((report for report in reports if report.violations), None)
 

@@ -123,15 +123,17 @@ class Nemesis:
         await self._restart(name)
 
     async def _last_copies(self, name: str, duration_s: float) -> None:
-        """Cut the followers' power just after they acknowledge entries, and also stop the
+        """Cut the followers' power just after they acknowledge log entries, and also stop the
         leader.
 
-        The followers' disks then hold the only available copies of those entries.
+        This tests that acknowledged entries are durable, because only the followers' disks have
+        them.
         """
         await self._leave_copies(name, damaged=False)
 
     async def _damaged_copy(self, name: str, duration_s: float) -> None:
-        """Like `_last_copies`, but also corrupt the last write on a follower's disk.
+        """Cut the power of the leader and some followers, and corrupt one follower's last disk
+        write.
 
         Recovery must not mistake the corruption for a torn write.
         """

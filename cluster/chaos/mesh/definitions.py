@@ -98,7 +98,10 @@ def _spec(kind: str) -> Object:
 
 
 def _one_of(part: str, type_field: str, types: Iterable[str]) -> Object:
-    """Return the schema of an object that embeds the spec of the kind that `type_field` names."""
+    """Return the schema of an object that contains one nested spec, such as a Schedule.
+
+    The field `type_field` selects the kind of the nested spec from `types`.
+    """
     properties = _parts()[part]["properties"] | {type_field: {"type": "string", "enum": [*types]}}
     properties |= {f"{name}Chaos": _parts()["unsupported"] for name in _OTHER_CHAOS}
     for kind in (each for each in types if each in FIELDS):

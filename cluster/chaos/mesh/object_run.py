@@ -54,8 +54,9 @@ class ObjectRun:
 
     @property
     def is_last(self) -> bool:
-        """Whether the object is finished when this run ends, rather than continuing in another
-        run.
+        """Whether this is the Chaos Mesh object's final run.
+
+        It is not if the object was paused, or if this run covers only a part of its duration.
         """
         is_used_up = self.runner and self.runner.now() >= self.request.experiment.duration_s
         return not (self.is_suspended or (self.is_partial and is_used_up))

@@ -159,7 +159,7 @@ class Status:
 
 
 def _record_ids(occurrence: Occurrence) -> list[str]:
-    """Return NAMESPACE/POD of each target, with /CONTAINER if containers are named."""
+    """Return a fault's targets in Chaos Mesh's format: NAMESPACE/POD or NAMESPACE/POD/CONTAINER."""
     selector = occurrence.fault.target.pods
     assert selector is not None
     pods = [n if "/" in n else f"{selector.namespaces[0]}/{n}" for n in occurrence.targets]

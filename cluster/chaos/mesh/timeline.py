@@ -43,7 +43,10 @@ class Start:
 
 
 def embedded(parent: Step, kind: str) -> Step:
-    """Return the step that is embedded in a Schedule or a Workflow template. Raises ValueError."""
+    """Extract the nested spec of the given kind from a Schedule or a Workflow template.
+
+    Raises ValueError if that spec is missing, or if a spec of another kind is present.
+    """
     field = FIELDS.get(kind, "")
     if field and field not in parent.spec:
         reject(f"{parent.at}.{field}", f"is required for the type {kind}")

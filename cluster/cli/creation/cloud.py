@@ -39,7 +39,10 @@ def pool(option: str) -> str:
 
 
 def nodes(options: UpOptions) -> tuple[int, bool]:
-    """Return the number of nodes, and whether each Ray host gets one. Raises CommandError."""
+    """Resolve `--nodes` to a node count, and whether to run one node on every Ray host.
+
+    Raises CommandError.
+    """
     if options.nodes != "auto":
         return options.nodes, False
     if options.ray_address and options.cloud_provider not in ("auto", "ray"):

@@ -17,11 +17,10 @@ _HINT = "omit --proxy-mode to select a mode that the nodes support"
 
 
 def wanted(option: str, runtime: str, *, pod_networks: bool) -> str:
-    """Choose the proxy mode for the local host. Raises CommandError if the request is
-    unsupported.
+    """Resolve `--proxy-mode` for the local host. Raises CommandError if it is unsupported.
 
-    A kernel mode is not the default if a container runtime creates the pod networks, because the
-    runtime's bridge may let packets bypass the kernel rules.
+    With an external container runtime, `auto` selects the userspace proxy, because the runtime's
+    bridge may let packets bypass the kernel rules.
     """
     if option == USERSPACE or (option == "auto" and (runtime != "process" or not pod_networks)):
         return USERSPACE

@@ -29,7 +29,7 @@ def renew(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
 
 
 def move_controller(cluster: compose.ClusterSpec) -> None:
-    """Pin the experiment controller, if it is enabled, to the supervisor's new host."""
+    """Update the chaos experiment controller's saved spec to run on the supervisor's new host."""
     for spec in _controllers(cluster):
         added.keep(cluster.folder, spec)
 

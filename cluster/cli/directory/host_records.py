@@ -31,7 +31,10 @@ class HostRecord:
 
 
 def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) -> None:
-    """Record all hosts, including those without a node, since each holds cluster keys."""
+    """Write the list of the cluster's hosts to the cluster directory.
+
+    Hosts without a node are included, because they also hold the cluster's keys.
+    """
     pins = {machine.pin for machine in found}
     members = *plan.layout.members, *plan.layout.aux_members
     later = [*{m.machine.pin: m.machine for m in members if m.machine.pin not in pins}.values()]
@@ -85,9 +88,10 @@ def _recall_former(folder: str) -> list[HostRecord]:
 
 
 def return_to(known: Sequence[HostRecord], live: Sequence[Machine]) -> list[Machine]:
-    """Return the hosts on which to restart a cluster, so that store members keep their disks.
+    """Return the hosts on which to restart a stopped cluster.
 
-    A host that is missing from the Ray cluster is marked `away`.
+    These are its original hosts, so that store members find their data. A host that is missing from
+    the Ray cluster is marked `away`.
     """
     if not known or not all(each.machine.address for each in known):
         return list(live)

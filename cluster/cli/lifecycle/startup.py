@@ -147,8 +147,10 @@ def _launch(
 
 
 def located(cluster: compose.ClusterSpec, own: Machine, address: str) -> compose.ClusterSpec:
-    """Return the spec with the details that other hosts need to find the cluster on an external
-    Ray.
+    """Record the Ray head's address, and return the spec with this host as the supervisor's
+    host.
+
+    A cluster that has its own private Ray head is returned unchanged.
     """
     from actors.hosts import ray_cluster
 

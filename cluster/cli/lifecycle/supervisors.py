@@ -32,7 +32,7 @@ _TERMS = "cluster.compose.term_record:exchange"
 
 
 def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
-    """Save the specs of the supervisor's actors, so that a successor can run the same actors."""
+    """Save the actor specs in the cluster directory, so that a standby supervisor can take over."""
     for spec in _per_host(cluster):
         added.drop(cluster.folder, spec.name)
     for spec in per_host.actors(cluster, plan.layout):

@@ -82,7 +82,7 @@ def _local_path(name: str, outputs: Mapping[str, str]) -> str:
 
 
 def remote_names(paths: Mapping[str, bool]) -> dict[str, str]:
-    """Return a distinct name for each file, in the working directory on the other host."""
+    """Map each local path to a unique file name for its copy on the remote host."""
     names: dict[str, str] = {}
     for index, path in enumerate(paths):
         name = os.path.basename(path)

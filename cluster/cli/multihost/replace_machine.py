@@ -69,9 +69,10 @@ class LostComponents:
         return [*self.members, *self.others]
 
     def changed(self, actors: Sequence[ActorSpec]) -> Iterator[ActorSpec]:
-        """Yield the actors to restart, API servers first.
+        """Yield the actors that must be restarted after the loss of a host, API servers first.
 
-        If the only API server was lost, all of its clients restart to get its new address.
+        If the host ran the only API server, all API clients are included, because they need the
+        server's new address.
         """
         for actor in sorted(actors, key=lambda actor: actor.kind != SERVER):
             if actor.name in self.others or not (self.servers_left or actor.kind in STORES):

@@ -97,7 +97,7 @@ def add(
     wait_s: float,
     progress: Progress,
 ) -> None:
-    """Create the nodes and wait until their fleets report them Ready. Raises CommandError."""
+    """Create `count` simulated nodes, and wait until they are Ready. Raises CommandError."""
     fleets = _fleets(cluster)
 
     async def work(client: Client) -> None:
@@ -131,7 +131,10 @@ def _fleets(cluster: compose.ClusterSpec) -> list[str]:
 
 
 def _add_fleet(cluster: compose.ClusterSpec) -> str:
-    """Add a fleet actor, which the supervisor starts, and return its name. Raises CommandError."""
+    """Start a fleet, the actor that runs simulated nodes, and return its name.
+
+    Raises CommandError.
+    """
     try:
         spec = compose.fleet(cluster, discovery.read(cluster.folder), authority_of(cluster))
         control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(spec)})

@@ -117,9 +117,7 @@ def take(address: str) -> socket.socket | None:
 
 
 def _first_server(cluster: ClusterSpec) -> str:
-    """Return the first API server's URL, which is used by the kubeconfigs of single-server
-    clusters.
-    """
+    """Return the URL of the cluster's first API server."""
     return f"https://{api_address(cluster.network)}:{cluster.api_port}"
 
 

@@ -108,7 +108,10 @@ async def _is_foreign(place: MemberAddresses, client: StoreClient) -> bool:
 
 
 async def _check_majority(client: StoreClient) -> None:
-    """Raise CommandError if the store has no quorum. Called before a move is recorded."""
+    """Raise CommandError if the store has no quorum.
+
+    This is checked before a member is assigned to a new host.
+    """
     try:
         await client.member_list()
     except Unavailable as error:

@@ -134,7 +134,7 @@ class ServiceLbController(Controller):
             raise
 
     async def _update(self, key: str, ensured: _RequestedState, nodes: Sequence[Object]) -> None:
-        """Update the backend nodes.
+        """Update the list of nodes to which a Service's load balancer sends traffic.
 
         After a failure, the whole load balancer is reconciled again.
         """

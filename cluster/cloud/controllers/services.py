@@ -29,7 +29,10 @@ def has_finalizer(service: Object) -> bool:
 
 
 def needs_load_balancer(service: Object) -> bool:
-    """Whether a Service requests a load balancer and is not being deleted with cleanup pending."""
+    """Whether a Service should have a cloud load balancer.
+
+    It should not if the Service is being deleted and still has the cleanup finalizer.
+    """
     return wants_load_balancer(service) and not (
         service["metadata"].get("deletionTimestamp") and has_finalizer(service)
     )
@@ -59,5 +62,5 @@ def behind(nodes: Iterable[Object]) -> list[Object]:
 
 
 def provider_ids(nodes: Iterable[Object]) -> dict[str, str]:
-    """Return the provider IDs by node name. Any change triggers a load balancer update."""
+    """Map each node's name to its provider ID. Load balancers are updated when this changes."""
     return {n["metadata"]["name"]: (n.get("spec") or {}).get("providerID") or "" for n in nodes}

@@ -44,7 +44,7 @@ class LegacyTokenCleaner(Controller):
         ]
 
     def _all(self, found: Object) -> Iterable[str]:
-        """Yield all token Secrets when the tracking ConfigMap changes."""
+        """Yield the keys of all token Secrets if `found` is the legacy token tracking ConfigMap."""
         if meta.key(found) == TRACKING:
             for secret in self.informers.of("secrets").list():
                 yield from _of_type(secret)

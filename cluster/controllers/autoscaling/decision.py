@@ -61,7 +61,9 @@ class Groups:
 def group(
     every: Iterable[Object], samples: Mapping[str, Sample], resource: str, now_s: float
 ) -> Groups:
-    """Group pods like upstream's groupPods."""
+    """Classify pods by whether they are ready and have usable metrics, like upstream's
+    groupPods.
+    """
     found = Groups()
     for pod in every:
         name = pod["metadata"]["name"]
@@ -138,7 +140,10 @@ def _usage(used: Mapping[str, int], weights: Mapping[str, int]) -> int:
 def by_value(
     current: int, ready: int, value: int, target: int, tolerance: Tolerance = TOLERANCE
 ) -> int:
-    """Return the replicas for a Value target, in proportion to the ready pods."""
+    """Return the desired replica count for a metric with a Value target.
+
+    The number of ready pods is multiplied by the ratio of the value to the target.
+    """
     ratio = value / target
     return current if tolerance.holds(ratio) else math.ceil(ratio * ready)
 

@@ -91,7 +91,10 @@ class GarbageCollector(Controller):
                 await informer.stop()
 
     async def _until_news(self) -> None:
-        """Wait until discovery is due again. An unknown owner kind shortens the wait."""
+        """Wait until API discovery should be refreshed.
+
+        The wait ends early if an owner reference to an unknown kind was seen.
+        """
         await self.clock.sleep(MIN_DISCOVERY_S)
         with contextlib.suppress(TimeoutError):
             async with timeout(self.clock, self.discovery_s):
@@ -194,8 +197,10 @@ class GarbageCollector(Controller):
         await self._drop_finalizer(owner, ORPHAN)
 
     async def _finish_foreground(self, owner: Node) -> None:
-        """Remove the foreground finalizer if no dependent blocks it, or enqueue the blocking
-        dependents.
+        """Advance the foreground deletion of an owner.
+
+        If no dependent blocks the deletion, remove the owner's finalizer. Otherwise, enqueue the
+        blocking dependents.
         """
         blocking = [n for n in self._graph.dependents(owner.uid) if n.blocks(owner.uid)]
         if not blocking:

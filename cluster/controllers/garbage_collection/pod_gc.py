@@ -42,7 +42,9 @@ class PodGarbageCollector(Controller):
         return [*finished, *self._keys_of_lost(pod)]
 
     def _keys_of_lost(self, pod: Object) -> Iterable[str]:
-        """Yield a pod's key only if it is terminating or its node is missing."""
+        """Return the pod's work queue key if the pod is terminating or its node no longer
+        exists.
+        """
         name = pods.node_name(pod)
         well = self.informers.of("nodes").get(name) is not None if name else True
         return () if well and not pods.is_deleting(pod) else [meta.key(pod)]

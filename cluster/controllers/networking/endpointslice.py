@@ -59,7 +59,9 @@ class EndpointSliceController(ServiceController):
         return {name: meta.zone(self._nodes.get(name) or {}) for name in names}
 
     def _add_hints(self, service: Object, new: Sequence[Object]) -> None:
-        """Add zone hints in proportion to each zone's CPU."""
+        """Add topology hints that assign endpoints to zones in proportion to each zone's CPU
+        capacity.
+        """
         for family in addresses.families(service):
             found = _ready_endpoints(new, family)
             try:

@@ -35,7 +35,11 @@ class DeviceTaintEvictionController(Controller):
         return [meta.key(pod)] if self._claims.by_index("user", meta.key(pod)) else ()
 
     def _of_slice(self, slice_: Object) -> Iterable[str]:
-        """Yield the pods that use a slice's pool, if any of its devices has a NoExecute taint."""
+        """Yield the pods to check after a ResourceSlice has changed.
+
+        If any device in the slice has a NoExecute taint, these are the pods that use the slice's
+        pool.
+        """
         if not any(_evicting(device) for device in slice_["spec"].get("devices") or ()):
             return
         for claim in self._claims.list():

@@ -144,8 +144,9 @@ def _resource_of(reference: Object) -> str | None:
 
 
 def _names(error: ApiError, reference: Object) -> bool:
-    """Whether a 404 means that this object is missing, rather than its kind or scale
-    subresource.
+    """Whether an error is a 404 for the referenced object itself.
+
+    A 404 can also mean that the object's kind or its scale subresource does not exist.
     """
     details = error.status.get("details") or {}
     return error.code == 404 and details.get("name") == reference["name"]

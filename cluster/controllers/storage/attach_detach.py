@@ -151,8 +151,9 @@ class AttachDetach(Controller):
         return None
 
     def _elsewhere(self, node: str, wanted: Attachable) -> set[str]:
-        """Return the other nodes that this volume is attached to, including attachments not yet
-        cached.
+        """Return the other nodes to which this volume is attached.
+
+        This includes VolumeAttachments that were just created and are not in the cache yet.
         """
         shown, now_s = self._attachments.by_index("volume", wanted.volume), self.clock.now()
         seen = {meta.name(attachment) for attachment in self._attachments.list()}

@@ -107,9 +107,11 @@ class CsiAttacher(Controller):
         return next((d["nodeID"] for d in listed if d["name"] == name), None)
 
     async def _hold(self, attachment: Object, node_id: str, csi: Object) -> Object:
-        """Add the finalizer before attaching, and record the node ID and the volume.
+        """Add a finalizer to a VolumeAttachment, and annotate it with the node ID and volume
+        handle.
 
-        The CSINode and the PersistentVolume may be gone by the time the volume is detached.
+        These are needed for detaching, when the CSINode and the PersistentVolume may already be
+        gone.
         """
         mark = _finalizer(attachment)
         metadata = copy.deepcopy(attachment["metadata"])

@@ -145,8 +145,10 @@ def marks_of_snapshot(content: Object) -> dict[str, str]:
 
 
 def secret_ref(parameters: dict[str, str], use: str, marks: Mapping[str, str]) -> Object | None:
-    """Return the Secret reference in a class's parameters for an operation, such as
-    `node-stage`.
+    """Return the name and namespace of the Secret for a CSI operation such as `node-stage`.
+
+    They are read from the class's `parameters`, with `${...}` variables filled in from `marks`.
+    Returns None if no Secret is configured.
     """
     name = parameters.get(f"{_PREFIX}{use}-secret-name")
     namespace = parameters.get(f"{_PREFIX}{use}-secret-namespace")

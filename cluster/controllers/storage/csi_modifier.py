@@ -59,7 +59,9 @@ class CsiModifier(Controller):
         return Result(wait_s) if wait_s > 0 else await self._modify(claim, volume, target)
 
     def _wait_s(self, key: str, target: str) -> float:
-        """Return the remaining back-off for this claim and class."""
+        """Return the seconds to wait before retrying a claim's rejected VolumeAttributesClass
+        change.
+        """
         refused, until_s = self._refused.get(key, ("", 0.0))
         if refused == target:
             return until_s - self.clock.now()

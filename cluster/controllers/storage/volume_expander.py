@@ -126,7 +126,10 @@ class VolumeExpander(Controller):
 
 
 def _note_step(status: Object, size: str, step: str) -> None:
-    """Record the expansion's size and step in the status. An empty step means done."""
+    """Set the requested size and the resize state in a claim's status.
+
+    An empty `step` clears the state, which means that the expansion is complete.
+    """
     status["allocatedResources"] = {**(status.get("allocatedResources") or {}), "storage": size}
     statuses = {**(status.get("allocatedResourceStatuses") or {}), "storage": step}
     status["allocatedResourceStatuses"] = {name: each for name, each in statuses.items() if each}

@@ -30,7 +30,7 @@ def owner_of(kind: str) -> Callable[[Object], list[str]]:
 
 
 def candidates(children: Informer, owner: Object) -> list[Object]:
-    """Return the owner's children and the orphans in its namespace, from the controller index."""
+    """Return the cached objects that the owner controls, plus the orphans in its namespace."""
     return [
         *children.by_index("controller", owner["metadata"]["uid"]),
         *children.by_index("controller", f"orphan/{meta.namespace(owner)}"),

@@ -86,7 +86,9 @@ class DaemonSetController(Controller):
     def _not_too_often(
         self, key: str, owner: Object, chosen: Iterable[Object]
     ) -> tuple[list[Object], Result | None]:
-        """Apply a per-node back-off to the replacement of pods that keep terminating."""
+        """Filter the pods to delete, so that terminated pods are replaced with a per-node
+        back-off.
+        """
         due, waits, now_s = [], [], self.clock.now()
         for pod in chosen:
             if not pods.is_terminated(pod):

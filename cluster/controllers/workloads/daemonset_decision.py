@@ -153,7 +153,11 @@ Pair = tuple[Object | None, Object | None]
 
 
 def _pair(here: Sequence[Object], digest: str) -> Pair | None:
-    """Return a node's (new pod, old pod), or None if `placement` must remove extra pods first."""
+    """Return the up-to-date and the outdated daemon pod on a node, either of which may be None.
+
+    Returns None if the node has more than one of either, because the extra pods must be deleted
+    first.
+    """
     present = [pod for pod in here if not pods.is_deleting(pod)]
     new = [pod for pod in present if is_updated(pod, digest)]
     old = [pod for pod in present if not is_updated(pod, digest)]

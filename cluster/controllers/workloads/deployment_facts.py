@@ -127,8 +127,9 @@ def copied_annotations(deployment: Object, old: Mapping[str, str]) -> dict[str, 
 
 
 def with_revision(annotations: Mapping[str, str], number: int) -> dict[str, str]:
-    """Set the revision annotation to a higher number, and add the previous number to the
-    history.
+    """Return a ReplicaSet's annotations with its revision raised to `number`.
+
+    The previous revision is appended to the revision history annotation.
     """
     result = dict(annotations)
     old = result.get(REVISION, "")

@@ -249,7 +249,9 @@ class JobController(Controller):
         return new
 
     async def _release(self, chosen: Iterable[Object]) -> set[str]:
-        """Remove the tracking finalizer and return the UIDs of the released pods."""
+        """Remove the Job tracking finalizer from these pods, and return the UIDs of those that had
+        it.
+        """
         found = [pod for pod in chosen if is_tracked(pod)]
         await self._untrack_all(found, ("uid",))
         return {pod["metadata"]["uid"] for pod in found}

@@ -54,7 +54,10 @@ def failures(pod: Object) -> int:
 
 
 def all_failures(pod: Object) -> int:
-    """Return the failures of this pod's index, including ignored ones, for the back-off."""
+    """Return how many earlier pods with this pod's completion index have failed.
+
+    Failures that the pod failure policy ignores are included, because they affect the back-off.
+    """
     text = _annotation(pod, IGNORED_FAILURES)
     return failures(pod) + (int(text) if text.isdigit() else 0)
 

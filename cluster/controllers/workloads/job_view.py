@@ -243,7 +243,7 @@ class View:
         return max(0, self.wanted - terminating - len(self.active))
 
     def free_indexes(self) -> list[int]:
-        """Return the indexes that need a pod, lowest first."""
+        """Return the completion indexes for which a pod must be created, lowest first."""
         busy = self.active + (self.terminating if replaces_failed_only(self.job) else [])
         taken = {self.index(pod) for pod in busy} | self.succeeded_indexes
         taken |= self.failed_indexes if self.per_index else set()

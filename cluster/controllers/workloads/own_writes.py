@@ -41,7 +41,10 @@ class OwnWrites:
         return any(p.owner == owner and p.since_s > limit_s for p in self._pending.values())
 
     async def write(self, owner: str, obj: Object, writing: Awaitable[Object]) -> Object:
-        """Perform and track a write of `obj`, which has a resourceVersion if it already exists."""
+        """Await the API request `writing`, and remember that the cache must show its result.
+
+        `obj` is the object being written. It has a resourceVersion only if it already exists.
+        """
         key = meta.key(obj)
         self._expect(owner, key, _version(obj) + 1)
         try:

@@ -97,7 +97,11 @@ def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: fl
 
 
 def _bring_up(owner: Object, pod: Object | None, ordinal: int, result: Step, now_s: float) -> bool:
-    """Plan the creation of the pod with this ordinal. Return whether higher ordinals must wait."""
+    """Add the pod with this ordinal to `result` for creation, or for deletion if it has
+    terminated.
+
+    Returns whether the pods with higher ordinals must wait for it.
+    """
     if pod is None:
         result.create.append(ordinal)
         return True
@@ -114,7 +118,10 @@ def _is_available(owner: Object, pod: Object, now_s: float) -> bool:
 
 
 def _take_down(owner: Object, by_ordinal: Mapping[int, Object], result: Step, now_s: float) -> bool:
-    """Plan the deletion of surplus pods, highest ordinal first. Return whether there are any."""
+    """Add the pods beyond the replica count to `result` for deletion, highest ordinal first.
+
+    Returns whether any such pods exist.
+    """
     wanted = ordinals(owner)
     condemned = sorted((n for n in by_ordinal if n not in wanted), reverse=True)
     unhealthy = [n for n in sorted(by_ordinal) if not is_healthy(by_ordinal[n])]

@@ -39,7 +39,7 @@ class Rules:
 
 
 def size(route: Object) -> int:
-    """Count the combinations of host, match and backend that a route adds to one listener."""
+    """Return the size of an HTTPRoute as its number of host, match and backend combinations."""
     spec = route["spec"]
     per_host = sum(
         len(rule.get("matches") or [_ANY]) * max(1, len(rule.get("backendRefs") or ()))
@@ -49,7 +49,10 @@ def size(route: Object) -> int:
 
 
 def rules(route: Object, listener: Listener, hosts: Iterable[str], world: Snapshot) -> Rules:
-    """Translate a route's rules for the hosts that it shares with a listener."""
+    """Translate an HTTPRoute's rules to proxy routes for one Gateway listener.
+
+    `hosts` are the host names that both the HTTPRoute and the listener accept.
+    """
     found, names = Rules(), [*hosts]
     for number, rule in enumerate(route["spec"].get("rules") or [{}]):
         order = (*age(route), f"{number:04}")

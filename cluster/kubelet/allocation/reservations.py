@@ -107,7 +107,10 @@ class Reservations:
         self._tasks = Tasks(clock)
 
     async def start(self, is_running: Callable[[str], bool]) -> None:
-        """Take over the previous kubelet's placement groups. Raises HostUnavailable."""
+        """Adopt the Ray placement groups that this node created before the kubelet restarted.
+
+        Raises HostUnavailable.
+        """
         total = ray_resources.from_ray(await self._ray.total())
         self.capacity = {"cpu": 0, "memory": 0} | {name: n for name, n in total.items() if n}
         async with self._exclusive():
@@ -251,7 +254,9 @@ class Reservations:
         return excess(self._claimed(), self._pooled())
 
     def _lost_gpus(self) -> dict[str, str]:
-        """Map each claimed GPU whose placement group no longer exists to its pod's UID."""
+        """Return the GPUs that pods hold but Ray no longer reserves, each mapped to its pod's
+        UID.
+        """
         return {
             device: uid
             for uid, claim in self._claims.items()

@@ -79,14 +79,14 @@ def asked(pod: Object) -> dict[str, Object]:
 
 
 def _with_inherited(own: Object, whole: Object | None) -> Object:
-    """Add the pod-level limit for each resource that the container does not limit itself."""
+    """Return a container's resources plus the pod-level limits that it does not override."""
     limits, of_pod = own.get("limits") or {}, (whole or {}).get("limits") or {}
     more = {n: of_pod[n] for n in _NAMES if n in of_pod and n not in limits}
     return {**own, _INHERITED: more} if more else own
 
 
 def own(resources: Object) -> Object:
-    """Return the resources without inherited limits, as in the container's spec."""
+    """Return a container's resources without the limits that it inherited from the pod."""
     return {part: amounts for part, amounts in resources.items() if part != _INHERITED}
 
 

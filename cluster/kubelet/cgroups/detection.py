@@ -105,7 +105,10 @@ def recorded(data_dir: str) -> Tree | None:
 def detect(
     name: str, mounts: str = "/proc/self/mountinfo", own: str = "/proc/self/cgroup"
 ) -> Tree | None:
-    """Create and return the best tree named `name` that works on this host, or None."""
+    """Create the node's root cgroup, called `name`, with cgroup v1 or else v2.
+
+    Returns the cgroup tree, or None if neither version is usable on this host.
+    """
     with open(mounts, encoding="utf-8") as file:
         mounted = list(_cgroup_mounts(file.read()))
     with open(own, encoding="utf-8") as file:

@@ -108,7 +108,7 @@ class Tree:
             _write(file, str(UNLIMITED))  # The ancestor's quota applies.
 
     def members_files(self, path: str) -> list[str]:
-        """Return the files to which a process writes "0" to join the cgroup."""
+        """Return the paths of a cgroup's `cgroup.procs` files, one for each hierarchy."""
         return [os.path.join(folder, "cgroup.procs") for folder in self.folders(path)]
 
     def kills_file(self, path: str) -> str:

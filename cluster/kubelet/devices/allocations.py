@@ -50,7 +50,10 @@ Given = Mapping[str, Sequence[Allocation]]
 
 
 def amounts(pod: Object, container: Object) -> dict[str, int]:
-    """Return a container's extended resource amounts, except those that a claim provides."""
+    """Return the extended resources that a container requests from device plugins.
+
+    Resources that are provided through a DRA ResourceClaim are excluded.
+    """
     claimed = {resource for resource, _ in claims.extended(pod, container)}
     limits = (container.get("resources") or {}).get("limits") or {}
     return {
@@ -103,7 +106,7 @@ def candidates(step: Step, healthy: Collection[str], used: Collection[str]) -> l
 
 
 def must_have(step: Step, found: Sequence[str]) -> list[str]:
-    """Return the candidate devices that are reused from init containers and so must be chosen."""
+    """Return the devices in `found` that the container must reuse from earlier init containers."""
     return [device for device in found if device in step.reusable][: step.amount]
 
 

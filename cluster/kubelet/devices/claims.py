@@ -83,7 +83,10 @@ def of_pod(pod: Object) -> list[ClaimReference]:
 
 
 def extended(pod: Object, container: Object) -> list[tuple[str, str]]:
-    """Return (resource, claim request) for a container's DRA-backed extended resources."""
+    """Return the extended resources that a container gets through a generated ResourceClaim.
+
+    Each entry is a (resource name, name of the request in the claim) pair.
+    """
     return [
         (mapping["resourceName"], mapping["requestName"])
         for mapping in pod_claims.of_extended_resources(pod).get("requestMappings") or ()

@@ -48,7 +48,7 @@ class DeviceHealth:
         return changed
 
     def forget(self, driver: str) -> set[Key]:
-        """Drop the reports of a driver that stopped reporting, and return its devices."""
+        """Discard the recorded health of all of a driver's devices, and return their keys."""
         gone = {key for key in self._known if key[0] == driver}
         for key in gone:
             del self._known[key]

@@ -155,7 +155,10 @@ class EvictionManager:
         log.warning("%s is at %d, but no pod can be evicted", due.signal, found.available)
 
     async def _candidates(self) -> list[Candidate]:
-        """Return the running pods, after evicting those that exceed their storage limits."""
+        """Measure the running pods, and return them as candidates for node pressure eviction.
+
+        Pods that exceed their ephemeral storage limits are evicted immediately instead.
+        """
         usage = await self._runtime.usage()
         found = []
         for runner in self._runners():

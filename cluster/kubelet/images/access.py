@@ -132,9 +132,10 @@ class ImageAccess:
             self._providers.forget(pod_uid)
 
     async def _settle(self, name: str) -> None:
-        """Create the missing pull record if an earlier pull of this image was interrupted.
+        """Mark an image as pulled if a kubelet was interrupted before it could record the pull.
 
-        The record lists no credentials, so pods must verify theirs with the registry.
+        The new record lists no credentials, so every pod must verify its own with the registry
+        before it may use the image.
         """
         if self.records.is_pulling(name):
             image = await self.service.find(name)

@@ -386,9 +386,10 @@ def _ensure_directory(entry: _Entry) -> None:
 
 
 def _resolve(root: int, parts: Sequence[str]) -> list[str]:
-    """Return `parts` without symbolic links, treating `root` as `/`.
+    """Resolve the symbolic links in a path, as if the directory `root` were `/`.
 
-    Components that do not exist are returned as written. Raises ValueError.
+    The path is given and returned as a list of components. Components that do not exist are
+    returned unchanged. Raises ValueError.
     """
     waiting, links = list(reversed(parts)), 0
     path: list[str] = []

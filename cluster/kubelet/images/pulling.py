@@ -62,7 +62,10 @@ class Puller:
     async def _clients(
         self, name: Reference, credentials: Credentials | None
     ) -> AsyncIterator[RepositoryClient]:
-        """Yield a client per endpoint, mirrors first. Mirrors never get the credentials."""
+        """Yield a registry client for each mirror, and then one for the image's own registry.
+
+        Only the last client is given the credentials.
+        """
         endpoints = self._registries.endpoints(name.registry)
         for at in endpoints[:-1]:
             yield RepositoryClient(self._seams, at, name, None, retries=0)  # The next one may work.

@@ -256,7 +256,7 @@ def _load(store: ImageStore, entries: list[Object]) -> list[StoredImage]:
 
 
 def _together(one: StoredImage | None, other: StoredImage) -> StoredImage:
-    """Merge two manifests with the same config into one image."""
+    """Merge the tags and digests of two store entries for the same image."""
     if one is None:
         return other
     tags = tuple(dict.fromkeys(one.tags + other.tags))

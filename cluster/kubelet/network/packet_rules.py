@@ -102,15 +102,20 @@ class PacketRule:
         self._ports = frozenset(settings.ports)
 
     def target_lane(self, packet: Packet) -> Lane | None:
-        """Return the target pod's address and the direction, or None if the packet has no
-        target.
+        """Return (pod address, is incoming) if a packet is to or from a pod that the fault
+        targets.
+
+        Returns None for all other packets.
         """
         inward = packet.hook == POSTROUTING
         pod = packet.header.destination if inward else packet.header.source
         return (pod, inward) if self.links.get(pod) == packet.link else None
 
     def lane(self, packet: Packet) -> Lane | None:
-        """Return the target pod's address and the direction if the packet matches all filters."""
+        """Return (pod address, is incoming) if the fault applies to this packet, or None if not.
+
+        The packet must be to or from a target pod, and must match all of the fault's filters.
+        """
         if (lane := self.target_lane(packet)) is None:
             return None
         settings, header, inward = self.settings, packet.header, lane[1]
@@ -153,7 +158,9 @@ class PacketRule:
     def impair(
         self, lane: Lane, packet: Packet, verdict: Verdict, randomness: random.Random
     ) -> None:
-        """Add this rule's effects to the verdict."""
+        """Update `verdict` with the delay, corruption or duplication that this fault gives a
+        packet.
+        """
         at_s = self._departure_s(lane, packet.header.size_bytes, verdict.at_s, randomness)
         if at_s > verdict.at_s:
             verdict.at_s = at_s

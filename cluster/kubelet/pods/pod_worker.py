@@ -211,7 +211,10 @@ def _all_restart_at_s(pod: Object, observed: ObservedPod) -> float:
 
 
 def after_restart_of_all(pod: Object, observed: ObservedPod) -> ObservedPod:
-    """Return the pod's state, limited to containers started since the last RestartAllContainers."""
+    """Return the observed pod state, hiding containers that predate a restart of all containers.
+
+    Such a restart is triggered by a restart rule with the action RestartAllContainers.
+    """
     since_s = _all_restart_at_s(pod, observed) if may_restart_all(pod) else -math.inf
     if since_s == -math.inf:
         return observed

@@ -150,7 +150,10 @@ class _AttachedInput:
         await self._sink.write(attachments.message(attachments.STDIN, data))
 
     def close(self) -> None:
-        """Signal the end of input. The shim closes the process's stdin only with stdinOnce."""
+        """Signal to the container's shim that the attached client has no more input.
+
+        The shim closes the container's stdin only if the container sets stdinOnce.
+        """
         if self._end is None:
             self._end = self._tasks.run("end of input", self._say_end())
 

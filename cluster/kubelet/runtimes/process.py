@@ -151,7 +151,7 @@ class ProcessRuntime:
 
     @property
     def _is_apart(self) -> bool:
-        """Whether containers have their own file system."""
+        """Whether containers get their own root file system on this node."""
         return self.isolation == "root" or self._own_users
 
     @property
@@ -465,7 +465,9 @@ class ProcessRuntime:
         return error
 
     async def _gone(self, folder: str, timeout_s: float = _KILL_TIMEOUT_S) -> None:
-        """Wait for the shim of a failed container to write its exit record and terminate."""
+        """Wait up to `timeout_s` for the shim process of a container that failed to start to
+        exit.
+        """
         process = records.process_of(folder)
         for _ in range(int(timeout_s / 0.005)):
             if process is None or not process.is_alive():

@@ -140,7 +140,9 @@ class Heartbeats:
         return boots_in_s if boots_in_s > 0 else None
 
     def _next_s(self, period_s: float) -> float:
-        """Return the next due time with jitter, so that nodes do not stay synchronized."""
+        """Return the time of a node's next heartbeat, with jitter so that nodes are not
+        synchronized.
+        """
         return self._clock.now() + period_s * self._uniform(0.9, 1.0)
 
     async def _renew(self, name: str, beat: _Beat) -> None:

@@ -51,10 +51,10 @@ def measure(
     meters: Mapping[str, Meter],
     now_s: float,
 ) -> tuple[dict[str, Meter], list[ContainerMeasurement]]:
-    """Measure a pod's containers, and return their updated meters and resource usage.
+    """Compute the simulated CPU and memory usage of a pod's running containers.
 
-    A change to the usage curves takes effect only from the previous measurement onwards, so
-    cumulative CPU time never decreases.
+    Returns their updated CPU counters and their usage. A change to the configured usage takes
+    effect only from the previous measurement onwards, so cumulative CPU time never decreases.
     """
     specs = {c["name"]: c for c in pod["spec"]["containers"]}
     specs |= {c["name"]: c for c in pod["spec"].get("initContainers") or ()}

@@ -209,7 +209,11 @@ class Pods:
         return await self._go_on(pod, record)
 
     def _is_settled(self, pod: Object, record: Record) -> bool:
-        """Whether the pod is unchanged since our last write and has no state change due."""
+        """Whether a simulated pod needs no update now.
+
+        This is true if the pod has not changed since its status was last written, and no simulated
+        event, such as a container exit, is due.
+        """
         is_own = pod["metadata"]["resourceVersion"] == str(record.version)
         return is_own and (record.wake_at_s is None or record.wake_at_s > self._clock.wall())
 

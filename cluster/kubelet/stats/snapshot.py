@@ -88,7 +88,10 @@ class Snapshot:
 
 
 def rates(now: Snapshot, before: Snapshot | None) -> Mapping[str, int]:
-    """Return the CPU usage between two snapshots in nanocores, keyed like `processor_times`."""
+    """Return the average CPU usage between two snapshots in nanocores, by container ID.
+
+    The key "" holds the usage of the whole node.
+    """
     if before is None or now.at_s - before.at_s < MIN_RATE_S:
         return {}
     span_s, old = now.at_s - before.at_s, before.processor_times()

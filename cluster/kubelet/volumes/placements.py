@@ -51,7 +51,7 @@ class Placements:
             yield from placed.values()
 
     def others(self, placed: MountedVolume) -> list[MountedVolume]:
-        """Return the other mounts of the same storage, in this pod or in others."""
+        """Return the other pod volumes on this node that mount the same underlying storage."""
         own = placed.pod_uid, placed.name
         same = (p for p in self.all() if (p.storage, p.plugin) == (placed.storage, placed.plugin))
         return [p for p in same if (p.pod_uid, p.name) != own]

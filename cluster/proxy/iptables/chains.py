@@ -66,7 +66,9 @@ def content(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Objects:
 
 
 def _own_pods(ranges: NodeRanges, to: str) -> tuple[str, ...]:
-    """Return rules that jump to a chain for all clients except the pods of other nodes."""
+    """Return iptables rules that jump to the chain `to`, except for traffic from other nodes'
+    pods.
+    """
     return f"-s {ranges.pods} -j {to}", f"-s {ranges.all_pods} -j RETURN", f"-j {to}"
 
 

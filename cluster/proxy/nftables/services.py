@@ -163,7 +163,7 @@ def _masqueraded(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> dict[Ele
 
 
 def _conditions(rule: Rule) -> Iterator[str]:
-    """Yield the rules that drop disallowed sources."""
+    """Yield an nftables rule that drops traffic from outside the allowed source ranges, if any."""
     if rule.sources:
         yield f"{_family(rule).ip} saddr != {{ {', '.join(_collapsed(rule.sources))} }} drop"
 

@@ -50,7 +50,9 @@ class Catalog:
         self._changed(resource)
 
     def restore(self, resource: str, key: str) -> None:
-        """Discard the assumed version of an object whose write was abandoned."""
+        """Discard the scheduler's unwritten change to a cached object, restoring the API's
+        version.
+        """
         self._drop_assumed(resource, key)
         self._changed(resource)
 

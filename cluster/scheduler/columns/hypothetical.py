@@ -1,4 +1,4 @@
-"""A view of rows with pods added or removed, without modifying the columns."""
+"""A view of nodes with pods added or removed, which leaves the scheduler's cache unchanged."""
 
 from __future__ import annotations
 

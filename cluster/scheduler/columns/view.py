@@ -1,4 +1,4 @@
-"""A view of some or all rows, which plugins read. Its arrays must not be modified."""
+"""A read-only view of the cached data of some or all nodes, which scheduler plugins use."""
 
 from __future__ import annotations
 
@@ -36,7 +36,9 @@ class View:
         return names if isinstance(self.rows, slice) else [names[row] for row in self.rows]
 
     def take(self, whole: NDArray[Any]) -> NDArray[Any]:
-        """Select this view's rows from an array with one entry per node."""
+        """Given an array with one entry per node in the cluster, return the entries of this view's
+        nodes.
+        """
         return whole[self.rows]
 
     def named(self, names: Iterable[str]) -> Mask:
@@ -85,8 +87,9 @@ class View:
     # Taints and ports
 
     def of_taints(self, per_list: NDArray[Any]) -> NDArray[Any]:
-        """Convert an array indexed like `columns.taint_lists` to an array with one entry per
-        node.
+        """Map a value for each distinct list of taints to a value for each node in this view.
+
+        `per_list` has one entry for each item of `columns.taint_lists`.
         """
         result: NDArray[Any] = per_list[self.columns.taint_list.array[self.rows]]
         return result

@@ -150,7 +150,9 @@ class Cycle:
         return [p for p in found if p.scope is not Scope.NODE and p.filters(pod, self.columns)]
 
     def _leave_room(self, pod: PodInfo, feasible: Mask) -> None:
-        """Exclude the nodes on which the pod would not fit if their nominated pods were running."""
+        """Clear the nodes in `feasible` on which the pod would take space reserved for nominated
+        pods.
+        """
         rows = self.columns.rows
         before = self.nominations.before(pod)
         before = {n: pods for n, pods in before.items() if n in rows and feasible[rows[n]]}

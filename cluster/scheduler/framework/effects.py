@@ -51,7 +51,10 @@ class PermitPlugin(Plugin, ABC):
 
 class PreBindPlugin(Plugin, ABC):
     def waits(self, columns: Columns, pod: PodInfo) -> bool:
-        """Whether `pre_bind` may be slow for this pod. If so, nominatedNodeName is set first."""
+        """Whether `pre_bind` may take a long time for this pod.
+
+        If so, the scheduler publishes the chosen node in the pod's nominatedNodeName.
+        """
         return False
 
     @abstractmethod

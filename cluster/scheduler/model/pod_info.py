@@ -78,7 +78,9 @@ class PodInfo:
 
     @cached_property
     def kind(self) -> Hashable:
-        """The fields that other pods' selectors match against."""
+        """The pod's namespace, labels and terminating state, which decide the selectors it
+        matches.
+        """
         return self.namespace, frozenset(self.labels.items()), self.terminating
 
     def counts_like(self, other: PodInfo) -> bool:

@@ -250,7 +250,7 @@ def _requests(claim: Mapping[str, Any]) -> Sequence[Object]:
 
 
 def preference(claims: Sequence[Object], picked: Sequence[ChosenDevice]) -> int:
-    """Score an allocation. Earlier alternatives in a request score higher."""
+    """Score a device allocation, giving more points for earlier entries of `firstAvailable`."""
     taken = {(each.claim, each.request) for each in picked}
     return sum(
         ALTERNATIVES_MAX - place
@@ -262,7 +262,10 @@ def preference(claims: Sequence[Object], picked: Sequence[ChosenDevice]) -> int:
 
 
 def _lacking(view: View, pod: PodInfo) -> Iterable[Classes]:
-    """Yield, for each node, the extended resources that it lacks, with their DeviceClasses."""
+    """For each node, yield the pod's extended resources that must be allocated through DRA.
+
+    These are the resources that the node does not advertise, each paired with its DeviceClass.
+    """
     classes = extended_resources.of_classes(pod, view.columns.catalog)
     has = {name: view.allocatable(name) > 0 for name in classes}
     for number in range(len(view)):

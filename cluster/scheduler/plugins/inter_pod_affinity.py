@@ -145,7 +145,10 @@ def _kept_off(columns: Columns, terms: Iterable[Term]) -> Mask:
 
 
 def _owned(columns: Columns, owners: Mapping[Term, Column], pod: PodInfo) -> Scores:
-    """Count, for each node, the pods in its domains with a term that matches `pod`."""
+    """For each node, count the nearby pods that have an affinity term that selects `pod`.
+
+    A pod is nearby if it is in the same topology domain as the node, for the term's topology key.
+    """
     total: Scores = np.zeros(len(columns), np.int64)
     for term, column in owners.items():
         if columns.selector_counts.matches(term.pods, pod):

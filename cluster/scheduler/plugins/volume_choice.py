@@ -82,7 +82,10 @@ def _match(view: View, claim: Object, choice: Choice) -> NDArray[np.int64]:
 
 
 def _provision(view: View, claim: Object, nodes: Mask, choice: Choice) -> None:
-    """Check whether a volume can be provisioned on the nodes where the claim has no match."""
+    """Mark in `choice` the nodes for which no volume can be provisioned for this claim.
+
+    Only the nodes in the mask `nodes` are checked, because no existing volume matches there.
+    """
     if not nodes.any():
         return
     catalog = view.columns.catalog

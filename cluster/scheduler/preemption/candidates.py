@@ -87,8 +87,8 @@ class DryRun:
         return passing(trial.view, self._pod, self._filters)
 
     def _explain(self, view: View, left: Mask) -> None:
-        """Record why the pod would not fit on these nodes even after evicting all possible
-        victims.
+        """Count, by reason, the nodes that would reject the pod even after preempting all possible
+        pods.
         """
         for plugin in self._filters if left.any() else ():
             rejected = view.none()

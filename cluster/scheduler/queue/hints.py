@@ -27,7 +27,10 @@ def rules(columns: Columns, profiles: Mapping[str, Profile]) -> Rules:
         return frozenset(plugin.name for plugin in plugins if plugin.pre_enqueue(pod))
 
     def hears(names: frozenset[str], event: ClusterEvent) -> bool:
-        """Whether these plugins subscribe to the event. Extenders subscribe to all events."""
+        """Whether any of the named plugins has registered for this kind of cluster event.
+
+        Scheduler extenders count as registered for all events.
+        """
         found = [by_name[name] for name in names if name in by_name]
         what = (event.resource, event.kind)
         return len(found) < max(1, len(names)) or any(

@@ -52,11 +52,11 @@ def bundle(pod: Object) -> Bundle:
 
 
 def demand(pods: Iterable[Object], hosts_max: int) -> list[tuple[Bundle, dict[str, str]]]:
-    """Return the (bundle, host labels) pairs to request from Ray's autoscaler.
+    """Return the requests to send to Ray's autoscaler for these unschedulable pods.
 
-    Each pair starts at most one host, so `hosts_max` limits the number of pairs. Every distinct
-    pair is included at least once, so that a request that fits no host type does not block the
-    others.
+    Each request is a (resources, host labels) pair and starts at most one host, so `hosts_max`
+    limits their number. Every distinct request is included at least once, so that a request that
+    fits no host type does not block the others.
     """
     shapes: dict[str, list[tuple[Bundle, dict[str, str]]]] = {}
     for pod in pods:
@@ -101,9 +101,7 @@ def free_machines(live: Iterable[Machine], used: Iterable[Machine]) -> list[Mach
 
 
 def is_idle(pods: Iterable[Object]) -> bool:
-    """Whether all of a node's pods are of the kind that runs on every node, such as DaemonSet
-    pods.
-    """
+    """Whether a node has only per-node pods, such as DaemonSet pods, and can be removed."""
     return all(map(_is_everywhere, pods))
 
 

@@ -107,7 +107,9 @@ class IoRules:
         return observed
 
     def before(self, method: str, path: str) -> None:
-        """Delay an operation, or raise the injected OSError."""
+        """Apply the matching fault rules before a file operation, by sleeping or raising
+        OSError.
+        """
         for rule in self._drawn(method, path):
             if delay_s := rule.settings["delay_s"]:
                 self._count(rule, "operations delayed")

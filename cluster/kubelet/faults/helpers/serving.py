@@ -87,7 +87,7 @@ class Effect:
         """
 
     def apply(self, rules: Rules) -> None:
-        """Activate these rules and deactivate all others."""
+        """Make the given fault rules the only active rules."""
         raise NotImplementedError
 
     def tick(self) -> None:

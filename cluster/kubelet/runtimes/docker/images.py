@@ -77,7 +77,9 @@ class DockerImages:
 
 
 class _PullRecords:
-    """A file that records the images that this node pulled, with their names at that time."""
+    """A file that lists the Docker images that this node has pulled, and the names they had
+    then.
+    """
 
     def __init__(self, path: str) -> None:
         self._path = path

@@ -43,7 +43,10 @@ class Bundle(NamedTuple):
 
     @property
     def is_tracked_by_mounts(self) -> bool:
-        """Whether the container's processes can be identified only by their mount namespace."""
+        """Whether the container's processes must be found by their mount namespace.
+
+        This is the case if the container has no cgroup and shares its PID namespace.
+        """
         return bool(self.namespaces.get("pid")) and not self.cgroup
 
 

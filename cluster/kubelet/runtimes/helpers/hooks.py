@@ -19,7 +19,7 @@ _ERROR_BYTES_MAX = 2048
 
 
 class Runner:
-    """A child process that waits to run the host's hooks, if the bundle has any."""
+    """Runs a container's OCI hooks on the host, from a child process that is forked in advance."""
 
     def __init__(self, bundle: Bundle) -> None:
         self._pid = 0

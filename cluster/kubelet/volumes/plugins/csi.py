@@ -134,7 +134,10 @@ class Csi:
             raise NotReady(str(error)) from error
 
     async def _attached(self, placed: MountedVolume) -> dict[str, str]:
-        """Return the attachment's publish context. Raises NotReady until it is attached."""
+        """Return the CSI publish context from the volume's VolumeAttachment.
+
+        Raises NotReady if the volume is not attached to this node yet.
+        """
         node = self._node()
         name = csi_names.attachment_name(
             placed.details["driver"], placed.details["handle"], node["metadata"]["name"]
