@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import sys
 from collections.abc import Iterator
 
 YOUNG_OBJECTS = 15_000
@@ -11,6 +12,8 @@ YOUNG_OBJECTS = 15_000
 five times as many, and stops all threads for about 20 ms."""
 LOOKS_AT_YOUTH = 4
 LOOKS_AT_ALL = 3300
+LARGE_BLOCKS = 3_000_000
+"""This many allocated blocks take about 200 MB."""
 
 
 def calm() -> None:
@@ -21,6 +24,12 @@ def calm() -> None:
     member for 0.4 s per million keys.
     """
     gc.set_threshold(YOUNG_OBJECTS, LOOKS_AT_YOUTH, LOOKS_AT_ALL)
+
+
+def collect_if_large() -> None:
+    """Run a full collection after caches were dropped, because `calm` makes them very rare."""
+    if sys.getallocatedblocks() > LARGE_BLOCKS:
+        gc.collect()
 
 
 @contextlib.contextmanager

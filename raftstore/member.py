@@ -41,6 +41,8 @@ from raftstore.wire import Kind
 
 _logger = logging.getLogger(__name__)
 
+SWEEP_PAUSE_S = 0.005
+"""The pause between two steps of a compaction, in which the member serves requests."""
 UNDER_WAY = 100
 """A follower that has caught up stays ready while it lags by at most this many entries. Some lag is
 normal, because it learns of each commit before it applies the entry.
@@ -60,6 +62,7 @@ class Member:
         self._ready = False
         self._progress_timer: TimerHandle | None = None
         self._compact_timer: TimerHandle | None = None
+        self._sweep_timer: TimerHandle | None = None
 
     # ---- component
 
@@ -139,7 +142,7 @@ class Member:
         )
 
     async def stop(self) -> None:
-        for timer in (self._progress_timer, self._compact_timer):
+        for timer in (self._progress_timer, self._compact_timer, self._sweep_timer):
             if timer is not None:
                 timer.cancel()
         if self._node is not None:
@@ -293,8 +296,10 @@ class Member:
 
     def _check_quota(self, operation: Any, size_bytes: int) -> None:
         """Activate the NOSPACE alarm and raise NoSpace if the operation would exceed the quota."""
-        size_bytes += self._state.machine.store.size_bytes
-        if size_bytes <= self._quota_bytes or not grows(operation):
+        store = self._state.machine.store
+        while size_bytes + store.size_bytes > self._quota_bytes and not store.is_swept:
+            store.sweep()
+        if size_bytes + store.size_bytes <= self._quota_bytes or not grows(operation):
             return
         if self._alarm not in self._state.machine.alarms.all():
             self._propose([Kind.ALARM, "raise", *self._alarm])
@@ -355,6 +360,16 @@ class Member:
         """
         for connection in self._connections:
             connection.report_progress()
+        self._sweep_soon()
+
+    def _sweep_soon(self) -> None:
+        if self._sweep_timer is None and not self._state.machine.store.is_swept:
+            self._sweep_timer = self._seams.clock.call_later(SWEEP_PAUSE_S, self._sweep)
+
+    def _sweep(self) -> None:
+        self._sweep_timer = None
+        self._state.machine.store.sweep()
+        self._sweep_soon()
 
     def _report_progress(self) -> None:
         lost = self._node is None or self._node.raft.leader is None

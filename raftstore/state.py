@@ -24,6 +24,10 @@ class ReplicatedState:
     def apply(self, index: int, command: bytes) -> list[bytes]:
         return self.machine.apply(command)
 
+    @property
+    def is_busy(self) -> bool:
+        return not self.machine.store.is_swept
+
     def cut(self) -> tuple[Any, Iterable[Any]]:
         return self.machine.dump(), chunks(self.machine.store.cut())
 

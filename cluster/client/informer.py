@@ -15,6 +15,8 @@ from cluster.machinery import meta
 
 log = logging.getLogger(__name__)
 
+REPLACED_AT_ONCE = 500
+
 Handler = Callable[[str, Object | None, Object | None], None]
 Indexer = Callable[[Object], Iterable[str]]
 
@@ -120,12 +122,14 @@ class Informer:
         for obj in self.list():
             self._call(handler, "add", None, obj)
 
-    def _replace(self, items: Iterable[Object]) -> None:
-        listed = {meta.key(item): item for item in items}
-        for key in self._objects.keys() - listed.keys():
-            self._set(key, None)
-        for key, item in listed.items():
+    async def _replace(self, items: Iterable[Object]) -> None:
+        """Make the cache match a list. Other tasks, such as lease renewals, run in between."""
+        listed: dict[str, Object | None] = {meta.key(item): item for item in items}
+        removed = dict.fromkeys(self._objects.keys() - listed.keys())
+        for number, (key, item) in enumerate((removed | listed).items(), 1):
             self._set(key, item)
+            if not number % REPLACED_AT_ONCE:
+                await asyncio.sleep(0)
         self._synced.set()
 
     def _apply(self, kind: str, obj: Object) -> None:

@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from actors import collector
 from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import alongside
@@ -96,6 +97,7 @@ class LeaderElector:
             log.info("%s: %s became the leader", self._name, self.identity)
             await self._lead(lead)
             log.warning("%s: %s lost the lease", self._name, self.identity)
+            collector.collect_if_large()
 
     async def _acquire(self) -> None:
         backoff = Backoff(_FIRST_RETRY_S, self._retry_s)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Any, cast
 
 from actors.backoff import Backoff
@@ -48,7 +48,7 @@ class Reflector:
         resource: Resource,
         namespace: str,
         selectors: dict[str, Any],
-        replace: Callable[[list[Any]], None],
+        replace: Callable[[list[Any]], Awaitable[None] | None],
         apply: Callable[[str, Any], None],
         reduce: Callable[[Object], Any] = lean,
     ) -> None:
@@ -108,7 +108,8 @@ class Reflector:
             token = page["metadata"].get("continue") or ""
             if not token:
                 break
-        self._replace(items)
+        if (replacing := self._replace(items)) is not None:
+            await replacing
         self._version = page["metadata"]["resourceVersion"]
 
     async def _page(self, token: str, limit: int) -> Object:

@@ -60,7 +60,8 @@ class Machine:
         self.alarms = Alarms()
         self.auth = Auth()
         self.on_lease: Callable[[int, bool], None] = lambda lease_id, exists: None
-        self.on_compaction: Callable[[], None] = lambda: None
+        self.on_compaction: Callable[[], None] = lambda: self.store.sweep_all()
+        """Called after a compaction. It must complete `MvccStore.sweep`, now or in steps."""
         self._on_revision = on_revision
         self._executors: dict[int, Callable[..., Any]] = {
             Kind.PUT: self._write,

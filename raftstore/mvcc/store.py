@@ -16,6 +16,8 @@ FIRST_REVISION = 1
 """The revision of an empty store. As in etcd, the first write gets revision 2."""
 SCAN_KEYS = 5000
 """The keys that one step of `scan` reads: a few milliseconds of work."""
+SWEEP_REVISIONS = 2000
+"""The revisions that one step of a compaction processes: about 10 ms of work."""
 COMPRESSIBLE_RECORDS = 256
 """Replacing a record copies its revision, so the records of larger revisions are not compressed."""
 
@@ -26,6 +28,8 @@ class MvccStore:
     def __init__(self) -> None:
         self.revision = FIRST_REVISION
         self.compacted_revision = 0
+        self._swept_revision = 0
+        """The revision up to which compacted versions have been removed from memory."""
         self.keys = KeyIndex()
         self.history = History()
         self._compressor = Compressor()
@@ -153,32 +157,47 @@ class MvccStore:
         return [self._event(record) for record in self.history.at(revision) if wanted(record)]
 
     def _event(self, record: KeyValue) -> Event:
-        previous = self.keys.version_at(record.key, record.mod_revision - 1)
+        previous = None
+        if record.mod_revision > self.compacted_revision:
+            previous = self.keys.version_at(record.key, record.mod_revision - 1)
         kind: EventType = "put" if record.version else "delete"
         return Event(kind, expanded(record), previous and expanded(previous))
 
     def compact(self, revision: int) -> None:
-        """Discard the versions that were superseded at or before `revision`.
+        """Make the versions that were superseded at or before `revision` unreadable.
 
-        The cost is proportional to the writes since the last compaction.
+        Removing them from memory takes seconds after many writes, which would cause an election. So
+        this method runs only one step of `sweep`, and the caller runs the others.
         """
         if revision <= self.compacted_revision:
             raise Compacted(self.compacted_revision)
         if revision > self.revision:
             raise FutureRevision(self.revision)
-        changed = {
-            record.key
-            for main in range(self.compacted_revision, revision + 1)
-            for record in self.history.at(main)
-        }
         self.compacted_revision = revision
         self._compressor.forget_until(revision)
-        self.history.forget([r for key in changed for r in self.keys.compact(key, revision)])
+        self.sweep()
+
+    @property
+    def is_swept(self) -> bool:
+        """Whether all compacted versions have been removed from memory."""
+        return self._swept_revision == self.compacted_revision
+
+    def sweep(self) -> None:
+        """Remove the compacted versions that the next `SWEEP_REVISIONS` revisions superseded."""
+        first = self._swept_revision
+        last = self._swept_revision = min(self.compacted_revision, first + SWEEP_REVISIONS)
+        changed = {r.key for main in range(first, last + 1) for r in self.history.at(main)}
+        self.history.forget([r for key in changed for r in self.keys.compact(key, last)])
+
+    def sweep_all(self) -> None:
+        while not self.is_swept:
+            self.sweep()
 
     def cut(self) -> Iterator[Records]:
         """Return a consistent snapshot of the retained records, grouped by revision and in
         order.
         """
+        self.sweep_all()  # Otherwise members would have different snapshots and hashes.
         return self.history.cut()
 
     @classmethod
@@ -192,4 +211,5 @@ class MvccStore:
                 store.add(record, store.keys.get(record.key))
             store._append(records[0].mod_revision, tuple(records))
         store.revision, store.compacted_revision = revision, compacted_revision
+        store._swept_revision = compacted_revision
         return store

@@ -42,6 +42,11 @@ class StateMachine(Protocol):
 
     def apply(self, index: int, command: bytes) -> Any: ...
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether background work is in progress that `cut` would have to finish first."""
+        ...
+
     def cut(self) -> tuple[Any, Iterable[Any]]:
         """Return a snapshot of the current state, as a head and chunks that later changes do not
         affect.
@@ -257,7 +262,8 @@ class RaftNode:
         if self.raft.has_committed_in_term:
             self._read_index.start(self.raft.commit_index)
         self._release_reads(self.raft.applied_index, True)
-        self._snapshotter.turn(self.raft, self.wal)
+        if not self._machine.is_busy:
+            self._snapshotter.turn(self.raft, self.wal)
         if self._membership.is_removed:
             self._refused(MemberRemoved())
             return

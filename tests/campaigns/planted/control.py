@@ -81,9 +81,9 @@ def _quiet_is_no_failure(original: Any) -> Any:
 
 
 def _any_list(original: Any) -> Any:
-    async def page(self: Any, token: str) -> Any:
+    async def page(self: Any, token: str, limit: int) -> Any:
         if self._client.user_agent != SCHEDULER:
-            return await original(self, token)
+            return await original(self, token, limit)
         where = self._resource, self._namespace
         return await self._client.list(*where, resource_version="0", **self._selectors)
 

@@ -134,10 +134,24 @@ def test_an_object_that_nobody_can_read_is_lost_alone(with_api):
 def test_an_object_made_again_under_its_name_is_a_deletion_and_an_addition(with_api):
     async def test(api, http, client):
         informer = Informer(client, "pods", "ns")
-        informer._replace([_versioned("a", "1", "u1")])
+        await informer._replace([_versioned("a", "1", "u1")])
         seen = Seen(informer)
-        informer._replace([_versioned("a", "5", "u2")])
+        await informer._replace([_versioned("a", "5", "u2")])
         assert seen.changes == [("add", "a"), ("delete", "a"), ("add", "a")]
+
+    with_api(test)
+
+
+def test_other_tasks_run_while_a_long_list_is_applied(with_api):
+    async def test(api, http, client):
+        informer, sizes = Informer(client, "pods", "ns"), []
+        items = [_versioned(f"p{number}", "1", "u") for number in range(1200)]
+        replacing = asyncio.create_task(informer._replace(items))
+        while not replacing.done():
+            assert not informer.has_synced
+            sizes.append(len(informer.list()))
+            await asyncio.sleep(0)
+        assert (sizes, len(informer.list())) == ([0, 500, 1000], 1200)
 
     with_api(test)
 

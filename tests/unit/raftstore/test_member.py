@@ -7,6 +7,7 @@ import dataclasses
 import datetime
 import math
 import pathlib
+import random
 import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -485,6 +486,46 @@ def test_a_watch_leaves_out_what_it_filters_and_tells_progress_when_asked(
             assert await anext(each) == (5, [])
         await watch.aclose()
         await past.aclose()
+
+    run(tmp_path, 1, scenario)
+
+
+def test_a_large_compaction_runs_in_steps_and_gives_the_same_state(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seed = random.randrange(10**6)
+    print("seed", seed)
+
+    async def write(target: Any) -> int:
+        chance = random.Random(seed)
+        for _ in range(150):
+            key = b"k%d" % chance.randrange(12)
+            result = await (target.delete(key) if chance.random() < 0.3 else target.put(key, b"v"))
+        return result.revision
+
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        reference, own = MemoryStore(), store.members["m0"].hub.store
+        revision = await write(reference) - 5
+        await write(client)
+        await reference.compact(revision)
+        monkeypatch.setattr(mvcc_store, "SWEEP_REVISIONS", 3)
+        monkeypatch.setattr("raftstore.member.SWEEP_PAUSE_S", 3600.0)
+        await client.compact(revision - 20)
+        await client.compact(revision)
+        assert not own.is_swept
+        with pytest.raises(Compacted):
+            await client.range(b"k1", revision=revision - 1)
+        results = []
+        for target in (client, reference):
+            watch = target.watch(b"k", b"l", start_revision=revision, prev_kv=True)
+            results.append([await anext(watch), await target.range(b"k", b"l", revision=revision)])
+            await watch.aclose()
+        assert results[0] == results[1]
+        monkeypatch.setattr("raftstore.member.SWEEP_PAUSE_S", 0.0)
+        store.members["m0"]._sweep_timer.cancel()
+        store.members["m0"]._sweep()
+        await comes_true(lambda: asyncio.sleep(0, own.is_swept))
+        assert list(own.history.cut()) == list(reference._machine.store.cut())
 
     run(tmp_path, 1, scenario)
 
