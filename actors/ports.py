@@ -80,7 +80,7 @@ def is_free(address: str, port: int) -> bool:
 
 
 def is_this_host(pin: str) -> bool:
-    """Return whether a component with this `Machine.pin` runs on the host of this process."""
+    """Return whether the host selector `pin` (see `Machine.pin`) refers to the local host."""
     return is_local(Machine.pinned(pin).address)
 
 

@@ -27,7 +27,10 @@ CHECK_S = 0.5
 
 
 async def run(config_path: str, seams: Seams | None = None) -> int:
-    """Run the member until it is stopped. Pass other `seams` to inject faults."""
+    """Run a store member until it is stopped.
+
+    To inject faults, pass `seams` with a replacement clock, network or disk.
+    """
     collector.calm()
     seams = seams or system_seams()
     config = json.loads(pathlib.Path(config_path).read_text(encoding="utf-8"))

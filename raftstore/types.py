@@ -139,7 +139,10 @@ class Event(NamedTuple):
 
 
 class WatchBatch(NamedTuple):
-    """The events of whole revisions up to `revision`. An empty batch is a progress notification."""
+    """A batch of watch events, which is complete up to and including `revision`.
+
+    A batch without events is a progress notification.
+    """
 
     revision: int
     events: Sequence[Event]

@@ -1,4 +1,4 @@
-"""Measures the startup time of the load's pods, and notices restarts of their containers."""
+"""Measures the startup times and container restarts of the pods that an experiment creates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Timeouts that use the clock seam instead of the event loop's clock."""
+"""Timeouts that use the component's injected clock instead of the event loop's clock."""
 
 from __future__ import annotations
 

@@ -126,7 +126,7 @@ def maintaining(folder: str) -> Iterator[None]:
 
 
 def is_maintained(folder: str) -> bool:
-    """Return whether this host has a replica and a running standby that updates it."""
+    """Return whether this host has a replica of the cluster directory that is kept up to date."""
     try:
         with open(os.path.join(folder, _LOCK), "rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

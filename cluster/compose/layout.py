@@ -49,7 +49,10 @@ class Instance:
 
 @dataclass(frozen=True)
 class Layout:
-    """All instances of a cluster, by kind. Addresses are stable across restarts."""
+    """The host and address of each actor in a cluster, grouped by kind.
+
+    The addresses are stable across restarts.
+    """
 
     members: tuple[Instance, ...]
     api_servers: tuple[Instance, ...]
@@ -220,7 +223,9 @@ def api_address(network: int) -> str:
 
 
 def fleet_address(cluster: ClusterSpec, index: int) -> str:
-    """Return the address of a fleet in a single-host cluster."""
+    """Return the loopback address of an actor that runs simulated nodes in a single-host
+    cluster.
+    """
     return f"127.{cluster.network}.0.{FLEETS_AT + index}"
 
 

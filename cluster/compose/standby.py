@@ -35,7 +35,8 @@ def needs_successor(*, host_alive: bool, registered: bool, silent_s: float) -> b
 
 
 class Standby:
-    """The standby component.
+    """Keeps a replica of the cluster directory, and starts a new supervisor if the old one is
+    lost.
 
     Its config has the keys `cluster` (the cluster's name) and `folder`.
     """

@@ -1,4 +1,7 @@
-"""Entry point of both executables: `python -m cluster.envtest PROGRAM PARENT_PID [FLAG...]`."""
+"""The entry point of the `etcd` and `kube-apiserver` replacements that Go's envtest starts.
+
+Usage: `python -m cluster.envtest PROGRAM PARENT_PID [FLAG...]`.
+"""
 
 from __future__ import annotations
 

@@ -29,9 +29,9 @@ async def start(
     access: Mapping[str, Any],
     stops: contextlib.AsyncExitStack,
 ) -> None:
-    """Start the components, and wait until all nodes are ready.
+    """Start the optional controllers, scheduler and simulated nodes, and wait for ready nodes.
 
-    `access` holds their client settings.
+    `access` holds the settings with which they connect to the API server.
     """
     client = Client(ClientConfig.from_dict(access), seams, "raykube-envtest")
     stops.push_async_callback(client.close)

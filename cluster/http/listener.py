@@ -1,4 +1,4 @@
-"""Accepts connections through the Network seam and shuts them down gracefully."""
+"""Accepts HTTP connections on a real or simulated network, and shuts them down gracefully."""
 
 from __future__ import annotations
 

@@ -178,7 +178,7 @@ class Route:
 
 @dataclass(frozen=True)
 class Certificate:
-    """A TLS certificate that an entry point presents when the SNI name is one of `names`."""
+    """A TLS certificate that HAProxy presents on one port if the SNI name is one of `names`."""
 
     entry: Entry
     secret: str

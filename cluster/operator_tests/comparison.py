@@ -147,7 +147,7 @@ def differences(expected: State, found: State) -> list[Difference]:
 
 
 class ExpectedState:
-    """The baseline's final state, without the fields that vary between runs or are ignored."""
+    """The final state of the fault-free runs, without fields that vary or that the test ignores."""
 
     def __init__(self, runs: Sequence[State], ignore: Sequence[IgnoreRule]) -> None:
         self._good, self._ignore = runs[0], ignore

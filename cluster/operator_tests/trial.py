@@ -1,4 +1,4 @@
-"""One run of a scenario and its operator on a dedicated cluster, with or without a plan."""
+"""Runs an operator test's scenario once on a dedicated cluster, optionally with a fault."""
 
 from __future__ import annotations
 
@@ -65,14 +65,17 @@ class Trial:
         self._quiet_s, self._patience_s = quiet_s, patience_s
 
     def run(self, plan: Plan | None = None, is_as_expected: AsExpected = lambda _: True) -> Outcome:
-        """Perform one run. Raises Impossible."""
+        """Run the scenario once, injecting the fault that `plan` describes, if one is given.
+
+        Raises Impossible if the run cannot be performed.
+        """
         with ground(self._test, self._folder) as found:
             run = _Run(self._test, self._folder, found, self._quiet_s, self._patience_s)
             return run.play(plan, is_as_expected)
 
 
 class _Run:
-    """One run in progress. Implements `disturbances.Run`."""
+    """The state of one execution of the test scenario. Implements `disturbances.Run`."""
 
     def __init__(
         self, test: OperatorTest, folder: str, on: RunEnvironment, quiet_s: float, patience_s: float

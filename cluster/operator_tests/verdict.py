@@ -19,7 +19,7 @@ RUNS = 3
 
 @dataclass(frozen=True)
 class Result:
-    """The result of one plan. `told` lists the differences from the baseline."""
+    """The verdict for one injected fault. `told` lists the differences from fault-free runs."""
 
     plan: Plan
     verdict: str

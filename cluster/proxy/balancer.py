@@ -16,7 +16,10 @@ _CLIENTS_MAX = 10_000
 
 
 class Balancer:
-    """Selects backends for one frontend. Session affinity entries are kept in an LRU cache."""
+    """Selects the backend for each connection to one Service address and port.
+
+    Session affinity entries are kept in an LRU cache.
+    """
 
     def __init__(self, rule: Rule, first: int = 0) -> None:
         self.rule = rule

@@ -157,7 +157,10 @@ def service_of(piece: Object) -> list[str]:
 
 
 def of_service(service: Object, slices: Sequence[Object], here: LocalNode) -> dict[Frontend, Rule]:
-    """Return a Service's rules. Frontends without backends reject connections."""
+    """Return a Service's forwarding rules, one for each of its addresses and ports.
+
+    A rule that has no backends rejects connections.
+    """
     if not (address := address_of(service, here.family)):
         return {}
     rules: dict[Frontend, Rule] = {}

@@ -1,4 +1,4 @@
-"""The scheduler's view of the cluster (columns, queue, nominations), updated by informers."""
+"""The scheduler's cache of nodes, pods and pending pods, which informers keep up to date."""
 
 from __future__ import annotations
 

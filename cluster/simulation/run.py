@@ -113,7 +113,7 @@ def _note(unexpected: list[str], context: dict[str, Any]) -> None:
 
 
 class Simulation:
-    """The components of one run."""
+    """The simulated cluster, users and invariant checkers of one simulation run."""
 
     def __init__(self, loop: VirtualLoop, seed: int, kind: type[World]) -> None:
         self.loop, self.seed = loop, seed

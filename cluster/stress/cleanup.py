@@ -30,9 +30,9 @@ class Journal:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Hold an exclusive lock on the journal.
+        """Hold an exclusive lock on the file of stress test run IDs.
 
-        Raises BlockingIOError if another run holds the lock.
+        Raises BlockingIOError if another stress test holds the lock.
         """
         with self._path.open("ab") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

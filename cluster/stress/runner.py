@@ -1,4 +1,4 @@
-"""Runs a workload on a cluster that has the run's simulated nodes, and judges the result."""
+"""Runs a stress test's workload on a cluster with simulated nodes, and gives the verdict."""
 
 from __future__ import annotations
 

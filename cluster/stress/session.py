@@ -1,4 +1,4 @@
-"""The API requests of one run: each is timed, and each created object gets the run's label."""
+"""Sends and times the API requests of a stress test, and labels every object that it creates."""
 
 from __future__ import annotations
 

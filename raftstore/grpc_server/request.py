@@ -39,7 +39,7 @@ class Request:
     # ---- for the handler
 
     async def read_more(self) -> None:
-        """Let the client send more, and wait until `body` or `ended` may have changed."""
+        """Allow the client to send more of the request body, and wait for more data or its end."""
         await next_signal(self._news)
 
     def take(self, size_bytes: int) -> bytes:

@@ -48,8 +48,9 @@ class StateMachine(Protocol):
         ...
 
     def cut(self) -> tuple[Any, Iterable[Any]]:
-        """Return a snapshot of the current state, as a head and chunks that later changes do not
-        affect.
+        """Return a consistent snapshot of the current state, as metadata and chunks of records.
+
+        Later changes to the state do not affect the result.
         """
         ...
 

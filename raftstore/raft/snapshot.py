@@ -29,7 +29,10 @@ class CorruptSnapshot(Exception):
 
 
 class Snapshot(NamedTuple):
-    """The state after the entry at `position`, as an opaque head and opaque chunks."""
+    """The state machine's state after the log entry at `position`.
+
+    `head` holds its metadata and `chunks` its records. This package does not interpret either.
+    """
 
     position: Position
     head: Any

@@ -61,7 +61,9 @@ class Operations:
         return Delete(self._key(), prev_kv=self._chance(0.3))
 
     def _swap(self) -> Txn:
-        """Return a compare-and-swap on the last version seen of a key."""
+        """Return a transaction that writes a key only if the key has not changed since it was
+        seen.
+        """
         key = self._key()
         return Txn([self._unchanged(key)], [Put(key, self._value())], [Range(key)])
 

@@ -66,9 +66,9 @@ class ObjectRun:
             self._is_stopping, self.is_suspended = True, suspend and is_resumable(self.obj)
 
     async def perform(self, folder: str, tell: Tell) -> None:
-        """Run the experiment, and then prune old runs.
+        """Run the experiment, and then delete the records of old runs.
 
-        The caller must hold the lock `runs.turn`.
+        The caller must hold the cluster's experiment lock (see `runs.turn`).
         """
         self.result = await execution.perform(folder, self.request, tell, self._observe)
         await asyncio.to_thread(_prune, folder)

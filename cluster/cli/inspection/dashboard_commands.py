@@ -1,4 +1,7 @@
-"""Implements `raykube dashboard`, and the feed that it runs on the supervisor's host."""
+"""Implements `raykube dashboard` and `raykube dashboard-feed`.
+
+The second command runs on the supervisor's host and streams its data to the dashboard.
+"""
 
 from __future__ import annotations
 

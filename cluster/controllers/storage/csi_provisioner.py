@@ -152,7 +152,9 @@ class CsiProvisioner(Provisioner):
         return csi_pb2.TopologyRequirement(requisite=found, preferred=found)
 
     async def _of_node(self, driver: str, node: str) -> dict[str, str]:
-        """Return a node's values for the topology keys that its driver registered."""
+        """Return a node's topology segment: its labels for the keys that the CSI driver
+        registered.
+        """
         csi_node = await self.informers.ask(CSI_NODES, node)
         listed = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
         keys = next((d.get("topologyKeys") or () for d in listed if d["name"] == driver), None)

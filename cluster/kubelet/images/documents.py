@@ -120,7 +120,7 @@ class ManifestSearch:
     """A depth-first search for the manifest of one platform in an index and its nested indexes."""
 
     def __init__(self, architecture: str) -> None:
-        """Start a search. `architecture` is a GOARCH value, such as amd64 or arm64."""
+        """Start a search for the image manifest of one CPU architecture, such as amd64 or arm64."""
         self._architecture = architecture
         self._waiting: list[Descriptor] = []
         self._indexes = 0

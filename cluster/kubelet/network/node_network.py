@@ -238,7 +238,7 @@ def _let_out(wanted: NodeNetwork) -> None:
 
 
 def _way_out(pods: str, wanted: NodeNetwork) -> str:
-    """Return the masquerading table for one IP family."""
+    """Return the nft script that masquerades the outbound pod traffic of one IP family."""
     family = families.of(pods)
     inside = ", ".join(ip_families.among(wanted.cluster_cidr, family.name))
     rule = f"{family.ip} saddr {pods} {family.ip} daddr != {{ {inside} }} masquerade"

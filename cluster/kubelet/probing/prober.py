@@ -1,4 +1,4 @@
-"""Runs the probes of one container for as long as it runs."""
+"""Runs the liveness, readiness and startup probes of one container until the container exits."""
 
 from __future__ import annotations
 

@@ -274,7 +274,7 @@ class Runtime(Protocol):
 
     @property
     def images(self) -> ImageService | None:
-        """The image service, or None if containers always run on the host's files."""
+        """The image service, or None if this runtime runs containers without images."""
         ...
 
     async def start(self, on_change: Callable[[str], None]) -> None:

@@ -60,7 +60,10 @@ BUILTIN = Executor("builtin")
 
 
 def installed(configured: Mapping[str, Sequence[str]]) -> dict[str, Executor]:
-    """Return the executors by RuntimeClass handler. `configured` adds or replaces commands."""
+    """Return the installed OCI runtimes, such as runc, keyed by RuntimeClass handler name.
+
+    `configured` adds runtimes or overrides their commands.
+    """
     found = {BUILTIN.name: BUILTIN}
     for name, command in {**_KNOWN, **configured}.items():
         if command and (program := mounting.find(command[0])):

@@ -200,7 +200,7 @@ class ProcessRuntime:
         return not problem
 
     async def _probe(self, kind: str, executor: Executor) -> str:
-        """Test an executor by running a container, and return an error message or ""."""
+        """Test an OCI runtime by running a container with it, and return an error message or ""."""
         name = f"probe-{uuid.uuid4().hex}"
         folder = os.path.join(self.data_dir, name)
         spec = ContainerSpec(name, name, 0, name, ["true"], {}, os.path.join(folder, "log"))
@@ -465,9 +465,7 @@ class ProcessRuntime:
         return error
 
     async def _gone(self, folder: str, timeout_s: float = _KILL_TIMEOUT_S) -> None:
-        """Wait up to `timeout_s` for the shim process of a container that failed to start to
-        exit.
-        """
+        """Wait up to `timeout_s` for a container's shim process to exit after a failed start."""
         process = records.process_of(folder)
         for _ in range(int(timeout_s / 0.005)):
             if process is None or not process.is_alive():

@@ -1,4 +1,4 @@
-"""Sends the heartbeats of a fleet's nodes: status updates and Lease renewals."""
+"""Sends the heartbeats of simulated nodes: Node status updates and Lease renewals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Watches the pods on a fleet's nodes, advances their lifecycles and reports their status."""
+"""Watches the pods on simulated nodes, advances their lifecycles and reports their status."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ class Record:
 
 
 class Pods:
-    """Simulates a fleet's pods. `rules` returns the current behaviour rules."""
+    """Simulates the pods on all simulated nodes of this process.
+
+    The `rules` callback returns the current rules that configure how pods behave.
+    """
 
     def __init__(
         self, client: Client, seams: Seams, nodes: Informer, host_ip: str, rules: Rules

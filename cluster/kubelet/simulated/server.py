@@ -1,4 +1,4 @@
-"""The kubelet server for all nodes of a fleet: simulated logs, exec and metrics."""
+"""One kubelet HTTPS server for many simulated nodes, which serves logs, exec and metrics."""
 
 from __future__ import annotations
 

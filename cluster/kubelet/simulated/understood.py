@@ -1,4 +1,7 @@
-"""A fleet's Node together with its parsed annotation. This module performs no I/O."""
+"""Pairs a simulated Node with the parsed annotation that configures its behaviour.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

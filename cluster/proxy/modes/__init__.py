@@ -42,7 +42,7 @@ class Settings:
 
 
 class RuleRejected(OSError):
-    """The kernel does not accept the rule of a frontend."""
+    """The kernel rejected the forwarding rule for a Service address."""
 
 
 class Proxier(Protocol):
@@ -50,7 +50,7 @@ class Proxier(Protocol):
 
     @property
     def frontends(self) -> Collection[Frontend]:
-        """The frontends that are being served."""
+        """The Service addresses and ports that are currently being served."""
         ...
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:

@@ -11,7 +11,10 @@ from cluster.scheduler.columns.table import Column, Table
 
 
 class Labels:
-    """Label columns. ID 0 means that the node lacks the label. IDs are never reused."""
+    """Stores node labels as one array per label key, with an integer value ID for each node.
+
+    ID 0 means that the node lacks the label. IDs are never reused.
+    """
 
     def __init__(self, table: Table) -> None:
         self._table = table

@@ -26,7 +26,7 @@ class Outcome:
 
 
 def schedule(cycle: Cycle, pods: Iterable[PodInfo]) -> Outcome:
-    """Schedule pods in order, and add those that fit to the columns."""
+    """Choose nodes for pods in order, adding each placed pod to the scheduler's cache."""
     outcome = Outcome()
     for pod in pods:
         decision = cycle.decide(pod)

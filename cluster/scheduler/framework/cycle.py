@@ -38,7 +38,10 @@ def first(count: int) -> int:
 
 
 class Cycle:
-    """Chooses nodes for the pods of one profile. It reads the columns but never updates them."""
+    """Chooses nodes for pods with the plugins of one scheduling profile.
+
+    It reads the scheduler's cache of nodes and pods, but never updates it.
+    """
 
     def __init__(
         self,

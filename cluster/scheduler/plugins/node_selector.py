@@ -1,4 +1,4 @@
-"""Evaluates node selector terms over columns, for node affinity, volumes and devices."""
+"""Evaluates node selector terms on all nodes at once, for node affinity, volumes and devices."""
 
 from __future__ import annotations
 

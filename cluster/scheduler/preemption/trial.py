@@ -44,11 +44,14 @@ class Together:
         self._hypothetical.account(changes, 1)
 
     def end(self) -> None:
-        """Do nothing, because the columns were not changed."""
+        """Do nothing, because this trial does not modify the scheduler's cache."""
 
 
 class Alone:
-    """A preemption trial on one node. It modifies the columns, so it works with every plugin."""
+    """Simulates preemption on a single node by temporarily modifying the scheduler's cache.
+
+    Unlike `Together`, this works with every plugin.
+    """
 
     def __init__(self, columns: Columns, node: str) -> None:
         self._columns, self._node = columns, node

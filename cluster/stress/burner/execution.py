@@ -28,7 +28,7 @@ class JobFailed(Exception):
 
 
 class Execution:
-    """The execution of one job."""
+    """Sends the requests of one kube-burner job at its rate limit, and waits for its objects."""
 
     def __init__(self, config: Config, job: Job, session: Session, findings: Findings) -> None:
         self.config, self.job, self.session, self.findings = config, job, session, findings

@@ -1,4 +1,4 @@
-"""Adds a node to a running cluster, on a host that has none."""
+"""Starts a new Kubernetes node on a Ray host that does not run one yet."""
 
 from __future__ import annotations
 

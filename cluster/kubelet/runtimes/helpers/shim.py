@@ -69,7 +69,10 @@ def _identity(pid: int) -> dict[str, Any]:
 
 
 def _create(container: Bundle, pipes: streams.Pipes, shim: socket.socket) -> None:
-    """Mount the bundle and call its executor, in a child of the shim. Never returns."""
+    """Mount the container's root file system and start the container through its OCI runtime.
+
+    This runs in a child process of the shim and never returns.
+    """
     try:
         signal.set_wakeup_fd(-1)
         for number in (signal.SIGCHLD, signal.SIGTERM, KILL_NOW):
