@@ -29,7 +29,7 @@ class MemberSettings:
     identity: Mapping[str, str] | None = None
     """The `cluster` and `member` IDs to use, in hex. Another member's directory is moved aside."""
     cluster_token: str = ""
-    """An input of the IDs that the founding members derive."""
+    """A token from which the founding members derive their IDs."""
     client_urls: Sequence[str] = ()
     """The URLs of the member's gateway, for etcd's clients."""
     tls: Files | None = None

@@ -21,7 +21,7 @@ class ApiServerSettings:
     address: str
     """`host:port` to listen on."""
     advertise_address: str = ""
-    """The host at which others reach the server, if it differs from that of `address`."""
+    """The host that clients use to reach the server, if it differs from `address`."""
     address_for_pods: str = ""
     """An additional host to listen on, as soon as a node has created that address."""
     control_plane_endpoint: str = ""
@@ -41,13 +41,13 @@ class ApiServerSettings:
     aux_store: Sequence[str] = ()
     """Addresses of the auxiliary store's members. `store_tls` applies to them too."""
     aux_resources: Sequence[str] = ()
-    """What the auxiliary store holds: `events`, `leases`."""
+    """The resources in the auxiliary store: `events`, `leases`."""
     service_cidr: str
     """The range for Service addresses until ServiceCIDRs exist, or one range per IP family."""
     name_servers: Sequence[str] = ()
     """Addresses of the cluster DNS, for the Service `kube-dns`."""
     cluster_info: str = ""
-    """URL of the API to publish for nodes that join."""
+    """The API server URL to publish for joining nodes."""
     service_account: Section | None = None
     """Service account tokens: `issuer`, `key`, `keys`, `audiences` and `extend_expiration` (if
     true, pod tokens are valid for a year, for programs that read them only once). Instead of keys,
@@ -62,7 +62,7 @@ class ApiServerSettings:
     oidc: Sequence[Section] = ()
     """Token issuers. Each is configured with the names of upstream's `--oidc-*` flags."""
     anonymous: bool | None = None
-    """Whether anonymous requests are allowed. They are unless this is false."""
+    """Whether anonymous requests are allowed. Allowed unless set to false."""
     authentication_config: str = ""
     """Path of an AuthenticationConfiguration, which replaces `oidc` and `anonymous`."""
     authorization_modes: Sequence[str] = ()
@@ -88,7 +88,7 @@ class ApiServerSettings:
     feature_gates: Mapping[str, bool] | None = None
     """Kubernetes' feature gates by name. An unsupported value is an error."""
     max_requests_inflight: Annotated[int, POSITIVE] = SEATS
-    """The seats that priority levels share."""
+    """The total concurrency limit (seats) that all priority levels share."""
     default_toleration_s: int = 300
     """How long pods tolerate a node that is not ready, unless they set their own toleration."""
     event_ttl_s: Annotated[int, POSITIVE] = 3600
@@ -98,4 +98,4 @@ class ApiServerSettings:
     config_reload_s: Annotated[float, POSITIVE] = followed_file.INTERVAL_S
     """Interval at which configuration files are reloaded."""
     shutdown_delay_s: float = 0.0
-    """How long the server keeps serving after it has left the endpoints."""
+    """How long the server keeps serving after its removal from the Service endpoints."""

@@ -17,7 +17,7 @@ class KubeletSettings:
     node_ip: str
     """The node's address, on which its server listens."""
     port: int = 10250
-    """The port of its server."""
+    """The port of the kubelet API."""
     data_dir: str
     """The directory for pods, volumes and logs. It survives restarts."""
     pod_cidr: str
@@ -75,13 +75,13 @@ class KubeletSettings:
     private: Sequence[str] = ()
     """Host directories that are hidden from containers."""
     mounts: Section | None = None
-    """Host paths that hostPath and local volumes find at another path: `path`, `read_only`."""
+    """Host paths that are remapped for hostPath and local volumes: `path`, `read_only`."""
     cdi_folders: Sequence[str] = ("/etc/cdi", "/var/run/cdi")
     """The directories with CDI specs. Later ones take precedence."""
     image_gc: Section | None = None
     """Image GC: `high_percent` (85), `low_percent` (80), `min_age_s` (120), `max_age_s`."""
     image_credentials: Section | None = None
-    """Credential verification for present images: `policy` and `allowlist`, as upstream."""
+    """Credential verification for cached images: `policy` and `allowlist`, as upstream."""
     credential_providers: Section | None = None
     """Credential provider plugins: `config` (a file) and `folder`."""
     cpu_manager: Section | None = None
@@ -107,7 +107,7 @@ class KubeletSettings:
     static_pod_path: str = ""
     """The directory of static pod manifests. The default is `manifests` in `data_dir`."""
     static_pod_period_s: float = 5.0
-    """How often to scan that directory."""
+    """How often to scan `static_pod_path`."""
     eviction_hard: Amounts | None = None
     """Hard eviction thresholds by signal."""
     eviction_soft: Amounts | None = None
@@ -129,7 +129,7 @@ class KubeletSettings:
     shutdown_grace_s: float = 30.0
     """The total time that pods have to stop when the host shuts down."""
     shutdown_grace_critical_s: float = 10.0
-    """The part of that time that is reserved for critical pods."""
+    """The part of `shutdown_grace_s` that is reserved for critical pods."""
     ship_logs: Section | None = None
     """Where to send logs: `url`, `format`, `headers`, `ca`, `period_s`."""
     ship_metrics: Section | None = None

@@ -52,7 +52,7 @@ class ProxySettings:
     table: str = ""
     """The name of the kernel rules."""
     for_machine: bool = False
-    """Whether this proxy also serves the host's addresses. One node per host does."""
+    """Whether this proxy also serves the host's addresses. True for one node per host."""
     pods_cidr: str = ""
     """The cluster's pod CIDRs, one per IP family, if pods have their own networks."""
     beside: Mapping[str, str] = field(default_factory=dict)
