@@ -20,6 +20,8 @@ from cluster.http import component_metrics
 
 ELECTION: Mapping[str, float] = {"lease_s": 15.0, "renew_s": 10.0, "retry_s": 2.0}
 """The defaults of client-go."""
+LOAD_OBJECT_S = 0.0005
+"""The approximate time to list and cache one object on a busy host."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,6 +65,10 @@ class Elected(ABC):
     def facts(self) -> Mapping[str, Any]:
         """Return the component's own fields for its health report."""
 
+    def cached_objects(self) -> int:
+        """Return the number of objects that a new leader would have to list."""
+        return 0
+
     def metrics(self) -> Iterable[str]:
         """Return the component's metrics as lines of Prometheus text."""
         return ()
@@ -76,6 +82,7 @@ class Elected(ABC):
         identity = f"{config['name']}_{seams.randomness.randbytes(8).hex()}"
         election = {**ELECTION, **(config.get("election") or {})}
         elector = LeaderElector(self._lease_client, seams, self.lease_name, identity, **election)
+        elector.takeover_s = lambda: self.cached_objects() * LOAD_OBJECT_S
         self._client, self._elector = client, elector
         if config.get("pages"):
             texts = {"/metrics": self._text, **health_pages()}

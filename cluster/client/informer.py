@@ -85,6 +85,10 @@ class Informer:
         return self.reflector.version
 
     @property
+    def size(self) -> int:
+        return len(self._objects)
+
+    @property
     def has_synced(self) -> bool:
         return self._synced.is_set()
 

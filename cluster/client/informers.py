@@ -40,6 +40,9 @@ class Informers:
             self._informers[key].start()
         return self._informers[key]
 
+    def cached_objects(self) -> int:
+        return sum(informer.size for informer in self._informers.values())
+
     def existing(self, resource: Resource) -> Informer | None:
         """Return the running informer that caches full objects of `resource`, if any."""
         return self._informers.get((f"{resource.api_version}/{resource.plural}", "", False))

@@ -44,6 +44,8 @@ class LeaderElector:
 
     jitter = 1.2
     longest_lease_s = 60.0
+    takeover_lease_s = 15.0
+    """If a takeover is slow, the lease lasts as long as the takeover, up to client-go's default."""
     renewals_in_lease = 8
     """The lease duration is at least this multiple of the slowest recent renewal."""
 
@@ -75,6 +77,8 @@ class LeaderElector:
         self._observed_at_s = 0.0
         self._held_until_s = 0.0
         """When the current lease expires, counted from when the last renewal was sent."""
+        self.takeover_s: Callable[[], float] = lambda: 0.0
+        """Estimates how long a new leader would need to load its caches."""
         self._slowest_s = 0.0
         """The slowest recent renewal, including timer delay. The value decays over time."""
 
@@ -155,7 +159,7 @@ class LeaderElector:
     def _long_enough_s(self) -> float:
         """The lease duration to request, which is extended if recent renewals were slow."""
         wanted_s = min(self.longest_lease_s, self.renewals_in_lease * self._slowest_s)
-        return max(self._lease_s, wanted_s)
+        return max(self._lease_s, wanted_s, min(self.takeover_s(), self.takeover_lease_s))
 
     def _renew_within_s(self, lease_s: float) -> float:
         return lease_s * self._renew_s / self._lease_s

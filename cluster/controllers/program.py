@@ -61,6 +61,7 @@ class Manager(Elected):
         self.lease_name = name
         self._kinds = kinds
         self._running: list[Controller] = []
+        self._informers: Informers | None = None
 
     async def start(self, seams: Seams, config: Config) -> None:
         self._config = dict(config)
@@ -68,6 +69,9 @@ class Manager(Elected):
 
     def facts(self) -> Mapping[str, Any]:
         return {c.name: {**vars(c.metrics), "queued": len(c.queue)} for c in self._running}
+
+    def cached_objects(self) -> int:
+        return self._informers.cached_objects() if self._informers is not None else 0
 
     def metrics(self) -> Iterable[str]:
         for controller in self._running:
@@ -77,11 +81,11 @@ class Manager(Elected):
         """Run the controllers with new informers, so that a new leader never acts on a stale
         cache.
         """
-        informers = Informers(client, compact=self.compact_caches)
+        informers = self._informers = Informers(client, compact=self.compact_caches)
         try:
             await self.work(Context(client, self._seams, informers, self._config), self._kinds)
         finally:
-            self._running = []
+            self._running, self._informers = [], None
             await informers.stop()
 
     async def work(self, context: Context, kinds: Sequence[type[Controller]]) -> None:

@@ -50,6 +50,9 @@ class Scheduler(Elected):
     def facts(self) -> Mapping[str, Any]:
         return self._term.facts() if self._term is not None else {}
 
+    def cached_objects(self) -> int:
+        return self._term.cached_objects() if self._term is not None else 0
+
     def metrics(self) -> Iterable[str]:
         return self._term.metrics() if self._term is not None else ()
 

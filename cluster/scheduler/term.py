@@ -96,6 +96,9 @@ class Term:
         counts = {"bound": attempts["scheduled"], "failed": attempts["unschedulable"]}
         return {"nodes": len(self._columns), "assumed": assumed, **counts, **self._queue.counts}
 
+    def cached_objects(self) -> int:
+        return sum(informer.size for informer in self._informers)
+
     def metrics(self) -> Iterable[str]:
         return self._attempts.metrics.lines(self._queue.counts)
 

@@ -16,6 +16,10 @@ from raftstore.raft.core import Raft
 from raftstore.raft.snapshot import CHUNK_BYTES, SnapshotWriter
 from raftstore.raft.wal import SEGMENT_BYTES, Wal, explain
 
+SYNC_BYTES = 2 << 20
+PAUSE_FACTOR = 4
+"""The pause after a chunk is this many times as long as it took to write the chunk."""
+
 Cut = Callable[[], tuple[Any, Iterable[Any]]]
 
 
@@ -81,10 +85,7 @@ class Snapshotter:
         head = [raft.configuration_at(applied).pack(), head]
         writer = SnapshotWriter(self._seams.disk, self._folder, position, head)
         try:
-            for chunk in chunks:
-                writer.add(chunk)
-                writer.sync()
-                await self._seams.clock.sleep(0)
+            await self._write(writer, chunks)
         except BaseException:
             writer.abandon()
             raise
@@ -96,6 +97,22 @@ class Snapshotter:
         kept = wal.slice(position.index - self._policy.keep_entries, position.index)
         sizes = accumulate(len(command) for command, _, _ in reversed(kept))
         wal.forget_before(position.index - sum(size <= self._policy.keep_bytes for size in sizes))
+
+    async def _write(self, writer: SnapshotWriter, chunks: Iterable[Any]) -> None:
+        """Write the chunks with pauses in between, so that requests keep their latency.
+
+        The pauses stop once the log has grown by the policy's size, because it is held in memory.
+        """
+        clock, synced_bytes = self._seams.clock, 0
+        begun_s = clock.now()
+        for chunk in chunks:
+            writer.add(chunk)
+            if writer.size_bytes - synced_bytes >= SYNC_BYTES:
+                writer.sync()
+                synced_bytes = writer.size_bytes
+            is_urgent = self.log_bytes >= self._policy.size_bytes
+            await clock.sleep(0 if is_urgent else (clock.now() - begun_s) * PAUSE_FACTOR)
+            begun_s = clock.now()
 
     def _superseded(self, position: Position) -> bool:
         """Return whether a snapshot at least as new was installed meanwhile."""

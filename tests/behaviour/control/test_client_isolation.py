@@ -7,6 +7,7 @@ import asyncio
 from patience import ELECTION
 
 from cluster.client import Elected, Informer
+from cluster.client.leader_election import LeaderElector
 from cluster.machinery import limits
 
 
@@ -40,6 +41,23 @@ def test_a_leader_renews_its_lease_while_its_own_requests_are_queued(control_pla
 
         await plane.until(renewed_often)
         assert component.terms == 1
+
+    control_plane(body)
+
+
+def test_a_leader_with_large_caches_takes_a_longer_lease(control_plane, monkeypatch):
+    monkeypatch.setattr("cluster.client.elected.LOAD_OBJECT_S", 1000.0)
+    monkeypatch.setattr(LeaderElector, "takeover_lease_s", 900.0)
+
+    async def body(plane):
+        await plane.manager(controllers=["namespace"])
+        await plane.scheduler()
+
+        async def both_extended():
+            leases = await plane.items("leases.coordination.k8s.io", "kube-system")
+            return [lease["spec"]["leaseDurationSeconds"] for lease in leases].count(900) == 2
+
+        await plane.until(both_extended)
 
     control_plane(body)
 

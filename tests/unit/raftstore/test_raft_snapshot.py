@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+import asyncio
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -8,6 +10,7 @@ from raftstore.raft import snapshot
 from raftstore.raft.consensus import Position
 from raftstore.raft.install import SnapshotReceiver, SnapshotSender
 from raftstore.raft.snapshot import CHUNK_BYTES, CorruptSnapshot, SnapshotWriter
+from raftstore.raft.snapshotter import SnapshotPolicy, Snapshotter
 
 POSITION = Position(3, 42)
 
@@ -20,6 +23,30 @@ def _write(disk: Any, folder: str, position: Position = POSITION, chunks: int = 
     path = snapshot.newest(disk, folder)
     assert path is not None
     return path
+
+
+def test_a_snapshot_pauses_between_chunks_until_the_log_has_grown_too_much(
+    memory_disk: Any,
+) -> None:
+    pauses_s: list[float] = []
+    clock = SimpleNamespace(time_s=0.0, now=lambda: clock.time_s)
+
+    async def sleep(delay_s: float) -> None:
+        pauses_s.append(delay_s)
+        clock.time_s += delay_s
+
+    def chunks() -> Any:
+        for _ in range(4):
+            clock.time_s += 1
+            snapshotter.log_bytes += 40
+            yield b"chunk"
+
+    clock.sleep = sleep
+    seams: Any = SimpleNamespace(clock=clock)
+    snapshotter = Snapshotter(seams, "/s", SnapshotPolicy(size_bytes=100), tuple, print)
+    writer = SnapshotWriter(memory_disk, "/s", POSITION, [])
+    asyncio.run(snapshotter._write(writer, chunks()))
+    assert pauses_s == [4, 4, 0, 0]
 
 
 def test_a_snapshot_is_read_as_it_was_written_and_replaces_older_ones(memory_disk: Any) -> None:
