@@ -30,7 +30,10 @@ def to_v1(obj: Object) -> Object:
         spec["targetCPUUtilizationPercentage"] = cpu
     notes[METRICS] = [_flat(m, "target", _SPEC_NAMES) for m in others]
     notes[BEHAVIOR] = spec.pop("behavior", None)
-    current, current_others = _split_cpu(status.pop("currentMetrics", None) or [], "current")
+    measured = status.pop("currentMetrics", None) or []
+    current, current_others = _split_cpu(measured, "current")
+    if _current_cpu(current_others) is not None:  # The field cannot hold an average value too.
+        current, current_others = _current_cpu(measured), measured
     if current is not None:
         status["currentCPUUtilizationPercentage"] = current
     notes[CURRENT_METRICS] = [_flat(m, "current", _STATUS_NAMES) for m in current_others]
@@ -55,7 +58,7 @@ def to_v2(obj: Object) -> Object:
         spec["behavior"] = behavior
     current = [_nested(m, "current", _STATUS_NAMES) for m in _note(annotations, CURRENT_METRICS)]
     used = status.pop("currentCPUUtilizationPercentage", None)
-    if used is not None:
+    if used is not None and _current_cpu(current) is None:
         current.append(_cpu_metric({"current": {"averageUtilization": used}}))
     if current:
         status["currentMetrics"] = current
@@ -101,6 +104,16 @@ def _split_cpu(metrics: list[Object], part: str) -> tuple[int | None, list[Objec
         else:
             others.append(metric)
     return cpu, others
+
+
+def _current_cpu(metrics: list[Object]) -> int | None:
+    """Return the CPU utilization in a status's metrics, or None."""
+    for metric in metrics:
+        resource = metric.get("resource") or {}
+        used: int | None = (resource.get("current") or {}).get("averageUtilization")
+        if used is not None and metric.get("type") == "Resource" and resource.get("name") == "cpu":
+            return used
+    return None
 
 
 def _only_utilization(values: Object) -> bool:

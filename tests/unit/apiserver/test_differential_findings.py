@@ -532,3 +532,20 @@ def test_selectable_fields_are_checked_against_an_empty_shared_schema(api: Runni
         version |= {"schema": {}, "selectableFields": [{"jsonPath": ".a"}]}
     causes = api.json("POST", DEFINITIONS, definition)[1]["details"]["causes"]
     assert "spec.selectableFields[0].jsonPath" in [cause["field"] for cause in causes]
+
+
+def test_autoscaling_v1_shows_the_cpu_utilization_next_to_its_annotation(api: RunningApi) -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}
+    scaler = Subject(api, "HorizontalPodAutoscaler")
+    scaler.create(spec={"scaleTargetRef": target, "maxReplicas": 2})
+    cpu = {"name": "cpu", "current": {"averageValue": "1m", "averageUtilization": 7}}
+    status = {"currentMetrics": [{"type": "Resource", "resource": cpu}]}
+    scaler.patch("merge", {"status": status}, "/status").version = "autoscaling/v1"
+    scaler.patch("merge", {"status": {"currentReplicas": 1}}, "/status")
+    assert scaler.body["status"]["currentCPUUtilizationPercentage"] == 7
+    assert list(scaler.body["metadata"]["annotations"].values()) == [
+        '[{"type":"Resource","resource":'
+        '{"name":"cpu","currentAverageValue":"1m","currentAverageUtilization":7}}]'
+    ]
+    scaler.version = "autoscaling/v2"
+    assert scaler.get().body["status"]["currentMetrics"] == status["currentMetrics"]
