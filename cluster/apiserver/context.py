@@ -116,11 +116,15 @@ class Call:
 
     async def validate(self, operation: Operation, new: Object | None, old: Object | None) -> None:
         """Run validating admission on the final object, and add its warnings."""
-        review = self._review(operation, new, old)
         if new and not self.target.subresource:
-            for text in await offload.compute(warnings.of, new, old):
-                review.warn(text)
-        await self.context.admission.validate(review)
+            await self.warn_about(new, old)
+        await self.context.admission.validate(self._review(operation, new, old))
+
+    async def warn_about(self, new: Object, old: Object | None) -> None:
+        """Add the warnings for an object that is valid but probably wrong."""
+        for text in await offload.compute(warnings.of, new, old):
+            if text not in self.request.warnings:
+                self.request.warnings.append(text)
 
     async def update(self, change: Change, *, leaves_old: bool = False) -> Written:
         """Update the object or subresource that the path names."""

@@ -21,6 +21,10 @@ from cluster.machinery.typecheck import check_types
 __all__ = ["check", "check_types", "duplicate_fields", "prune"]
 
 
+_EMPTY_STRUCTS = (".CustomResourceSubresourceStatus", ".BasicSchedulingPolicy")
+"""The tables list a struct without fields as a free-form object."""
+
+
 @dataclass(frozen=True, slots=True)
 class _Struct:
     """The allowed fields of a type.
@@ -35,7 +39,7 @@ class _Struct:
 
 def _is_struct(type_name: str) -> bool:
     definition = schema.find(type_name)
-    return definition is not None and not definition.scalar
+    return definition is not None and (not definition.scalar or type_name.endswith(_EMPTY_STRUCTS))
 
 
 @cache

@@ -54,6 +54,15 @@ def test_each_aspect_is_compared(ours: Response, peer: Response, found: list[str
     assert unexplained(ours, peer) == found
 
 
+@pytest.mark.parametrize(("spec", "is_known"), [({"a": []}, True), ({"a": [1], "b": []}, False)])
+def test_an_empty_value_explains_only_its_own_field(spec: dict[str, Any], is_known: bool) -> None:
+    ours, peer = owned("alpha"), owned("beta")
+    for response in (ours, peer):
+        response.body["metadata"]["managedFields"][0]["apiVersion"] = "v1"
+    [found] = comparison.compare("Pod", Request("merge-patch", "/", {"spec": spec}), ours, peer)
+    assert (known.explanation(found) is not None) == is_known
+
+
 def test_every_known_difference_is_documented() -> None:
     section = DOCS.read_text().partition("## Differences from kube-apiserver")[2].partition("\n## ")
     rows = {line.split("|")[1].strip() for line in section[0].splitlines() if line[:2] == "| "}

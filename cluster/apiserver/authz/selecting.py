@@ -71,8 +71,9 @@ def parse_errors(attributes: Object) -> str:
     parsers = {"fieldSelector": fields_of_review, "labelSelector": labels_of_review}
     for name, parse in parsers.items():
         selector = attributes.get(name) or {}
-        used = len(parse(selector))
-        if used < (1 if selector.get("rawSelector") else len(selector.get("requirements") or ())):
+        used, raw = len(parse(selector)), selector.get("rawSelector") or ""
+        is_blank = name == "labelSelector" and raw.isspace()
+        if not is_blank and used < (1 if raw else len(selector.get("requirements") or ())):
             extent = "partially ignored" if used else "ignored"
             texts.append(f"spec.resourceAttributes.{name} {extent} due to parse error")
     return "; ".join(texts)

@@ -165,10 +165,11 @@ def _merged(call: Call, live: Object | None, config: Object, writer: Writer) -> 
         ]
         raise status.failure(409, "Conflict", str(error), {"causes": causes}) from error
     except ValueError as error:
-        raise _untyped(call, error) from error
+        raise untyped(call, error) from error
 
 
-def _untyped(call: Call, error: Exception) -> ApiError:
+def untyped(call: Call, error: Exception) -> ApiError:
+    """Build the 400 for a configuration that does not match its kind's merge type."""
     kind = f"{call.resource.api_version}, Kind={call.resource.kind}"
     shown = f"{call.namespace}/{call.target.name}" if call.namespace else call.target.name
     return status.bad_request(f"failed to create typed patch object ({shown}; {kind}): {error}")
@@ -224,7 +225,7 @@ def require_declared(call: Call, config: Object, form: Kind | None, versions: Ve
             raise ValueError(apply.undeclared(unknown, config, kind))
         atomic_lists.check(config)
     except (bodies.SchemaMismatch, ValueError) as error:
-        raise _untyped(call, error) from error
+        raise untyped(call, error) from error
 
 
 def _check_discarded(call: Call, config: Object, root: Structural) -> None:
@@ -234,7 +235,7 @@ def _check_discarded(call: Call, config: Object, root: Structural) -> None:
         for name in discarded & root.properties.keys():
             values.require_types(config.get(name), root.properties[name], f".{name}")
     except ValueError as error:
-        raise _untyped(call, error) from error
+        raise untyped(call, error) from error
 
 
 def _refuse_doubles(request: Request, config: Object) -> None:

@@ -10,7 +10,7 @@ from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers import applying, patching
 from cluster.http.messages import Response
-from cluster.machinery import printing, status
+from cluster.machinery import apply, nulls, printing, schema, status
 from cluster.machinery.apply import BUILTIN, Writer, managers, sets
 from cluster.machinery.apply.manager import BEFORE_FIRST_APPLY
 from cluster.machinery.codec import json_codec
@@ -128,7 +128,10 @@ async def _apply(call: Call) -> Response:
     """
     scale = await offload.compute(applying.document, call.request)
     bodies.require_kind(scale, API_VERSION, KIND)
-    await offload.compute(applying.require_declared, call, scale, None, BUILTIN)
+    await offload.compute(_check_applied, call, scale)
+    sent = scale.get("metadata") or {}
+    if sent.get("name"):
+        bodies.require_name(scale, call.target.name)
     config: Object = {"apiVersion": call.resource.api_version, "kind": call.resource.kind}
     config |= {"metadata": {"name": call.target.name}}
     if "replicas" in (scale.get("spec") or {}):
@@ -138,12 +141,24 @@ async def _apply(call: Call) -> Response:
     async def change(obj: Object) -> Object:
         new = await offload.compute(_applied, call, obj, config, writer)
         scale = call.served.scale.scale_of(new, unset=0)
-        _refuse_invalid(call, scale)
+        _refuse_invalid(call, scale | {"metadata": sent | scale["metadata"]})
+        if sent.get("resourceVersion"):
+            new["metadata"]["resourceVersion"] = sent["resourceVersion"]
         await call.admit("update", scale, call.served.scale.scale_of(obj, unset=0))
         call.served.scale.set_replicas(new, (scale.get("spec") or {}).get("replicas", 0))
         return new
 
     return await _written(call, change)
+
+
+def _check_applied(call: Call, scale: Object) -> None:
+    """Check an applied Scale like any configuration, although only its replicas are stored."""
+    applying.require_declared(call, scale, None, BUILTIN)
+    try:
+        apply.applied(None, scale, Writer("", API_VERSION, ""), BUILTIN, force=True)
+    except ValueError as error:
+        raise applying.untyped(call, error) from error
+    nulls.resolve(scale.get("metadata") or {}, schema.OBJECT_META)
 
 
 def _applied(call: Call, obj: Object, config: Object, writer: Writer) -> Object:
@@ -163,6 +178,7 @@ def _validator(call: Call) -> Validator:
 
     async def validate(new: Object, old: Object | None) -> None:
         assert old is not None
+        await call.warn_about(new, old)
         scales = [call.served.scale.scale_of(each, unset=0) for each in (new, old)]
         await call.validate("update", *scales)
 

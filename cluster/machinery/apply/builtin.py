@@ -75,6 +75,8 @@ def _key_defaults(field: tables.Field) -> dict[str, Any]:
 class Builtin:
     """Provides the merge types and version conversions of all built-in kinds."""
 
+    renames_fields = True
+
     def type_of(self, api_version: str, kind: str) -> MapType | None:
         name = tables.type_for(api_version, kind)
         return None if name is None else _filled(name)

@@ -18,6 +18,8 @@ class Custom:
     called when field ownership is computed.
     """
 
+    renames_fields = False
+
     def __init__(self, schemas: Mapping[str, Schema]) -> None:
         self._types = {version: of_root(schema) for version, schema in schemas.items()}
 

@@ -196,7 +196,7 @@ def applied(
     new = merge(_bare(old), config, kind)
     if last is not None and sets.difference(last["fieldsV1"], fields):
         new = _pruned(new, last, [*others, mine], versions)
-        if last["apiVersion"] != writer.api_version:  # Versions may name a field differently.
+        if last["apiVersion"] != writer.api_version and versions.renames_fields:
             new = merge(new, config, kind)
     differences = _Differences(old, new, writer, versions, APPLY)
     if not force:

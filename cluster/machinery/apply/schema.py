@@ -75,6 +75,9 @@ def resolve(kind: Type, value: Any) -> Type:
 class Versions(Protocol):
     """The API versions of one kind. Each field manager may have written a different version."""
 
+    renames_fields: bool
+    """Whether a field can have another path in another version."""
+
     def type_of(self, api_version: str, kind: str) -> MapType | None:
         """Return a kind's merge type in an API version, or None if that version is not served."""
         ...

@@ -17,15 +17,21 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 __all__ = ["Cause", "validate_create", "validate_update"]
 
+_METADATA_LAST = (("policy/v1", "PodDisruptionBudget"), ("v1", "Event"))
+"""Upstream checks the metadata of these kinds only if the rest of a new object is valid."""
+
 
 def validate_create(obj: Object) -> list[Cause]:
     """Return all validation errors of a new object."""
     errors = ErrorList()
     metadata.validate(obj, errors)
+    of_metadata = len(errors)
     kind = builtin.find(obj)
     rule = kind.validate_new or kind.validate
     if rule is not None:
         rule(obj, errors)
+    if of_metadata and (obj.get("apiVersion"), obj.get("kind")) in _METADATA_LAST:
+        return errors[of_metadata:] or errors
     return errors
 
 
@@ -36,7 +42,7 @@ def validate_update(new: Object, old: Object, *, subresource: str = "") -> list[
     change a pod's spec.
     """
     errors = ErrorList()
-    errors.made_worse(metadata.validate_changed, new, old)
+    errors.made_worse(metadata.check_of_update(new, old, subresource), new, old)
     metadata.validate_update(new, old, errors)
     kind = builtin.find(new)
     if kind.validate_write is not None:

@@ -8,7 +8,7 @@ from typing import Any
 from cluster.machinery import resources
 from cluster.machinery.codec import json_codec
 from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object
+from cluster.machinery.validation.field import IMMUTABLE, Check, ErrorList, Object
 
 MAX_ANNOTATIONS_BYTES = 256 * 1024
 _NAME_FORMATS: dict[str, Callable[[str], list[str]]] = {
@@ -27,6 +27,18 @@ _NAME_FORMATS: dict[str, Callable[[str], list[str]]] = {
 }
 _ANY_PREFIX = ("DeviceClass", "ReplicationController")
 """For these kinds, upstream checks the generated name, but not `generateName` itself."""
+_PREFIX_CHECKED_AGAIN = frozenset({
+    "CSINode", "CSIStorageCapacity", "ClusterRole", "ClusterRoleBinding", "ConfigMap",
+    "ControllerRevision", "EndpointSlice", "Endpoints", "IPAddress", "Ingress", "IngressClass",
+    "Job", "LimitRange", "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding",
+    "MutatingWebhookConfiguration", "Node", "PersistentVolume", "PersistentVolumeClaim", "Pod",
+    "Pod/ephemeralcontainers", "Pod/resize", "ResourceClaim", "ResourceClaimTemplate", "Role",
+    "RoleBinding", "RuntimeClass", "Secret", "ServiceAccount", "StorageClass",
+    "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding",
+    "ValidatingWebhookConfiguration", "VolumeAttachment", "VolumeAttachment/status",
+    "VolumeAttributesClass",
+})  # fmt: skip
+"""The kinds and subresources whose updates upstream checks for a valid `generateName`."""
 STANDARD_FINALIZERS = {"kubernetes", "orphan", "foregroundDeletion"}
 _ANY_FINALIZERS = {
     "apiextensions.k8s.io",
@@ -66,6 +78,14 @@ def validate_changed(obj: Object, errors: ErrorList) -> None:
         errors.all_invalid("metadata.generateName", prefix, formats.path_segment(f"{prefix}a"))
         obj = {**obj, "metadata": {**meta, "generateName": ""}}
     validate(obj, errors)
+
+
+def check_of_update(new: Object, old: Object, subresource: str) -> Check:
+    """Return the function that validates the metadata in an update of a built-in kind."""
+    prefixes = [(each.get("metadata") or {}).get("generateName") for each in (new, old)]
+    target = f"{new.get('kind')}/{subresource}".rstrip("/")
+    is_strict = prefixes[0] != prefixes[1] and target in _PREFIX_CHECKED_AGAIN
+    return validate if is_strict else validate_changed
 
 
 def _names(meta: Object, kind: str, errors: ErrorList) -> None:

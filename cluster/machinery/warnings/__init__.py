@@ -44,7 +44,7 @@ _RULES: dict[tuple[str, str], _Rule] = {
     ("apps/v1", "Deployment"): pods.of_template_at("spec.template"),
     ("apps/v1", "ReplicaSet"): pods.of_template_at("spec.template"),
     ("apps/v1", "DaemonSet"): pods.of_template_at("spec.template"),
-    ("apps/v1", "StatefulSet"): workloads.of_stateful_set,
+    ("apps/v1", "StatefulSet"): pods.of_template_at("spec.template"),
     ("batch/v1", "Job"): workloads.of_job_at("spec"),
     ("batch/v1", "CronJob"): workloads.of_job_at("spec.jobTemplate.spec"),
     ("v1", "Service"): networking.of_service,
@@ -77,12 +77,15 @@ def of(new: Object, old: Object | None = None) -> list[str]:
     if kind == "CustomResourceDefinition":
         return custom_resources.of_definition(new, old)
     rule = _RULES.get((new.get("apiVersion", ""), kind))
-    if rule is None or (old is not None and not _warns_on_update(new, old)):
+    if rule is None:
         return []
     found = WarningList()
     if old is None:
         _name(new, kind, found)
-    rule(new, found)
+    if old is None or _warns_on_update(new, old):
+        rule(new, found)
+    if kind == "StatefulSet":
+        workloads.of_stateful_set(new, found, is_update=old is not None)
     if old is None and new.get("addressType") == "FQDN":
         found.add("spec.addressType", "FQDN endpoints are deprecated")
     return found

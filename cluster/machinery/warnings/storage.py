@@ -3,20 +3,12 @@
 from __future__ import annotations
 
 from cluster.machinery.volume_matching import CLASS_ANNOTATION
-from cluster.machinery.warnings import node_labels, pods, volumes
+from cluster.machinery.warnings import node_labels, volumes
 from cluster.machinery.warnings.found import Object, WarningList
 
 _OPTIONS = "volume.beta.kubernetes.io/mount-options"
 _SILENT = ("flocker", "quobyte")
 """Removed plugins that cause a warning only in pods."""
-_template = pods.of_template_at("spec.template")
-
-
-def of_stateful_set(obj: Object, found: WarningList) -> None:
-    """Check the pod template and the claim templates."""
-    _template(obj, found)
-    for at, claim in enumerate((obj.get("spec") or {}).get("volumeClaimTemplates") or ()):
-        volumes.claim_spec(claim.get("spec") or {}, f"spec.volumeClaimTemplates[{at}]", found)
 
 
 def _annotation(obj: Object, key: str, text: str, found: WarningList) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cluster.machinery.warnings import pods, storage
+from cluster.machinery.warnings import pods, volumes
 from cluster.machinery.warnings.found import Object, WarningList
 
 MANY_COMPLETIONS, MANY_AT_ONCE = 100_000, 10_000
@@ -31,9 +31,11 @@ def of_job_at(path: str) -> Callable[[Object, WarningList], None]:
     return of
 
 
-def of_stateful_set(obj: Object, found: WarningList) -> None:
-    """Check the templates and the revision history limit."""
-    storage.of_stateful_set(obj, found)
+def of_stateful_set(obj: Object, found: WarningList, *, is_update: bool) -> None:
+    """Check the claim templates and the revision history limit, even if they are unchanged."""
+    for at, claim in enumerate((obj.get("spec") or {}).get("volumeClaimTemplates") or ()):
+        path = f"spec.volumeClaimTemplates[{at}]" + (".Spec" if is_update else "")  # As upstream.
+        volumes.claim_spec(claim.get("spec") or {}, path, found)
     if ((obj.get("spec") or {}).get("revisionHistoryLimit") or 0) < 0:
         found.add(
             "spec.revisionHistoryLimit",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,23 @@ def table() -> list[dict[str, Any]]:
     return list(yaml.safe_load((Path(__file__).parent / "known.yaml").read_text()) or ())
 
 
+def _last_field(place: str) -> str:
+    return re.sub(r"\[.*?\]| .*", "", place).rpartition(".")[2]
+
+
+def _values_of(change: Any, field: str) -> Iterator[Any]:
+    """Yield the values that a body or a JSON patch has for the fields with this name."""
+    if isinstance(change, list):
+        for item in change:
+            yield from _values_of(item, field)
+    elif isinstance(change, dict):
+        if field in change:
+            yield change[field]
+        elif "op" in change and field in change.get("path", "").split("/"):
+            yield change.get("value")
+        yield from _values_of(list(change.values()), field)
+
+
 def explanation(difference: Difference) -> dict[str, Any] | None:
     """Return the first entry whose patterns all match the whole of their texts."""
     if difference.aspect == "wording":
@@ -31,6 +49,7 @@ def explanation(difference: Difference) -> dict[str, Any] | None:
         "subresource": request.subresource,
         "body": json.dumps(request.body),
         "change": json.dumps(difference.change),
+        "sent": json.dumps(list(_values_of(difference.change, _last_field(difference.place)))),
         "stored": json.dumps(difference.stored),
         "aspect": difference.aspect,
         "place": difference.place,

@@ -1,6 +1,7 @@
 # The documented differences from kube-apiserver 1.36. Each name is a row of the table in
 # docs/api-server.md. The other values are regular expressions that must match the whole text of a
 # difference. `change` is the body, or for an update the merge patch that has the same effect.
+# `sent` lists the values in `change` of the last field in `place`.
 # A scenario stops after a difference in state, unless the entry has `continues`.
 - name: null fields
   kind: (?!Widget|Gadget).*
@@ -89,12 +90,6 @@
   peer: <absent>
   body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)"|(secrets|conditions|ports)/[-\d](/name|/type|/port)?", "value": (null|"")).*'
 - name: empty values
-  aspect: managedFields
-  ours: (alpha|beta|gamma) (Update|Apply) .*
-  peer: (alpha|beta|gamma) Update .*
-  body: '.*(: \[\]|: \{\}|: null).*'
-  kind: (?!Widget|Gadget).*
-- name: empty values
   kind: ResourceClaimTemplate
   aspect: cause|outcome
   place: spec\.metadata\.(finalizers|ownerReferences) .*
@@ -107,6 +102,7 @@
   verb: (?!create).*
   aspect: outcome|cause
   place: metadata\.generateName (\(200, peer 422\)|FieldValueInvalid \(only peer\))
+  stored: '.*"metadata": \{"name": "[^"]*", "generateName": "(?!(a|b|web)").*'
 - name: generateName
   kind: CustomResourceDefinition|APIService
   aspect: outcome|cause
@@ -124,7 +120,7 @@
   kind: NetworkPolicy|.*WebhookConfiguration
   aspect: object
   place: metadata\.generation
-  body: '.*(: \[\]|: \{\}|caBundle"(, "value")?: "").*'
+  change: '.*(: \[\]|: \{\}|caBundle"(, "value")?: "").*'
 - name: empty values
   kind: ResourceSlice
   aspect: cause|outcome
@@ -210,7 +206,7 @@
   kind: HorizontalPodAutoscaler|LimitRange
   aspect: managedFields
   place: status\.currentMetrics|spec\.limits
-  body: '.*: \[\].*'
+  sent: '\[\[\]\]'
 - name: empty values
   aspect: managedFields
   place: (.*\.)?(ports|endpoints|rules|drivers|topologyKeys|limits)
@@ -226,7 +222,7 @@
   kind: ResourceSlice
   aspect: managedFields
   place: spec\.(devices|sharedCounters)
-  body: '.*: \[\].*'
+  sent: '\[.*\[\].*\]'
 - name: empty values
   aspect: cause|outcome
   place: .*spec\.resources\.claims .*
@@ -247,7 +243,7 @@
 - name: lists without keys
   kind: Widget|Gadget
   verb: apply
-  peer: '500 (\.spec\.template)?\.metadata\.(ownerReferences|finalizers): duplicate entries for key .*'
+  peer: '500 (errors: )?(\.spec\.template)?\.metadata\.(ownerReferences|finalizers): duplicate entries for key .*'
 - name: status of malformed patches
   verb: apply
   aspect: status
@@ -276,7 +272,7 @@
 - name: follow-up causes
   kind: CustomResourceDefinition
   aspect: cause
-  place: \S*openAPIV3Schema\S* \S* \(only (ours|peer)\)
+  place: \S*openAPIV3Schema\S* \S* \(only ours\)
   peer: .*( is not supported|must be true or undefined|items must be a schema object).*
 - name: follow-up causes
   kind: Service
@@ -310,9 +306,6 @@
   aspect: object
   place: spec\.volumes\[\d\]\.projected\.sources
   peer: .*"openshift-service-ca\.crt".*
-- name: ignored values
-  kind: CustomResourceDefinition
-  peer: .*unknown field "spec\.versions\[\d\]\.subresources\.status\..*
 - name: empty values
   kind: EndpointSlice|(Cluster)?Role|CSINode|LimitRange|(Cron)?Job
   verb: apply
@@ -397,11 +390,6 @@
   body: .*internalTrafficPolicy.*
   stored: '.*"type": "ExternalName".*'
 - name: defects of upstream
-  kind: StatefulSet
-  aspect: warning
-  ours: <absent>
-  body: .*maxUnavailable.*
-- name: defects of upstream
   kind: Service
   aspect: cause
   place: \.spec\.internalTrafficPolicy FieldManagerConflict \(only ours\)
@@ -422,7 +410,7 @@
   kind: Gadget
   verb: apply
   place: metadata\.generation
-  body: '.*"anything": null.*'
+  body: '.*("anything": null|"template": \{.*"metadata": \{.*: (\[\]|\{\}|""|null)).*'
 - name: empty values
   kind: Node
   aspect: managedFields
@@ -433,3 +421,16 @@
   place: data \(200, peer 422\)
   stored: '.*"immutable": true, "data": \{[^}]*": "".*'
   change: '.*("data": \{[^}]*": null|/data/[^"]*", "value": null).*'
+- name: lists without keys
+  kind: Widget
+  subresource: status
+  aspect: managedFields
+  place: all
+  peer: <absent>
+  change: '.*("spec": \{|/spec).*("text"|[ \[](7|true)\b).*'
+- name: empty values
+  kind: (?!Widget|Gadget).*
+  aspect: managedFields
+  ours: (alpha|beta|gamma) (Update|Apply) .*
+  peer: (alpha|beta|gamma) Update .*
+  sent: '\[.*(\[\]|\{\}).*\]'

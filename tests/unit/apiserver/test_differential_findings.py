@@ -549,3 +549,63 @@ def test_autoscaling_v1_shows_the_cpu_utilization_next_to_its_annotation(api: Ru
     ]
     scaler.version = "autoscaling/v2"
     assert scaler.get().body["status"]["currentMetrics"] == status["currentMetrics"]
+
+
+def test_an_update_checks_the_name_prefix_where_upstream_does(api: RunningApi) -> None:
+    patch = {"metadata": {"generateName": "Not_Valid!"}}
+    job = Subject(api, "Job").create(spec=JOB)
+    assert job.patch("merge", patch).causes == ["metadata.generateName FieldValueInvalid"]
+    assert job.patch("merge", patch, "/status").code == 200
+    assert job.patch("merge", {"metadata": {"labels": {"a": "b"}}}).code == 200
+    assert Subject(api, "Lease").create().patch("merge", patch).code == 200
+
+
+@pytest.mark.parametrize(
+    ("metadata", "code"),
+    [
+        ({"finalizers": ["ex.test/a"], "labels": None}, 200),
+        ({"finalizers": ["plain"]}, 422),
+        ({"finalizers": ["ex.test/a", "ex.test/a"]}, 400),
+        ({"name": "other"}, 400),
+        ({"resourceVersion": "1"}, 409),
+    ],
+)
+def test_the_metadata_of_an_applied_scale_is_checked(
+    api: RunningApi, metadata: Object, code: int
+) -> None:
+    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": metadata}
+    deployment = Subject(api, "Deployment").create(spec=WORKLOAD)
+    assert deployment.patch("apply", scale | {"spec": {"replicas": 1}}, "/scale").code == code
+
+
+def test_the_status_subresource_of_a_definition_has_no_fields(api: RunningApi) -> None:
+    definition = box_definition("taxes")
+    definition["spec"]["versions"][0]["subresources"] = {"status": {"a": 1}}
+    stored = api.json("POST", f"{DEFINITIONS}?dryRun=All", definition)[1]
+    assert stored["spec"]["versions"][0]["subresources"] == {"status": {}}
+
+
+def test_a_blank_label_selector_in_a_review_is_no_parse_error(api: RunningApi) -> None:
+    review = {"spec": {"resourceAttributes": {"labelSelector": {"rawSelector": " "}}}}
+    path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+    assert "evaluationError" not in api.json("POST", path, review)[1]["status"]
+
+
+def test_scaling_repeats_the_warnings_of_the_scaled_object(api: RunningApi) -> None:
+    stateful = Subject(api, "StatefulSet").create(spec=WORKLOAD | {"revisionHistoryLimit": -1})
+    for _ in range(2):  # The second write changes nothing.
+        stateful.patch("merge", {"spec": {"replicas": 2}}, "/scale")
+        assert "revisionHistoryLimit" in stateful.warnings
+
+
+def test_the_metadata_of_a_new_budget_is_checked_last(api: RunningApi) -> None:
+    budget, metadata = Subject(api, "PodDisruptionBudget"), {"labels": {"a": "!"}}
+    assert budget.create(metadata=metadata).causes == ["metadata.labels FieldValueInvalid"]
+    budget.create(metadata=metadata, spec={"minAvailable": -1})
+    assert budget.causes == ["spec.minAvailable FieldValueInvalid"]
+
+
+def test_a_null_applied_in_another_version_empties_a_map(api: RunningApi) -> None:
+    box = Subject(api, "Box").apply("one", spec={"groups": {"a": [1]}})
+    box.version = "ex.test/v2"
+    assert box.apply("one", spec={"groups": None}).body["spec"] == {"groups": {}}
