@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from actors import prometheus
+from actors.prometheus import Histogram
 from actors.seams import Seams
 from cluster.client import Client, EventRecorder
 from cluster.kubelet.allocation import resources
@@ -22,10 +24,30 @@ from cluster.kubelet.pods.status_manager import StatusManager
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.probing.handlers import Handlers
 from cluster.kubelet.runtimes.base import Resources, Runtime
-from cluster.kubelet.stats.pod_times import PodTimes
 from cluster.kubelet.stats.terminations import Terminations
 from cluster.kubelet.volumes.manager import VolumeManager
 from cluster.machinery.meta import Object
+
+STARTS_S = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900,
+            1200, 1800, 2700, 3600)  # fmt: skip
+"""Upstream's histogram buckets."""
+START, PASS = "kubelet_pod_start_duration_seconds", "kubelet_pod_worker_duration_seconds"
+
+
+class PodTimes:
+    """Histograms of pod start and pod worker durations."""
+
+    def __init__(self) -> None:
+        self.starts = Histogram(STARTS_S)
+        """The time from when the kubelet first sees a pod until it runs."""
+        self.passes = {"create": Histogram(), "sync": Histogram()}
+        """The durations of a pod worker's first pass and of its later passes."""
+
+    def lines(self) -> Iterator[str]:
+        """Yield the metrics as Prometheus text."""
+        yield from prometheus.histograms(START, [({}, self.starts)])
+        passes = [({"operation_type": kind}, each) for kind, each in self.passes.items()]
+        yield from prometheus.histograms(PASS, passes)
 
 
 @dataclass

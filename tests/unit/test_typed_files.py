@@ -13,7 +13,7 @@ from cluster.cli.creation import settings_files
 from cluster.cli.errors import CommandError
 from cluster.cli.experiments import experiment_files
 from cluster.client.config import users_of
-from cluster.kubelet.devices import cdi_specs
+from cluster.kubelet.devices import node_devices
 from cluster.kubelet.images import provider_config
 from cluster.kubelet.simulated import parsing
 from cluster.stress import profile
@@ -88,7 +88,7 @@ def test_the_file_of_an_admission_plugin_is_checked(tmp_path):
 def test_a_malformed_cdi_spec_does_not_affect_other_specs(tmp_path, caplog):
     (tmp_path / "a.yaml").write_text("kind: a/b\ncontainerEdits: {env: A=b}")
     (tmp_path / "b.json").write_text('{"kind": "c/d"}', encoding="utf-16")
-    assert cdi_specs.read([str(tmp_path)]) == [[{"kind": "c/d"}]]
+    assert node_devices.read_cdi_specs([str(tmp_path)]) == [[{"kind": "c/d"}]]
     assert "a.yaml:2: containerEdits.env: expected a list" in caplog.text
 
 

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from actors import added
+from actors import added, files
 from actors.errors import ActorError
 from actors.hosts import ray_head
 from cluster.cli.creation import host_ports, proxy_modes
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.directory import client_files, clusters, kubeconfig, relocation, state
+from cluster.cli.directory import client_files, clusters, kubeconfig, spec_file, state
 from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.lifecycle import startup
 from cluster.cli.lifecycle.startup import Deadline
@@ -35,6 +36,7 @@ _FIELDS = {
     "scheduler_config": "scheduler_configuration",
 }
 """Maps option names to field names where they differ."""
+_POD_RECORDS = ("nodes/*/pods/*/mounted/*.json", "nodes/*/pods/*/containers/*/*/spec.json")
 
 
 def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
@@ -107,7 +109,7 @@ def _start(cluster: ClusterSpec, ray_address: str, deadline: Deadline, progress:
     host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
     if cluster.pod_networks and reexec.is_for_this_user():
         sys.exit(reexec.begin(cluster.name, (cluster.network, cluster.api_port), _namespaces()))
-    relocation.follow(cluster)
+    relocate_pod_records(cluster)
     cluster = clusters.save(with_added_fleets(cluster))
     ray_address = ray_address or startup.ray_address_of(cluster)
     try:
@@ -148,3 +150,23 @@ def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
     config = kubeconfig.read(Path(cluster.path("kubeconfig")))
     kubeconfig.merge(path, config)
     return None if path == kubeconfig.default_path().absolute() else path
+
+
+def relocate_pod_records(cluster: ClusterSpec) -> None:
+    """Rewrite the paths in pod records to point to the current cluster directory."""
+    former = spec_file.saved_folder(Path(cluster.folder))
+    if former == cluster.folder:
+        return
+    for pattern in _POD_RECORDS:
+        for path in Path(cluster.folder).glob(pattern):
+            record = json.loads(path.read_text())
+            files.replace_json(path, _moved(record, former, cluster.folder))
+
+
+def _moved(value: object, former: str, now: str) -> object:
+    if isinstance(value, dict):
+        return {key: _moved(each, former, now) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_moved(each, former, now) for each in value]
+    is_below = isinstance(value, str) and (value + "/").startswith(former + "/")
+    return now + str(value)[len(former) :] if is_below else value

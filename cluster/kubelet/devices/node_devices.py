@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -9,7 +11,7 @@ from typing import Any
 from actors.seams import Seams
 from cluster.client import Client
 from cluster.kubelet.cpus.manager import CpuManager
-from cluster.kubelet.devices import cdi, cdi_specs, claims, health
+from cluster.kubelet.devices import cdi, claims, health
 from cluster.kubelet.devices.claim_records import ClaimRecords
 from cluster.kubelet.devices.claims import Claim, DevicesNotReady
 from cluster.kubelet.devices.device_plugins import DevicePlugins
@@ -21,7 +23,16 @@ from cluster.kubelet.devices.slices import SliceRemoval
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.host.plugin_registry import PluginHandler
 from cluster.kubelet.runtimes.base import ContainerSpec
+from cluster.machinery import config_files
 from cluster.machinery.meta import Object
+
+_CDI_EDITS = {"env": [str], "deviceNodes": [{}], "mounts": [{"options": [str]}], "hooks": [{}]}
+_CDI_FIELDS = {
+    "kind": str,
+    "containerEdits": _CDI_EDITS,
+    "devices": [{"containerEdits": _CDI_EDITS}],
+}
+log = logging.getLogger(__name__)
 
 
 class NodeDevices:
@@ -117,7 +128,7 @@ class NodeDevices:
 
     def has_cdi_device(self, name: str) -> bool:
         try:
-            cdi.find(cdi_specs.read(self._cdi_folders), [name])
+            cdi.find(read_cdi_specs(self._cdi_folders), [name])
         except cdi.UnknownDevices:
             return False
         return True
@@ -133,7 +144,7 @@ class NodeDevices:
         if not spec.cdi_devices:
             return spec, ()
         try:
-            found = cdi.find(cdi_specs.read(self._cdi_folders), spec.cdi_devices)
+            found = cdi.find(read_cdi_specs(self._cdi_folders), spec.cdi_devices)
         except cdi.UnknownDevices as error:
             folders = " and ".join(self._cdi_folders)
             raise DevicesNotReady(f"{error}: no spec in {folders} has them") from error
@@ -179,3 +190,25 @@ class NodeDevices:
             changed = self._health.update(driver, devices, self._clock.now())
         for uid in health.pods_with(changed, self._records.all()):
             self._wake(uid)
+
+
+def read_cdi_specs(folders: Iterable[str]) -> list[list[Object]]:
+    """Read all CDI specs. They are not cached, because drivers write them just before use."""
+    return [
+        [spec for path in _cdi_files(folder) if (spec := _read_cdi_spec(path))]
+        for folder in folders
+    ]
+
+
+def _cdi_files(folder: str) -> list[str]:
+    names = sorted(os.listdir(folder)) if os.path.isdir(folder) else []
+    return [os.path.join(folder, n) for n in names if n.endswith((".json", ".yaml", ".yml"))]
+
+
+def _read_cdi_spec(path: str) -> Object | None:
+    try:
+        with open(path, "rb") as file:
+            return config_files.parse(file.read(), path, _CDI_FIELDS, lenient=True)
+    except (OSError, ValueError) as error:
+        log.warning("skipping a CDI spec that cannot be read: %s", error)
+        return None

@@ -8,6 +8,7 @@ import stat
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from typing import Protocol, runtime_checkable
 
 from cluster.client import Client
 from cluster.kubelet.containers.environment import ConfigError, expand
@@ -32,7 +33,6 @@ from cluster.kubelet.volumes.plugin import (
     RenewingPlugin,
     VolumeSpec,
 )
-from cluster.kubelet.volumes.usage import measure
 from cluster.machinery import meta
 
 _FILE_SIZE_BYTES_MAX = 1 << 20
@@ -305,7 +305,7 @@ class VolumeManager:
         found = []
         for placed in self._placements.of_pod(uid):
             if placed.claim and self._placements.is_ready(placed) and not placed.block:
-                found.append(await measure(self._plugins[placed.plugin], placed))
+                found.append(await _measure(self._plugins[placed.plugin], placed))
         return tuple(each for each in found if each is not None)
 
     def handles_in_use(self, plugin: str) -> set[str]:
@@ -332,3 +332,27 @@ def _part(root: str, text: str, name: str, place: str) -> str:
         return place
     finally:
         os.close(descriptor)
+
+
+@runtime_checkable
+class MeasuringPlugin(Protocol):
+    """A plugin that measures volumes itself, for accuracy or to avoid blocking."""
+
+    async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
+        """Return (size, available, used) in bytes. Raises OSError."""
+        ...
+
+
+async def _measure(plugin: Plugin, placed: MountedVolume) -> VolumeUsage | None:
+    """Measure a volume, or return None if it has no files, is gone or does not respond."""
+    try:
+        told = await plugin.usage(placed) if isinstance(plugin, MeasuringPlugin) else None
+        if told is not None:
+            return VolumeUsage(placed.name, placed.claim, *told)
+        found = await asyncio.to_thread(os.statvfs, placed.path)
+    except OSError:
+        return None
+    size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
+    used = size - found.f_bfree * found.f_frsize
+    counted = found.f_files, found.f_ffree
+    return VolumeUsage(placed.name, placed.claim, size, free, used, *counted)

@@ -13,7 +13,7 @@ import pytest
 from actors import control, discovery
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.directory import clusters, host_records, key_files, relocation, state
+from cluster.cli.directory import clusters, host_records, key_files, state
 from cluster.cli.errors import STOPPED, USAGE, CommandError
 from cluster.cli.inspection import status
 from cluster.cli.lifecycle import start, systemd_unit
@@ -50,7 +50,7 @@ def test_a_cluster_is_found_where_its_folder_is_now(home: Path) -> None:
     record.parent.mkdir(parents=True)
     former = str(home / "one")
     record.write_text(json.dumps({"path": f"{former}/nodes", "other": f"{former}-2", "size": 1}))
-    relocation.follow(cluster)
+    start.relocate_pod_records(cluster)
     found = json.loads(record.read_text())
     assert found == {"path": f"{cluster.folder}/nodes", "other": f"{former}-2", "size": 1}
 
