@@ -31,7 +31,7 @@ def run(name: str, *options: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
-def test_fan_out_is_measured_with_events_from_here_and_from_elsewhere() -> None:
+def test_fan_out_is_measured_for_local_and_remote_events() -> None:
     figures = run("watch", "--seconds", "0.3", "--watchers", "2", "20", "--members", "1")
     assert [figure["watchers"] for figure in figures] == [2, 20, 2, 20]
     assert all(figure["raykube"] > 0 and figure["bytes_per_event"] > 500 for figure in figures)

@@ -10,7 +10,7 @@ from pathlib import Path
 from patience import seconds
 
 
-def test_the_processor_time_of_each_kind_of_request_is_measured() -> None:
+def test_cpu_time_is_measured_for_each_kind_of_request() -> None:
     script = Path(__file__).with_name("bench_requests.py")
     command = [sys.executable, str(script), "--requests", "2", "--rounds", "1"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds())

@@ -27,7 +27,7 @@ def figures(script: str, *options: str) -> dict[str, dict[str, Any]]:
 
 
 @pytest.mark.cluster
-def test_nodes_and_their_pods_are_measured_with_what_each_part_spent() -> None:
+def test_nodes_and_pods_are_measured_with_the_cost_of_each_component() -> None:
     found = figures("bench_nodes.py", "simulated", "--nodes", "5,20", "--pods", "40", "--idle", "1")
     assert {"20 nodes Ready", "pods Running, bound when made", "pods deleted"} <= found.keys()
     running = found["pods Running, bound when made"]
@@ -64,7 +64,7 @@ def test_scheduling_is_measured_end_to_end_on_simulated_nodes() -> None:
 @pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("ip"), reason="needs root and iproute2 (namespaces)"
 )
-def test_a_cluster_stands_on_two_hosts_and_leaves_none_behind() -> None:
+def test_a_cluster_runs_on_two_hosts_and_removes_them() -> None:
     found = figures("stress.py", "--nodes", "4", "--pods", "4", "--idle", "0")
     assert found["pods deleted"]["requests"]["DELETE pods"] >= 4
     assert found["4 nodes Ready"]["memory_mb"]["fleet"] > 150  # two processes

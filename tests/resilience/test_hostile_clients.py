@@ -151,7 +151,7 @@ def _packed(message: Any) -> bytes:
 
 
 @pytest.mark.timeout(120)
-def test_nonsense_is_refused_and_hurts_nobody(target: Target) -> None:
+def test_invalid_requests_are_rejected_and_affect_no_other_client(target: Target) -> None:
     seed = random.randrange(1 << 30)
     print(f"seed {seed}")
     randomness, (store, _) = random.Random(seed), target
@@ -167,7 +167,7 @@ def test_nonsense_is_refused_and_hurts_nobody(target: Target) -> None:
 
 
 @pytest.mark.timeout(60)
-def test_strangers_at_the_port_of_the_members_are_cut_off(target: Target) -> None:
+def test_unknown_peers_are_disconnected_from_the_peer_port(target: Target) -> None:
     store, _ = target
     randomness = random.Random(2)
     greeting = [1, 5, "ab", "ab", ["m1", [], [], 0]]
@@ -182,7 +182,7 @@ def test_strangers_at_the_port_of_the_members_are_cut_off(target: Target) -> Non
 
 
 @pytest.mark.timeout(60)
-def test_bytes_that_are_no_frames_end_the_connection(target: Target) -> None:
+def test_malformed_frames_close_the_connection(target: Target) -> None:
     randomness, (store, gateway) = random.Random(1), target
     for address in (store.endpoints[0], store.peers["m0"], gateway):
         for _ in range(20):
@@ -208,7 +208,7 @@ def test_a_frame_that_is_too_long_ends_the_connection_before_it_is_read(target: 
 
 
 @pytest.mark.timeout(60)
-def test_a_client_that_takes_no_answers_costs_little_memory(target: Target) -> None:
+def test_a_client_that_reads_no_responses_uses_little_memory(target: Target) -> None:
     """The client requests a mebibyte a thousand times and reads nothing."""
     store, _ = target
 
@@ -281,7 +281,7 @@ def test_a_thousand_idle_and_half_sent_connections_disturb_nobody(target: Target
     ],
     ids=["no message", "too large for the store", "too large to be read"],
 )
-def test_the_gateway_tells_what_is_wrong_with_a_request(
+def test_the_gateway_explains_invalid_requests(
     target: Target, body: bytes, code: grpc.StatusCode
 ) -> None:
     store, gateway = target
@@ -293,7 +293,7 @@ def test_the_gateway_tells_what_is_wrong_with_a_request(
     asyncio.run(_serves(store))
 
 
-def test_what_is_refused_is_told_by_its_type(target: Target) -> None:
+def test_rejections_have_specific_error_types(target: Target) -> None:
     store, _ = target
     with _connect(store.endpoints[0]) as connection:
         connection.sendall(frame([7, "read", wire.pack([Kind.RANGE, 1, 2]), True]))

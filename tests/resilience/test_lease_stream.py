@@ -81,7 +81,7 @@ async def _scenario(store: StoreProcesses, gateways: dict[str, str]) -> None:
 
 
 @pytest.mark.timeout(90)
-def test_a_stream_of_keep_alives_outlives_the_leader_and_the_lease_ends_after_it(
+def test_a_keep_alive_stream_survives_a_leader_change_and_the_lease_expires_afterwards(
     tmp_path: pathlib.Path,
 ) -> None:
     store = StoreProcesses(tmp_path)

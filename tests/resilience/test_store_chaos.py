@@ -34,15 +34,15 @@ def test_power_cuts_lose_no_acknowledged_write(tmp_path: pathlib.Path, seed: str
     assert _play(campaigns.power_cuts, tmp_path, seed, 3) == []
 
 
-def test_a_paused_leader_answers_no_stale_read(tmp_path: pathlib.Path, seed: str) -> None:
+def test_a_paused_leader_serves_no_stale_read(tmp_path: pathlib.Path, seed: str) -> None:
     assert _play(campaigns.leader_pauses, tmp_path, seed, 1) == []
 
 
-def test_a_leader_that_is_cut_off_answers_no_stale_read(tmp_path: pathlib.Path, seed: str) -> None:
+def test_a_partitioned_leader_serves_no_stale_read(tmp_path: pathlib.Path, seed: str) -> None:
     assert _play(campaigns.leader_cuts, tmp_path, seed, 2) == []
 
 
-def test_leases_end_neither_early_nor_too_late(tmp_path: pathlib.Path, seed: str) -> None:
+def test_leases_expire_neither_early_nor_too_late(tmp_path: pathlib.Path, seed: str) -> None:
     assert _play(campaigns.leases, tmp_path, seed, 20) == []
 
 

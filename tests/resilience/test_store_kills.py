@@ -235,7 +235,7 @@ def test_kills_during_snapshots_and_log_compaction_lose_nothing(tmp_path: pathli
 
 
 @pytest.mark.timeout(60)
-def test_a_leader_that_stops_answering_is_replaced(tmp_path: pathlib.Path) -> None:
+def test_an_unresponsive_leader_is_replaced(tmp_path: pathlib.Path) -> None:
     asyncio.run(_scenario(tmp_path, _pause_the_leader))
 
 

@@ -92,35 +92,35 @@ def anchors(page: Path) -> set[str]:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 class TestPage:
-    def test_its_raykube_commands_and_their_options_exist(self, page: Path) -> None:
+    def test_documented_commands_and_options_exist(self, page: Path) -> None:
         for code in code_in(page.read_text()):
             for arguments in COMMAND.findall(code):
                 parse(cli, shlex.split(arguments))
 
-    def test_its_scripts_and_files_exist(self, page: Path) -> None:
+    def test_documented_scripts_and_files_exist(self, page: Path) -> None:
         for code in code_in(page.read_text()):
             for name in SCRIPT.findall(code) + ([code] if OURS.fullmatch(code) else []):
                 module = ROOT / f"{name.rpartition('.')[0]}.py"  # of `cluster/cli/up.run`
                 assert (ROOT / name).exists() or module.exists(), name
 
-    def test_its_scripts_know_their_subcommands(self, page: Path) -> None:
+    def test_documented_script_subcommands_exist(self, page: Path) -> None:
         for code in code_in(page.read_text()):
             for script, subcommand in SUBCOMMAND.findall(code):
                 assert re.search(rf"\b{subcommand}\b", (ROOT / script).read_text()), code
 
-    def test_its_functions_exist(self, page: Path) -> None:
+    def test_documented_functions_exist(self, page: Path) -> None:
         """Checks bare function names, such as `decide()`."""
         named = {
             found[1] for code in code_in(page.read_text()) if (found := FUNCTION.fullmatch(code))
         }
         assert named <= DEFINED, named - DEFINED
 
-    def test_its_manifests_are_valid(self, page: Path) -> None:
+    def test_documented_manifests_are_valid(self, page: Path) -> None:
         for text in YAML.findall(page.read_text()):
             for manifest in yaml.safe_load_all(text):
                 check_manifest(manifest)
 
-    def test_its_links_lead_somewhere(self, page: Path) -> None:
+    def test_links_resolve(self, page: Path) -> None:
         for link in LINK.findall(FENCED.sub("", page.read_text())):
             if "://" in link:
                 continue

@@ -47,14 +47,14 @@ def names_in_code() -> set[str]:
     return {path.stem for path in paths} | set(defined)
 
 
-def test_what_keeps_a_promise_is_in_the_code() -> None:
+def test_the_code_named_for_each_invariant_exists() -> None:
     rows = [row.split("|")[2] for row in PAGE.splitlines() if re.search(r"`test_\w+`", row)]
     kept_in = {name for cell in rows for name in re.findall(r"`([\w./]+)`", cell)}
     last = {re.split(r"[./]", name.removesuffix(".py").rstrip("/"))[-1] for name in kept_in}
     assert last <= names_in_code(), last - names_in_code()
 
 
-def test_every_promise_has_a_test_that_runs_at_every_change() -> None:
+def test_every_invariant_has_a_test_in_the_default_suite() -> None:
     rows = [(row, re.findall(r"`(test_\w+)`", row)) for row in PAGE.splitlines()]
     unguarded = [row for row, tests in rows if tests and all(map(defined().__getitem__, tests))]
     assert unguarded == []

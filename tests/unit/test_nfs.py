@@ -26,6 +26,6 @@ def _runs(pid: int) -> bool:
         return False
 
 
-def test_what_a_command_complains_about_is_the_error() -> None:
+def test_the_stderr_of_a_command_becomes_the_error() -> None:
     with pytest.raises(OSError, match=r"^no such export$"):
         asyncio.run(nfs.run("sh", "-c", "echo no such export >&2; exit 32", timeout_s=seconds()))

@@ -29,7 +29,7 @@ async def without_a_loop() -> None:
 
 
 @pytest.mark.parametrize("wait", [in_a_loop, by_looking, without_a_loop])
-def test_a_wait_fails_after_as_long_as_a_slow_machine_needs(
+def test_a_wait_times_out_only_after_the_scaled_limit(
     wait: Callable[[], Awaitable[None]], slow: None
 ) -> None:
     begun_s = time.monotonic()
@@ -38,7 +38,7 @@ def test_a_wait_fails_after_as_long_as_a_slow_machine_needs(
     assert time.monotonic() - begun_s >= 0.4
 
 
-def test_a_wait_ends_with_what_came_although_looking_failed_at_first() -> None:
+def test_a_wait_returns_the_result_despite_earlier_errors() -> None:
     answers = iter([ConnectionError(), None, "ready"])
 
     def look() -> str | None:
@@ -50,7 +50,7 @@ def test_a_wait_ends_with_what_came_although_looking_failed_at_first() -> None:
     assert patience.eventually(look) == "ready"
 
 
-def test_a_failure_tells_what_was_seen_last() -> None:
+def test_a_timeout_reports_the_last_observed_value() -> None:
     def pods() -> list[str]:
         raise ConnectionError("refused")
 

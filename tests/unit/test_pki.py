@@ -32,7 +32,7 @@ def _authority_as_kubeadm_makes_it() -> KeyPair:
     return KeyPair(certificate.public_bytes(pem), secret)
 
 
-def test_an_authority_with_an_rsa_key_issues_certificates_that_it_verifies() -> None:
+def test_a_ca_with_an_rsa_key_issues_verifiable_certificates() -> None:
     pair = _authority_as_kubeadm_makes_it()
     issued = Authority(pair).issue("jane", ["dev"])
     authority = x509.load_pem_x509_certificate(pair.certificate)

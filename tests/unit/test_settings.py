@@ -43,7 +43,7 @@ def test_settings_have_their_types_and_defaults() -> None:
         ({"name": "a", "doors": "many"}, "doors: invalid literal"),
     ],
 )
-def test_what_is_wrong_is_named(config: dict[str, Any], message: str) -> None:
+def test_invalid_settings_are_named(config: dict[str, Any], message: str) -> None:
     with pytest.raises(ValueError, match=message.replace("?", r"\?")):
         read(OvenSettings, config)
 

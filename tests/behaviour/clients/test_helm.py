@@ -92,7 +92,7 @@ def test_a_release_is_installed_upgraded_rolled_back_and_uninstalled(helm: Any) 
 
 @pytest.mark.more
 @needs_helm
-def test_what_stands_in_the_way_is_told(helm: Any) -> None:
+def test_release_errors_are_reported(helm: Any) -> None:
     helm.kubectl("create", "configmap", "web")
     said = helm("install", "web", CHART, ok=False)
     assert 'ConfigMap "web" in namespace' in said

@@ -124,7 +124,7 @@ def test_webhooks_timers_daemons_and_finalizers(kubectl: Any, operators: Any) ->
 
 
 @pytest.mark.more
-def test_of_two_peers_the_one_with_the_higher_priority_works(kubectl: Any, operators: Any) -> None:
+def test_only_the_peer_with_the_higher_priority_is_active(kubectl: Any, operators: Any) -> None:
     peers = definition("kopfpeerings", "KopfPeering", "kopf.dev")
     kubectl("apply", "-f", "-", stdin=json.dumps(peers))
     peering = {"apiVersion": "kopf.dev/v1", "kind": "KopfPeering", "metadata": {"name": "team"}}

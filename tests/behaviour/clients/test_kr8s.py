@@ -50,7 +50,7 @@ def deployment(name: str, api: Any) -> Any:
     return Deployment({"metadata": {"name": name}, "spec": spec}, api=api)
 
 
-def test_objects_are_made_changed_and_deleted(api: Any) -> None:
+def test_objects_are_created_updated_and_deleted(api: Any) -> None:
     made = config("c", api, a="1")
     made.create()
     assert made.exists()
@@ -89,7 +89,7 @@ def test_workloads_are_scaled_and_waited_for(api: Any) -> None:
     web.wait("delete", timeout=seconds())
 
 
-def test_what_the_server_serves(api: Any) -> None:
+def test_discovery_lists_the_served_resources(api: Any) -> None:
     assert api.version()["minor"] == "36"
     assert api.whoami() == "admin"
     assert "apps/v1" in list(api.api_versions())
@@ -98,7 +98,7 @@ def test_what_the_server_serves(api: Any) -> None:
     assert api.lookup_kind("deploy")[1] == "deployments"
 
 
-def test_custom_resources_are_objects_too(api: Any, kubectl: Any) -> None:
+def test_custom_resources_are_supported(api: Any, kubectl: Any) -> None:
     kubectl("apply", "-f", "-", stdin=json.dumps(DEFINITION))
     kubectl.until("crd/widgets.kr8s.example.com", "--for=condition=Established")
     widgets = new_class(kind="Widget", version="kr8s.example.com/v1", namespaced=True)
@@ -113,7 +113,7 @@ def test_custom_resources_are_objects_too(api: Any, kubectl: Any) -> None:
     made.delete()
 
 
-def test_the_asynchronous_side_watches(cluster: Any, namespace: str) -> None:
+def test_the_async_client_watches(cluster: Any, namespace: str) -> None:
     async def scenario() -> list[tuple[str, str]]:
         api = await kr8s.asyncio.api(kubeconfig=cluster.kubeconfig, namespace=namespace)
         seen: list[tuple[str, str]] = []

@@ -128,7 +128,7 @@ def test_lists_in_pages_and_deletes_of_collections(connection: Any, namespace: s
     assert (said["status"], said["details"]["name"]) == ("Success", "c0")
 
 
-def test_a_watch_goes_on_from_where_it_was(connection: Any, namespace: str) -> None:
+def test_a_watch_resumes_from_its_last_version(connection: Any, namespace: str) -> None:
     core = client.CoreV1Api(connection)
     version = core.list_namespaced_config_map(namespace).metadata.resource_version
     core.create_namespaced_config_map(namespace, {"metadata": {"name": "w", "labels": {"w": "1"}}})
@@ -162,7 +162,7 @@ def test_the_initial_events_of_a_watch_end_with_a_bookmark(connection: Any, name
     assert "first" in names
 
 
-def test_an_informer_follows(connection: Any, namespace: str) -> None:
+def test_an_informer_tracks_changes(connection: Any, namespace: str) -> None:
     informer = pytest.importorskip("kubernetes.informer")
     core = client.CoreV1Api(connection)
     seen: list[tuple[str, str]] = []

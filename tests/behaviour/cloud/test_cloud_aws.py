@@ -39,7 +39,7 @@ def initialised(plane, name):
     return check
 
 
-def test_nodes_are_told_of_their_instances_and_go_with_them(control_plane, make, site):
+def test_nodes_get_instance_data_and_are_deleted_with_their_instance(control_plane, make, site):
     async def test(plane):
         await start(plane, make, site, "n1", "n2", refuse=3)
         assert site.server.refused == 3, "throttled calls are repeated"
@@ -133,9 +133,7 @@ def test_a_changed_scheme_replaces_the_load_balancer_with_a_warning(control_plan
     control_plane(test)
 
 
-def test_the_networks_route_tables_lead_to_pods_where_that_is_wanted(
-    control_plane, make, site, monkeypatch
-):
+def test_vpc_route_tables_route_to_pods_when_enabled(control_plane, make, site, monkeypatch):
     monkeypatch.setattr(route, "LOOK_AGAIN_S", 0.2)
     site.add_subnet_with_table()
     one, other = pods = ("10.1.1.0/24", "10.1.2.0/24")

@@ -38,7 +38,7 @@ def reasons(plane, *wanted):
 ADDRESS = [{"ip": "192.0.2.1", "ipMode": "VIP"}]
 
 
-def test_a_service_gets_a_load_balancer_and_gives_it_back(control_plane, make, cloud):
+def test_a_load_balancer_is_created_and_released_with_its_service(control_plane, make, cloud):
     async def test(plane):
         await plane.client.create("nodes", make.node("n1"))
         await manager(plane)
@@ -89,7 +89,7 @@ def test_a_load_balancer_of_another_class_is_left_to_others(control_plane, cloud
     control_plane(test)
 
 
-def test_what_the_cloud_refuses_is_told_and_tried_again(control_plane, cloud):
+def test_a_cloud_error_is_reported_and_retried(control_plane, cloud):
     async def test(plane):
         cloud.refuses = "quota exceeded"
         component = await manager(plane)
@@ -144,7 +144,7 @@ async def until(plane, check):
     await plane.until(asked)
 
 
-def test_a_new_node_is_initialised_with_what_the_cloud_knows(control_plane, make, cloud):
+def test_a_new_node_is_initialised_with_cloud_metadata(control_plane, make, cloud):
     async def test(plane):
         cloud.instances["n1"] = "10.0.0.1"
         node = make.node("n1")
@@ -176,7 +176,7 @@ def test_a_new_node_is_initialised_with_what_the_cloud_knows(control_plane, make
     control_plane(test)
 
 
-def test_a_cloud_without_instances_keeps_no_node_waiting(control_plane, make):
+def test_a_cloud_without_instances_does_not_block_nodes(control_plane, make):
     async def test(plane):
         node = make.node("n1")
         node["spec"] = {"taints": [{"key": instances.UNINITIALIZED, "effect": "NoSchedule"}]}
@@ -218,7 +218,7 @@ def test_nodes_that_are_not_ready_follow_their_instances(control_plane, make, cl
     control_plane(test)
 
 
-def test_routes_lead_to_the_pods_of_nodes(control_plane, make, cloud):
+def test_routes_are_created_for_pod_cidrs(control_plane, make, cloud):
     async def test(plane):
         foreign = Route("172.16.0.0/24", "somebody's")
         stuck = Route("10.1.8.0/24", "gone", "stuck")

@@ -16,7 +16,7 @@ async def address_of(plane, name):
     return await plane.until(check)
 
 
-def test_each_service_has_an_address_of_its_own_until_it_is_deleted(control_plane):
+def test_each_service_keeps_a_unique_address_until_deleted(control_plane):
     async def test(plane):
         await manager(plane, **POOL)
         for name in ("a", "b", "c"):
@@ -40,7 +40,7 @@ def test_each_service_has_an_address_of_its_own_until_it_is_deleted(control_plan
     control_plane(test)
 
 
-def test_a_service_gets_the_address_that_it_asks_for(control_plane):
+def test_a_service_gets_its_requested_address(control_plane):
     async def test(plane):
         await manager(plane, **POOL)
         await plane.client.create("services", balanced("a", loadBalancerIP="127.200.0.129"))
@@ -58,7 +58,7 @@ def test_a_service_gets_the_address_that_it_asks_for(control_plane):
     control_plane(test)
 
 
-def test_an_address_stays_over_a_change_of_leader(control_plane):
+def test_an_address_survives_a_leader_change(control_plane):
     async def test(plane):
         first = await manager(plane, **POOL)
         await plane.client.create("services", balanced("a", loadBalancerIP="127.200.0.129"))

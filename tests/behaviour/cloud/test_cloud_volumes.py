@@ -52,7 +52,7 @@ def cluster(tmp_path, site, devices):
     made.close()
 
 
-def test_a_claim_gets_a_volume_that_follows_its_pods_and_goes_with_it(cluster, site):
+def test_a_provisioned_volume_follows_its_pods_and_is_deleted_with_the_claim(cluster, site):
     def volumes():
         found = site.ec2.describe_volumes()["Volumes"]
         return [v for v in found if any(t["Key"] == "CSIVolumeName" for t in v.get("Tags", ()))]

@@ -234,7 +234,7 @@ def shell(
 
 @pytest.mark.skipif(not shutil.which("haproxy"), reason="HAProxy is not installed")
 @pytest.mark.parametrize("command", PRINTS)
-def test_a_command_prints_what_the_docs_say(
+def test_a_command_prints_the_documented_output(
     shell: Callable[[str], CompletedProcess[str]], command: str
 ) -> None:
     def said() -> bool:

@@ -106,7 +106,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         made.raykube("down", check=False)
 
 
-def test_the_machine_and_others_reach_a_load_balancer_over_both_families(
+def test_local_and_remote_hosts_reach_a_load_balancer_over_both_families(
     both: Cluster, neighbour: list[str]
 ) -> None:
     both.kubectl("patch", "service", "web", "-p", '{"spec": {"type": "LoadBalancer"}}')

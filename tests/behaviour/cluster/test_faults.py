@@ -40,7 +40,7 @@ spec:
 HEALTHY = "jsonpath={.status.currentHealthy}"
 
 
-def test_one_kill_of_everything_loses_no_acknowledged_write(cluster):
+def test_killing_all_components_loses_no_acknowledged_write(cluster):
     command = [sys.executable, "-m", "campaigns.smoke", str(cluster.folder), str(EXAMPLE)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))
     print(done.stdout)
@@ -52,7 +52,7 @@ def test_one_kill_of_everything_loses_no_acknowledged_write(cluster):
     cluster.kubectl("delete", "namespace", "faults", timeout())
 
 
-def test_an_experiment_from_the_catalogue_tells_whether_anything_was_lost(cluster, tmp_path):
+def test_a_catalogue_experiment_reports_whether_writes_were_lost(cluster, tmp_path):
     page = tmp_path / "report.html"
     words = ("--duration", "12s", "--writes", "5/s", "--report", str(page), "-o", "json")
     done = cluster.raykube("chaos", "run", "store-leader-cut-off", *words)
@@ -88,7 +88,7 @@ EARLY = """
 
 
 @pytest.mark.more
-def test_an_experiment_may_go_on_for_longer_than_recovery_may_take(cluster, tmp_path):
+def test_an_experiment_may_outlast_the_recovery_timeout(cluster, tmp_path):
     result = result_of(cluster, tmp_path, EARLY)
     assert result["verdict"] == "Passed", result
 
@@ -101,7 +101,7 @@ RAYLET = """
 
 
 @pytest.mark.more
-def test_everything_comes_back_with_the_raylet_that_was_killed_under_it(cluster, tmp_path):
+def test_the_cluster_recovers_after_its_raylet_is_killed(cluster, tmp_path):
     result = result_of(cluster, tmp_path, RAYLET)
     assert result["verdict"] == "Passed", result
     (fault,) = result["faults"]
@@ -109,7 +109,7 @@ def test_everything_comes_back_with_the_raylet_that_was_killed_under_it(cluster,
 
 
 @pytest.mark.more
-def test_an_experiment_ends_with_its_verdict_when_it_is_told_to(cluster):
+def test_a_stopped_experiment_reports_its_verdict(cluster):
     command = [*RAYKUBE, "chaos", "run", "store-leader-killed"]
     environment = {**os.environ, "RAYKUBE_HOME": cluster.home, "RAYKUBE_NAME": cluster.name}
     with subprocess.Popen(
@@ -161,7 +161,7 @@ CUT_PODS = """
 
 @pytest.mark.more
 @pytest.mark.skipif(not shutil.which("iptables"), reason="there is no iptables")
-def test_pods_that_are_cut_off_do_not_answer_until_the_fault_ends(cluster, tmp_path):
+def test_partitioned_pods_are_unreachable_until_the_fault_ends(cluster, tmp_path):
     result = result_of(cluster, tmp_path, CUT_PODS)
     (fault,), (check,) = result["faults"], result["checks"]
     assert (result["verdict"], len(fault["targets"])) == ("Passed", 2), result
@@ -169,7 +169,7 @@ def test_pods_that_are_cut_off_do_not_answer_until_the_fault_ends(cluster, tmp_p
 
 
 @pytest.mark.more
-def test_an_experiment_fails_on_a_cluster_with_the_bug_that_it_is_for():
+def test_an_experiment_detects_its_planted_bug():
     command = [sys.executable, "-m", "campaigns.planted", "--only", "node-killed"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))
     assert "restarted, although no fault stopped it" in done.stdout
@@ -178,7 +178,7 @@ def test_an_experiment_fails_on_a_cluster_with_the_bug_that_it_is_for():
 
 @pytest.mark.more
 @pytest.mark.parametrize("verb", ["serve", "enable"])
-def test_an_experiment_that_is_applied_runs_and_tells_its_verdict(cluster, verb):
+def test_an_applied_experiment_runs_and_reports_its_verdict(cluster, verb):
     environment = {**os.environ, "RAYKUBE_HOME": cluster.home, "RAYKUBE_NAME": cluster.name}
     serving = subprocess.Popen([*RAYKUBE, "chaos", verb], env=environment)
     try:
@@ -206,7 +206,7 @@ def test_draining_nodes_under_load_loses_no_request(cluster):
 
 
 @pytest.mark.more
-def test_a_kubelet_that_is_killed_beside_the_cluster_harms_no_pod(cluster):
+def test_killing_a_kubelet_does_not_affect_its_pods(cluster):
     words = (str(cluster.folder), "--times", "1", "--pods", "1")
     command = [sys.executable, "-m", "campaigns.kubelets", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(200))
@@ -254,7 +254,7 @@ HARMLESS = """
 """
 
 
-def test_a_stress_test_tells_how_the_cluster_did_and_leaves_nothing(cluster, tmp_path):
+def test_a_stress_test_reports_results_and_cleans_up(cluster, tmp_path):
     (file := tmp_path / "harmless.yaml").write_text(HEAD + HARMLESS)
     words = ("--nodes=3", "--pods=20", "--churn=5/s", "--watchers=2", "--duration=3s")
     done = cluster.raykube("stress", *words, f"--faults={file}", "-o", "json", check=False)

@@ -104,7 +104,7 @@ def node_names(cluster: Cluster) -> list[str]:
     return [node["metadata"]["name"] for node in cluster.get("nodes")["items"]]
 
 
-def test_a_cluster_from_a_file_of_kind_serves_its_ports_while_nodes_come_and_go(
+def test_a_kind_config_publishes_ports_while_nodes_are_added_and_removed(
     own: Cluster,
 ) -> None:
     wait = f"--wait={seconds(200):.0f}s"

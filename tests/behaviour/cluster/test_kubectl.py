@@ -74,7 +74,7 @@ def url_of(cluster, namespace: str, service: str) -> str:
     return f"http://{spec['clusterIP']}:{spec['ports'][0]['port']}/"
 
 
-def test_every_node_is_ready_and_every_component_says_so(cluster):
+def test_all_nodes_and_components_are_ready(cluster):
     lines = cluster.out("get", "nodes", "--no-headers").splitlines()
     assert [line.split()[:2] for line in lines] == [[f"node-{n}", "Ready"] for n in range(3)]
     picture = cluster.components()
@@ -128,7 +128,7 @@ def test_get_wide_shows_addresses_and_nodes(cluster, web):
     assert deployment[1].split()[:4] == ["web", "3/3", "3", "3"]
 
 
-def test_describe_tells_the_story_of_a_pod(cluster, web):
+def test_describe_shows_the_events_of_a_pod(cluster, web):
     pod = cluster.out("get", "pods", "-n", web, "-o", "name").split()[0]
     text = cluster.out("describe", pod, "-n", web)
     for expected in ("Status:           Running", "Controlled By:  ReplicaSet/web-", "Scheduled",
@@ -191,7 +191,7 @@ def test_logs_can_be_followed(cluster, web):
             follow.kill()
 
 
-def test_imperative_commands_make_what_they_say(cluster, namespace):
+def test_imperative_commands_create_objects(cluster, namespace):
     def k(*arguments):
         return cluster.out("-n", namespace, *arguments)
 
@@ -232,7 +232,7 @@ def test_an_invalid_object_is_refused_with_the_field_named(cluster, namespace):
     assert cluster.get("pods", "-n", namespace)["items"] == []
 
 
-def test_unknown_paths_and_broken_bodies_have_their_own_answers(cluster, namespace):
+def test_unknown_paths_and_malformed_bodies_get_distinct_errors(cluster, namespace):
     missing = cluster.kubectl("get", "--raw", "/apis/nowhere/v1/things", check=False)
     assert "NotFound" in missing.stderr
     broken = cluster.kubectl(

@@ -103,7 +103,7 @@ def test_the_same_name_twice_is_refused_and_harms_nothing(cluster):
     assert cluster.get("nodes")["items"]
 
 
-def test_a_start_that_takes_too_long_is_undone(small):
+def test_a_start_that_times_out_is_rolled_back(small):
     failed = up(small, "--wait", "0.01s", check=False)
     assert failed.returncode == 5
     assert "not ready after" in failed.stderr
@@ -116,7 +116,7 @@ def test_a_start_that_takes_too_long_is_undone(small):
 
 
 @pytest.mark.more
-def test_a_cluster_can_live_on_a_ray_cluster_that_is_there(small, tmp_path, monkeypatch):
+def test_a_cluster_runs_on_an_existing_ray_cluster(small, tmp_path, monkeypatch):
     """An external Ray cluster must be unchanged after the cluster is deleted."""
     monkeypatch.setenv("RAYKUBE_RAY", "full")
     folder = tmp_path / "ray"
@@ -144,7 +144,7 @@ def test_a_cluster_can_live_on_a_ray_cluster_that_is_there(small, tmp_path, monk
         ray_head.end(head)
 
 
-def test_status_kubeconfig_and_logs_answer_without_ray(cluster):
+def test_status_kubeconfig_and_logs_work_without_ray(cluster):
     assert "api-server-0" in cluster.raykube("status").stdout
     assert cluster.raykube("kubeconfig").stdout == Path(cluster.kubeconfig).read_text()
     assert "starts as process" in cluster.raykube("logs", "store-0").stdout
@@ -154,7 +154,7 @@ def test_status_kubeconfig_and_logs_answer_without_ray(cluster):
 
 
 @pytest.mark.skipif(not shutil.which("etcdctl"), reason="needs etcdctl (Debian's etcd-client)")
-def test_etcdctl_reads_the_store_of_a_cluster_that_was_asked_to_speak_etcd(cluster):
+def test_etcdctl_reads_the_store_when_the_etcd_gateway_is_enabled(cluster):
     lines = (cluster.folder / "etcd.env").read_text().splitlines()
     words = " ".join(line.removeprefix("export ") for line in lines).split()
     environment = {**os.environ, **dict(word.split("=", 1) for word in words)}

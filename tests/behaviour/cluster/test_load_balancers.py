@@ -25,9 +25,7 @@ def objects() -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "List", "items": [pod, service]}
 
 
-def test_a_service_answers_at_the_address_of_its_load_balancer(
-    cluster: Any, namespace: str
-) -> None:
+def test_a_service_is_reachable_at_its_load_balancer_address(cluster: Any, namespace: str) -> None:
     manifest = cluster.folder / f"{namespace}.json"
     manifest.write_text(json.dumps(objects()))
     cluster.kubectl("-n", namespace, "create", "-f", str(manifest))

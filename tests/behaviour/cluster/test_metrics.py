@@ -23,7 +23,7 @@ POD = {
 }
 
 
-def test_kubectl_top_tells_what_nodes_and_containers_use(cluster: Any, namespace: str) -> None:
+def test_kubectl_top_reports_node_and_container_usage(cluster: Any, namespace: str) -> None:
     cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin=json.dumps(POD))
 
     def nodes() -> list[str]:

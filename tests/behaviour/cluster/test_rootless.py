@@ -54,7 +54,7 @@ def ordinary() -> Iterator[OrdinaryCluster]:
         shutil.rmtree(home)
 
 
-def test_pods_of_an_ordinary_user_have_networks_names_and_the_api(
+def test_rootless_pods_have_networking_dns_and_api_access(
     ordinary: OrdinaryCluster,
 ) -> None:
     wait = f"--wait={seconds(120):.0f}s"

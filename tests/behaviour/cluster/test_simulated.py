@@ -46,7 +46,7 @@ def test_nodes_are_simulated_run_pods_and_are_removed(
     assert len(left) == 5
 
 
-def test_what_makes_no_sense_is_refused_and_changes_nothing(cluster: Any) -> None:
+def test_invalid_input_is_rejected_and_changes_nothing(cluster: Any) -> None:
     for options, said in (
         (("simulate", "1", "--behaviour", "{redy: 1s}"), "unknown key 'redy'"),
         (("simulate", "1", "--cpu", "many"), "--cpu"),

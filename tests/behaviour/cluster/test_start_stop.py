@@ -61,7 +61,7 @@ def power_cut(cluster: Cluster) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
-def test_a_folder_of_a_released_version_starts_with_all_that_it_has(released: Cluster) -> None:
+def test_a_cluster_directory_of_a_released_version_starts_with_its_data(released: Cluster) -> None:
     assert page(released) == "kept note\n"
     assert released.get("secret", "word")["data"] == {"word": "a2VwdC1zZWNyZXQ="}
     assert released.get("note", "kept")["spec"] == {"text": "kept custom resource"}
@@ -75,7 +75,7 @@ def test_a_folder_of_a_released_version_starts_with_all_that_it_has(released: Cl
     assert pod["status"]["containerStatuses"][0]["restartCount"] == 1
 
 
-def test_a_cluster_that_was_stopped_or_lost_its_power_comes_back_whole(released: Cluster) -> None:
+def test_a_cluster_recovers_after_a_stop_or_a_power_loss(released: Cluster) -> None:
     """The cluster has already recovered from a power failure: see `released`."""
     kept = released.get("secret", "word")
     assert "running already" in released.raykube("start", WAIT).stderr

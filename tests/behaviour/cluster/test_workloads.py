@@ -48,7 +48,7 @@ WORKLOADS: list[dict[str, Any]] = [
 ]
 
 
-def test_a_job_ends_and_a_daemon_runs_on_every_node(cluster: Any, namespace: str) -> None:
+def test_a_job_completes_and_a_daemon_set_runs_on_every_node(cluster: Any, namespace: str) -> None:
     manifest = cluster.folder / f"{namespace}.json"
     manifest.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": WORKLOADS}))
     cluster.kubectl("-n", namespace, "create", "-f", str(manifest))

@@ -55,9 +55,7 @@ def apart(tmp_path: Path) -> Iterator[Containerd]:
     made.close()
 
 
-def test_pods_have_addresses_of_their_own_and_reach_each_other(
-    apart: Containerd, tmp_path: Path
-) -> None:
+def test_pods_have_unique_addresses_and_reach_each_other(apart: Containerd, tmp_path: Path) -> None:
     async def work() -> None:
         runtime = CriRuntime(apart.endpoint, str(tmp_path), system_seams(), on_host=False)
         await runtime.start(lambda _uid: None)

@@ -49,7 +49,7 @@ def pushed(registry: DockerRegistry, folder: Path, name: str, **config: Any) -> 
     return f"{registry.address}/{name}:1"
 
 
-def test_only_images_that_the_node_pulled_go(dockerd: Dockerd, tmp_path: Path) -> None:
+def test_only_images_that_the_node_pulled_are_removed(dockerd: Dockerd, tmp_path: Path) -> None:
     def docker(*arguments: str) -> None:
         subprocess.run(["docker", "--host", dockerd.endpoint, *arguments], check=True)
 

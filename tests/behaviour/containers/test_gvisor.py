@@ -56,20 +56,20 @@ def container(cluster: Cluster) -> dict[str, Any]:
     return status
 
 
-def test_a_pod_of_the_class_has_gvisors_kernel_and_is_probed_in_it(cluster: Cluster) -> None:
+def test_a_gvisor_pod_runs_and_is_probed_in_the_sandbox_kernel(cluster: Cluster) -> None:
     cluster.wait("box", "condition=Ready")
     said = cluster.kubectl("logs", "box")
     assert "Starting gVisor" in said
     assert os.uname().release not in said
 
 
-def test_commands_run_in_its_kernel_too(cluster: Cluster) -> None:
+def test_exec_runs_in_the_gvisor_kernel(cluster: Cluster) -> None:
     assert cluster.kubectl("exec", "box", "--", "uname", "-r").strip() == "4.4.0"
     echoed = cluster.kubectl("exec", "-i", "box", "--", "cat", stdin="in" * 50_000)
     assert echoed == "in" * 50_000
 
 
-def test_what_it_uses_is_told(cluster: Cluster) -> None:
+def test_gvisor_pod_usage_is_reported(cluster: Cluster) -> None:
     def used() -> int:
         page = cluster.kubectl("get", "--raw", "/api/v1/nodes/node-1/proxy/metrics/resource")
         lines = [line for line in page.splitlines() if line.startswith("container_memory_working")]
@@ -78,7 +78,7 @@ def test_what_it_uses_is_told(cluster: Cluster) -> None:
     eventually(lambda: used() > 0)
 
 
-def test_another_kubelet_finds_it_running(cluster: Cluster) -> None:
+def test_a_new_kubelet_adopts_a_running_gvisor_pod(cluster: Cluster) -> None:
     before = container(cluster)
     cluster.restart_kubelet()
     eventually(lambda: cluster.kubectl("exec", "box", "--", "echo", "up"))
@@ -87,7 +87,7 @@ def test_another_kubelet_finds_it_running(cluster: Cluster) -> None:
     assert (after["containerID"], after["restartCount"]) == (before["containerID"], 0)
 
 
-def test_it_is_started_again_when_it_ends_and_can_be_deleted(cluster: Cluster) -> None:
+def test_a_gvisor_container_restarts_after_exit_and_can_be_deleted(cluster: Cluster) -> None:
     cluster.kubectl("exec", "box", "--", "touch", "/tmp/end")
     eventually(lambda: container(cluster)["restartCount"] == 1)
     cluster.wait("box", "condition=Ready")

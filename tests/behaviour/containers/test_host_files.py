@@ -161,7 +161,7 @@ def outcome(person: Path, disks: list[tuple[int, int]], kind: str, **more: Any) 
         ("user", {"add_capabilities": ["SYS_PTRACE", "SYS_ADMIN"]}),
     ],
 )
-def test_a_pod_finds_a_system_and_nothing_of_its_owner(
+def test_a_pod_sees_system_files_but_not_the_users_files(
     person: Path, disk: list[tuple[int, int]], kind: str, more: dict[str, Any]
 ) -> None:
     seen = outcome(person, disk, kind, **more)
@@ -170,7 +170,7 @@ def test_a_pod_finds_a_system_and_nothing_of_its_owner(
     assert set(seen["tmp"]) <= {"m", "disk0", *WAY_TO_PYTHON}
 
 
-def test_a_volume_still_shows_what_a_manifest_names(person: Path) -> None:
+def test_a_volume_still_exposes_the_path_in_the_manifest(person: Path) -> None:
     async def run() -> str:
         runtime = ProcessRuntime(str(person / "clusters/one/nodes/node-1"))
         await runtime.start(lambda _uid: None)
@@ -182,7 +182,7 @@ def test_a_volume_still_shows_what_a_manifest_names(person: Path) -> None:
     assert asyncio.run(run()) == SECRET
 
 
-def test_what_others_may_not_read_is_not_there(
+def test_files_that_are_not_world_readable_are_hidden(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, mode in (("open", 0o644), ("closed", 0o640), ("keys/one", 0o644), ("a/b/own", 0o600)):

@@ -47,7 +47,7 @@ def tags() -> set[str]:
         pytest.param("containerd", marks=needs_containerd),
     ],
 )
-def test_images_come_by_their_names(
+def test_images_are_loaded_by_name(
     kind: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     manager: Dockerd | Containerd = request.getfixturevalue(FIXTURES[kind])
@@ -62,7 +62,7 @@ def test_images_come_by_their_names(
 
 
 @pytest.mark.parametrize("kind", ["docker", "containerd"])
-def test_a_daemon_that_is_not_there_is_told(
+def test_a_missing_daemon_is_reported(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
@@ -73,7 +73,7 @@ def test_a_daemon_that_is_not_there_is_told(
     assert missing.value.hint
 
 
-def test_a_name_without_its_source_is_told_apart_from_a_file() -> None:
+def test_an_image_name_without_a_source_is_not_treated_as_a_file() -> None:
     with pytest.raises(CommandError, match="there is no file app:1") as wrong:
         run("load", "app:1")
     assert "docker:app:1" in wrong.value.hint

@@ -86,7 +86,7 @@ def test_an_image_is_pulled_by_its_short_name_and_serves_its_page(cluster: Clust
     cluster.kubectl("delete", "pod", "web")
 
 
-def test_without_its_registry_a_pod_with_a_command_goes_on_and_says_so(cluster: Cluster) -> None:
+def test_without_a_registry_a_pod_with_a_command_runs_with_a_warning(cluster: Cluster) -> None:
     begun_s = time.monotonic()
     run(cluster, "worker", f"{AWAY}/python:3", *SLEEP)
     cluster.wait("worker", "condition=Ready")
@@ -97,7 +97,7 @@ def test_without_its_registry_a_pod_with_a_command_goes_on_and_says_so(cluster: 
     cluster.kubectl("delete", "pod", "worker")
 
 
-def test_without_its_registry_a_pod_without_a_command_says_what_to_do(cluster: Cluster) -> None:
+def test_without_a_registry_a_pod_without_a_command_reports_a_remedy(cluster: Cluster) -> None:
     run(cluster, "waiting", f"{AWAY}/nginx")
     text = event(cluster, "waiting", "Failed: Failed to pull image")
     assert "cannot be reached" in text

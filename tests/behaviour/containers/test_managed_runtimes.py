@@ -142,7 +142,7 @@ def log_of(container: Container) -> str:
         return "".join(line.split(" ", 3)[3] for line in file)
 
 
-def test_a_container_runs_and_tells_how_it_ended(manager: Manager, tmp_path: Path) -> None:
+def test_a_container_runs_and_reports_its_exit_status(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         started = await node.run("sh", "-c", "echo $COLOUR $HOSTNAME; echo oh >&2; exit 3")
         assert started.container_id != "of-the-kubelet"
@@ -155,7 +155,9 @@ def test_a_container_runs_and_tells_how_it_ended(manager: Manager, tmp_path: Pat
     on_node(manager, tmp_path, work)
 
 
-def test_a_container_is_asked_to_end_and_then_made_to(manager: Manager, tmp_path: Path) -> None:
+def test_a_container_is_stopped_gracefully_and_then_killed(
+    manager: Manager, tmp_path: Path
+) -> None:
     async def work(node: Node) -> None:
         polite = "trap 'exit 5' TERM; echo up; while :; do sleep 0.05; done"
         asked = await node.run("sh", "-c", polite)
@@ -171,9 +173,7 @@ def test_a_container_is_asked_to_end_and_then_made_to(manager: Manager, tmp_path
     on_node(manager, tmp_path, work)
 
 
-def test_a_shorter_grace_period_counts_from_when_it_is_known(
-    manager: Manager, tmp_path: Path
-) -> None:
+def test_a_later_shorter_grace_period_takes_effect(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         deaf = await node.run("sleep", "1000")
         first = asyncio.create_task(node.runtime.end(deaf.container_id, 100_000.0))
@@ -185,7 +185,7 @@ def test_a_shorter_grace_period_counts_from_when_it_is_known(
     on_node(manager, tmp_path, work)
 
 
-def test_commands_run_in_a_container_with_bounds(manager: Manager, tmp_path: Path) -> None:
+def test_exec_is_bounded(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         container_id = (await node.run("sleep", "1000")).container_id
 
@@ -203,7 +203,7 @@ def test_commands_run_in_a_container_with_bounds(manager: Manager, tmp_path: Pat
     on_node(manager, tmp_path, work)
 
 
-def test_streams_of_a_command_are_carried_both_ways(manager: Manager, tmp_path: Path) -> None:
+def test_exec_streams_in_both_directions(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         container_id = (await node.run("sleep", "1000")).container_id
         everything = StreamOptions(stdin=True, stdout=True, stderr=True)
@@ -243,7 +243,7 @@ def test_streams_of_a_command_are_carried_both_ways(manager: Manager, tmp_path: 
     on_node(manager, tmp_path, work)
 
 
-def test_a_slow_reader_gets_all_that_a_command_has_said(manager: Manager, tmp_path: Path) -> None:
+def test_a_slow_reader_gets_all_exec_output(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         container_id = (await node.run("sleep", "1000")).container_id
         talk = ["head", "-c", "1300000", "/dev/zero"]
@@ -265,7 +265,7 @@ def test_a_slow_reader_gets_all_that_a_command_has_said(manager: Manager, tmp_pa
     on_node(manager, tmp_path, work)
 
 
-def test_another_kubelet_finds_what_runs_and_what_has_ended(
+def test_a_new_kubelet_finds_running_and_exited_containers(
     manager: Manager, tmp_path: Path
 ) -> None:
     async def work(first: Node) -> None:
@@ -284,7 +284,7 @@ def test_another_kubelet_finds_what_runs_and_what_has_ended(
     on_node(manager, tmp_path, work)
 
 
-def test_the_end_of_a_sandbox_ends_its_containers_and_the_next_one_is_new(
+def test_stopping_a_sandbox_stops_its_containers_and_a_new_one_is_created(
     manager: Manager, tmp_path: Path
 ) -> None:
     async def work(node: Node) -> None:
@@ -339,7 +339,7 @@ def test_large_logs_are_rotated_while_the_container_writes(
         reap(str(tmp_path / "node"))
 
 
-def test_usage_is_told_and_limits_are_changed(manager: Manager, tmp_path: Path) -> None:
+def test_usage_is_reported_and_limits_are_updated(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         limits = Resources(cpu_request_milli=100, cpu_limit_milli=500, memory_limit_bytes=64 << 20)
         script = "while :; do :; done"
@@ -358,9 +358,7 @@ def test_usage_is_told_and_limits_are_changed(manager: Manager, tmp_path: Path) 
     on_node(manager, tmp_path, work)
 
 
-def test_a_container_moves_to_the_processors_that_are_its_own(
-    manager: Manager, tmp_path: Path
-) -> None:
+def test_a_container_moves_to_its_exclusive_cpus(manager: Manager, tmp_path: Path) -> None:
     first, *_, last = sorted(os.sched_getaffinity(0)) * 2
 
     async def work(node: Node) -> None:
@@ -373,7 +371,7 @@ def test_a_container_moves_to_the_processors_that_are_its_own(
     on_node(manager, tmp_path, work)
 
 
-def test_containers_are_in_the_control_group_of_their_pod(manager: Manager, tmp_path: Path) -> None:
+def test_containers_are_in_the_cgroup_of_their_pod(manager: Manager, tmp_path: Path) -> None:
     async def work() -> None:
         folder = tmp_path / "node"
         folder.mkdir()
@@ -420,7 +418,9 @@ def test_a_seccomp_profile_of_the_node_is_enforced(manager: Manager, tmp_path: P
     on_node(manager, tmp_path, work)
 
 
-def test_mounts_that_are_made_later_reach_those_who_asked(manager: Manager, tmp_path: Path) -> None:
+def test_container_mounts_propagate_to_the_host_only_on_request(
+    manager: Manager, tmp_path: Path
+) -> None:
     async def work(node: Node) -> None:
         for name in ("shared", "alone"):
             mounts = [Mount(str(folder), "/all", propagation=ways[name])]
@@ -446,7 +446,7 @@ def test_mounts_that_are_made_later_reach_those_who_asked(manager: Manager, tmp_
         linux.unmount(str(folder), linux.MNT_DETACH)
 
 
-def test_images_are_found_listed_and_missed(manager: Manager, tmp_path: Path) -> None:
+def test_images_are_looked_up_listed_and_reported_missing(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         images = node.runtime.images
         found = await images.find(IMAGE)
@@ -511,7 +511,7 @@ async def remove_behind_its_back(manager: Manager, container_id: str) -> None:
     await client.close()
 
 
-def test_a_container_that_somebody_else_removed_has_ended(manager: Manager, tmp_path: Path) -> None:
+def test_an_externally_removed_container_counts_as_exited(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         started = await node.run("sleep", "1000")
         await remove_behind_its_back(manager, started.container_id)
@@ -521,7 +521,7 @@ def test_a_container_that_somebody_else_removed_has_ended(manager: Manager, tmp_
     on_node(manager, tmp_path, work)
 
 
-def test_what_a_node_ran_can_be_ended_without_a_kubelet(manager: Manager, tmp_path: Path) -> None:
+def test_containers_can_be_stopped_without_a_kubelet(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         before = manager.running()
         started = await node.run("sleep", "1000")

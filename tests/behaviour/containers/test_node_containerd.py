@@ -40,14 +40,14 @@ def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) ->
     made.close()
 
 
-def test_the_node_tells_what_runs_its_containers(cluster: Cluster) -> None:
+def test_the_node_reports_its_container_runtime(cluster: Cluster) -> None:
     eventually(lambda: bool(cluster.get("nodes")["items"]))
     cluster.kubectl("wait", "--for=condition=Ready", "node/node-1", timeout())
     info = cluster.get("node", "node-1")["status"]["nodeInfo"]
     assert info["containerRuntimeVersion"].startswith("containerd://1.")
 
 
-def test_a_pod_runs_from_its_image_and_says_so(cluster: Cluster) -> None:
+def test_a_pod_runs_from_its_image_and_reports_it(cluster: Cluster) -> None:
     cluster.apply(pod("first", "sh", "-c", "echo out; echo err >&2; cat /etc/passwd; sleep 1000"))
     cluster.wait("first", "condition=Ready")
     status = cluster.get("pod", "first")["status"]
@@ -80,7 +80,7 @@ def run(cluster: Cluster, *arguments: str, stdin: bytes = b"") -> tuple[int, byt
     return done.returncode, done.stdout, done.stderr
 
 
-def test_commands_run_in_it_with_their_streams(cluster: Cluster, box: str) -> None:
+def test_exec_streams_input_and_output(cluster: Cluster, box: str) -> None:
     script = "cat; echo err >&2; exit 7"
     code, out, err = run(cluster, "exec", "-i", box, "--", "sh", "-c", script, stdin=b"in" * 50_000)
     assert (code, out) == (7, b"in" * 50_000)
@@ -125,7 +125,7 @@ def test_ports_are_forwarded(cluster: Cluster, box: str) -> None:
             forward.kill()
 
 
-def test_a_port_of_the_node_leads_to_its_container(cluster: Cluster, box: str) -> None:
+def test_a_host_port_forwards_to_its_container(cluster: Cluster, box: str) -> None:
     def answers() -> bool:
         try:
             with urllib.request.urlopen(url, timeout=seconds()) as answer:
@@ -137,7 +137,7 @@ def test_a_port_of_the_node_leads_to_its_container(cluster: Cluster, box: str) -
     eventually(answers)
 
 
-def test_what_it_uses_is_told(cluster: Cluster, box: str) -> None:
+def test_pod_usage_is_reported(cluster: Cluster, box: str) -> None:
     def used() -> int:
         page = cluster.kubectl("get", "--raw", "/api/v1/nodes/node-1/proxy/metrics/resource")
         lines = [line for line in page.splitlines() if line.startswith("container_memory_working")]
@@ -146,7 +146,7 @@ def test_what_it_uses_is_told(cluster: Cluster, box: str) -> None:
     eventually(lambda: used() > 0)
 
 
-def test_users_capabilities_and_the_root_file_system_are_as_asked(cluster: Cluster) -> None:
+def test_user_capabilities_and_root_file_system_match_the_spec(cluster: Cluster) -> None:
     script = (
         "id -u; id -g; id -G; grep -E 'CapEff|NoNewPrivs|Seccomp:' /proc/self/status; "
         "touch /x 2>&1; cat /data/f; grep -c ' /sys/firmware ' /proc/mounts"
@@ -187,7 +187,7 @@ def test_users_capabilities_and_the_root_file_system_are_as_asked(cluster: Clust
     cluster.kubectl("delete", "pod", "secure", timeout())
 
 
-def test_an_image_of_the_node_is_a_volume(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_local_image_is_mounted_as_a_volume(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "hello").write_text("from the image")
     store = ImageStore(str(Path(cluster.data_dir, "images")))
     packing.from_root(store, str(tmp_path), architecture(), parse("files:1"), {})
@@ -214,7 +214,7 @@ def test_a_runtime_class_chooses_the_handler(cluster: Cluster) -> None:
     cluster.kubectl("delete", "pod", "classy", "lost", timeout())
 
 
-def test_images_that_cannot_be_had_are_told_with_upstreams_reasons(cluster: Cluster) -> None:
+def test_image_pull_failures_have_upstream_reasons(cluster: Cluster) -> None:
     never = {"image": "raykube.test/nothing:1", "imagePullPolicy": "Never"}
     away = {"image": "127.0.0.1:9/nothing:1"}
     cluster.apply(pod("never", "true", container=never), pod("away", "true", container=away))
@@ -225,7 +225,7 @@ def test_images_that_cannot_be_had_are_told_with_upstreams_reasons(cluster: Clus
 
 
 @pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed")
-def test_a_private_image_is_for_pods_that_have_the_secret(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_private_image_requires_the_pull_secret(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "root" / "bin").mkdir(parents=True)
     shutil.copy("/bin/busybox", tmp_path / "root" / "bin" / "sleep")
     store, run = ImageStore(str(tmp_path / "store")), {"Cmd": ["/bin/sleep", "1000"]}
@@ -249,7 +249,7 @@ def test_a_private_image_is_for_pods_that_have_the_secret(cluster: Cluster, tmp_
         cluster.kubectl("delete", "pod", "owner", "stranger", timeout())
 
 
-def test_a_container_beyond_its_memory_is_killed_and_says_so(cluster: Cluster) -> None:
+def test_a_container_over_its_memory_limit_is_reported_as_oom_killed(cluster: Cluster) -> None:
     limits = {"resources": {"limits": {"memory": "16Mi"}}}
     cluster.apply(pod("greedy", "tail", "/dev/zero", container=limits, restartPolicy="Never"))
     cluster.wait("greedy", "jsonpath={.status.phase}=Failed")
@@ -258,7 +258,7 @@ def test_a_container_beyond_its_memory_is_killed_and_says_so(cluster: Cluster) -
     cluster.kubectl("delete", "pod", "greedy", timeout())
 
 
-def test_pods_go_on_while_containerd_is_away(
+def test_pods_keep_running_while_containerd_is_down(
     cluster: Cluster, box: str, containerd: Containerd
 ) -> None:
     before = cluster.get("pod", box)["status"]["containerStatuses"][0]["containerID"]

@@ -103,7 +103,7 @@ def test_an_image_is_pulled_with_the_pods_secret_and_runs(
     eventually(lambda: image in names())
 
 
-def test_it_goes_on_over_a_restart_of_the_kubelet_and_leaves_no_mounts(cluster: Cluster) -> None:
+def test_a_pod_survives_a_kubelet_restart_and_leaves_no_mounts(cluster: Cluster) -> None:
     before = cluster.get("pod", "pulled")["status"]["containerStatuses"][0]
     cluster.restart_kubelet()
     eventually(lambda: "image" in cluster.kubectl("exec", "pulled", "--", "sh", "-c", "echo $WHO"))
@@ -133,7 +133,7 @@ def test_an_image_is_a_volume_and_is_pulled_with_the_pods_secret(
     assert not [each for each in mounts if cluster.data_dir in each and "volumes/image" in each]
 
 
-def test_a_pod_may_have_users_of_its_own(cluster: Cluster, registry: DockerRegistry) -> None:
+def test_a_pod_can_have_a_user_namespace(cluster: Cluster, registry: DockerRegistry) -> None:
     image, secrets = f"{registry.address}/team/app:1", [{"name": "pull"}]
     volumes = [{"name": "v", "emptyDir": {"medium": "Memory"}}, {"name": "s", "secret": {}}]
     volumes[1]["secret"] = {"secretName": "pull"}
@@ -156,7 +156,7 @@ def test_a_pod_may_have_users_of_its_own(cluster: Cluster, registry: DockerRegis
     cluster.kubectl("delete", "pod", "mapped", "--grace-period=1", timeout())
 
 
-def test_what_is_here_is_for_pods_that_have_the_secret(
+def test_a_cached_private_image_requires_the_pull_secret(
     cluster: Cluster, registry: DockerRegistry
 ) -> None:
     image, secrets = f"{registry.address}/team/app:1", [{"name": "pull"}]
@@ -171,7 +171,9 @@ def test_what_is_here_is_for_pods_that_have_the_secret(
     cluster.kubectl("delete", "pod", *names, "--grace-period=1", timeout())
 
 
-def test_what_cannot_be_had_says_why(cluster: Cluster, registry: DockerRegistry) -> None:
+def test_an_unavailable_image_is_reported_with_the_cause(
+    cluster: Cluster, registry: DockerRegistry
+) -> None:
     cluster.apply(of_image("denied", f"{registry.address}/team/app:1", policy="Always"))
     cluster.apply(of_image("missing", f"{registry.address}/team/none:1", policy="Never"))
     cluster.apply(of_image("wrong", f"{registry.address}/Team:1:2"))

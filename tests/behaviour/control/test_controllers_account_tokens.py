@@ -10,7 +10,7 @@ KIND = "kubernetes.io/service-account-token"
 ME = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
 
 
-def test_a_secret_gets_a_token_that_lives_as_long_as_both(control_plane):
+def test_a_token_is_valid_while_its_secret_and_account_exist(control_plane):
     async def scenario(plane):
         await plane.manager(service_account_key=plane.account_key, root_ca="the bundle")
         account = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "old"}}

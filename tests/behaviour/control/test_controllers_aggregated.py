@@ -35,7 +35,7 @@ async def create_namespace(plane, name):
     await plane.client.create("configmaps", config, name)
 
 
-def test_a_namespace_ends_with_what_another_server_keeps_in_it(control_plane):
+def test_namespace_deletion_removes_aggregated_objects(control_plane):
     async def test(plane):
         await plane.manager(controllers=["namespace"])
         async with extension(plane):
@@ -50,7 +50,7 @@ def test_a_namespace_ends_with_what_another_server_keeps_in_it(control_plane):
     control_plane(test)
 
 
-def test_a_namespace_waits_for_a_server_that_is_gone_and_says_so(control_plane):
+def test_namespace_deletion_waits_for_an_unavailable_aggregated_server(control_plane):
     async def test(plane):
         await plane.manager(controllers=["namespace"])
         async with extension(plane) as other:
@@ -79,7 +79,7 @@ def test_a_namespace_waits_for_a_server_that_is_gone_and_says_so(control_plane):
     control_plane(test)
 
 
-def test_what_another_server_keeps_goes_with_its_owner(control_plane):
+def test_aggregated_objects_are_deleted_with_their_owner(control_plane):
     async def test(plane):
         async with extension(plane):
             await plane.manager(controllers=["garbage-collector"])
@@ -99,7 +99,7 @@ def test_what_another_server_keeps_goes_with_its_owner(control_plane):
     control_plane(test)
 
 
-def test_an_owner_that_another_server_keeps_is_asked_for_there(control_plane):
+def test_an_aggregated_owner_is_looked_up_on_its_server(control_plane):
     async def test(plane):
         async with extension(plane):
             await plane.manager(controllers=["garbage-collector"])
@@ -122,7 +122,7 @@ def test_an_owner_that_another_server_keeps_is_asked_for_there(control_plane):
     control_plane(test)
 
 
-def test_a_quota_counts_what_another_server_keeps(control_plane):
+def test_a_quota_counts_aggregated_objects(control_plane):
     async def test(plane):
         async with extension(plane):
             await plane.manager(controllers=["resourcequota"])

@@ -82,7 +82,7 @@ async def remove(plane, name):
     await plane.client.delete("pods", name, "default", grace_period_s=0)
 
 
-def test_a_volume_is_attached_to_one_node_until_that_does_not_use_it(control_plane, make):
+def test_a_volume_stays_attached_to_one_node_until_unused(control_plane, make):
     async def test(plane):
         await prepare(plane, make)
         await pod_on(plane, make, "a", "n1")
@@ -107,7 +107,7 @@ def test_a_volume_is_attached_to_one_node_until_that_does_not_use_it(control_pla
     control_plane(test)
 
 
-def test_a_volume_for_many_is_attached_to_many(control_plane, make):
+def test_a_multi_node_volume_is_attached_to_several_nodes(control_plane, make):
     async def test(plane):
         await prepare(plane, make, "ReadWriteMany")
         await pod_on(plane, make, "a", "n1")
@@ -117,7 +117,7 @@ def test_a_volume_for_many_is_attached_to_many(control_plane, make):
     control_plane(test)
 
 
-def test_a_node_that_is_silent_loses_its_volumes_after_a_time(control_plane, make):
+def test_volumes_are_detached_from_an_unresponsive_node_after_a_timeout(control_plane, make):
     async def test(plane):
         await prepare(plane, make, force_detach_s=0.5)
         await pod_on(plane, make, "a", "n1")
@@ -131,7 +131,7 @@ def test_a_node_that_is_silent_loses_its_volumes_after_a_time(control_plane, mak
     control_plane(test)
 
 
-def test_a_node_out_of_service_or_gone_loses_its_volumes_at_once(control_plane, make):
+def test_volumes_are_detached_at_once_from_an_out_of_service_or_deleted_node(control_plane, make):
     async def test(plane):
         await prepare(plane, make, force_detach_s=3600)
         for node in ("n1", "n2"):

@@ -102,7 +102,7 @@ def test_without_metrics_nothing_is_scaled_and_the_status_says_why(control_plane
     control_plane(test)
 
 
-def test_the_usage_of_a_quota_follows_what_is_there(control_plane, make):
+def test_quota_usage_tracks_existing_objects(control_plane, make):
     async def test(plane):
         await plane.manager()
         quota = {

@@ -74,7 +74,7 @@ def test_a_pod_that_succeeds_while_its_job_is_suspended_still_counts(control_pla
     control_plane(test)
 
 
-def test_pods_that_came_to_be_ready_are_not_removed_as_if_they_were_not(control_plane, make):
+def test_scale_down_does_not_treat_newly_ready_pods_as_unready(control_plane, make):
     async def test(plane):
         async def ready():
             found = await plane.items("pods")

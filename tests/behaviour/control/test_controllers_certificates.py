@@ -84,7 +84,7 @@ def test_an_approved_request_becomes_a_certificate_that_names_its_user(control_p
     control_plane(scenario)
 
 
-def test_what_a_signer_does_not_sign_fails_with_a_reason(control_plane):
+def test_a_request_that_the_signer_rejects_fails_with_a_reason(control_plane):
     async def scenario(plane):
         await signing_manager(plane)
         wrong = request("wrong", csr("system:node:a", ["other"]), "kube-apiserver-client-kubelet")
@@ -103,7 +103,7 @@ def test_what_a_signer_does_not_sign_fails_with_a_reason(control_plane):
     control_plane(scenario)
 
 
-def test_a_node_renews_its_own_certificate_without_anybody(control_plane):
+def test_a_node_certificate_renewal_is_approved_automatically(control_plane):
     async def scenario(plane):
         await signing_manager(plane)
         files = plane.identity("system:node:n1", ["system:nodes"])
@@ -121,7 +121,7 @@ def test_a_node_renews_its_own_certificate_without_anybody(control_plane):
     control_plane(scenario)
 
 
-def test_nobody_asks_to_become_an_administrator(control_plane):
+def test_a_request_for_an_administrator_certificate_is_rejected(control_plane):
     async def scenario(plane):
         with pytest.raises(ApiError) as error:
             await plane.client.create(REQUESTS, request("king", csr("k", ["system:masters"])))

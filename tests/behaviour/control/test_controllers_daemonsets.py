@@ -39,7 +39,7 @@ def settled(plane, count):
     return check
 
 
-def test_a_revision_holds_the_patch_as_other_tools_write_it(control_plane, make):
+def test_a_revision_stores_the_patch_in_the_upstream_format(control_plane, make):
     container = {"name": "c", "image": "v1", "command": ["sh", "-c", "a && b > c"]}
     template = {"metadata": {"labels": {"app": "agent"}}, "spec": {"containers": [container]}}
 
@@ -125,7 +125,7 @@ def test_an_update_replaces_pods_within_its_limits_and_can_be_undone(control_pla
     control_plane(test)
 
 
-def test_on_delete_leaves_pods_until_somebody_deletes_them(control_plane, make):
+def test_on_delete_does_not_replace_pods_until_they_are_deleted(control_plane, make):
     async def test(plane):
         await start(plane, make, 2, updateStrategy={"type": "OnDelete"})
         await plane.until(settled(plane, 2))

@@ -103,7 +103,7 @@ def test_kubectl_drain_never_takes_more_than_the_budget_allows(control_plane, ma
     control_plane(test)
 
 
-def test_a_pod_that_was_to_go_and_did_not_says_so(control_plane, make):
+def test_a_stale_disruption_target_condition_is_cleared(control_plane, make):
     async def test(plane):
         await plane.manager(controllers=["disruption"], use_service_account_credentials=True)
         await plane.client.create("pods", make.pod("stays"))

@@ -85,7 +85,7 @@ def test_a_job_runs_its_pods_and_counts_each_once(control_plane):
     control_plane(test)
 
 
-def test_a_job_fails_beyond_its_limit_of_failures_and_its_pods_end(control_plane):
+def test_a_job_over_its_backoff_limit_fails_and_stops_its_pods(control_plane):
     async def test(plane):
         await plane.manager()
         await plane.run_pods()
@@ -158,7 +158,7 @@ def test_a_success_policy_ends_the_job_before_all_indexes_are_done(control_plane
     control_plane(test)
 
 
-def test_a_suspended_job_has_no_pods_and_goes_on_when_resumed(control_plane):
+def test_a_suspended_job_has_no_pods_until_resumed(control_plane):
     async def test(plane):
         await plane.manager()
         await plane.run_pods()
@@ -192,7 +192,7 @@ def test_a_job_past_its_deadline_fails_and_is_deleted_after_its_time_to_live(con
     control_plane(test)
 
 
-def test_a_cron_job_starts_a_job_and_notes_its_success(control_plane):
+def test_a_cron_job_starts_a_job_and_records_its_success(control_plane):
     async def test(plane):
         await plane.manager()
         await plane.run_pods()

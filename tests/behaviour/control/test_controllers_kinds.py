@@ -204,7 +204,7 @@ def test_a_workload_is_updated_rolled_back_and_scaled(fleet, kind):
     fleet(test)
 
 
-def test_a_job_is_suspended_resumed_and_made_narrower(fleet):
+def test_a_job_is_suspended_resumed_and_scaled_down(fleet):
     async def test(fleet):
         await fleet.apply(manifest("job"))
         await fleet.running(3)
@@ -253,7 +253,7 @@ def test_a_workload_is_deleted_with_each_propagation_policy(fleet, kind):
     fleet(test)
 
 
-def test_jobs_of_a_cronjob_go_with_it_or_stay(fleet):
+def test_jobs_of_a_deleted_cronjob_are_deleted_or_orphaned(fleet):
     async def test(fleet):
         for cascade in CASCADES:
             await fleet.apply(manifest("cronjob", cascade))
@@ -272,7 +272,7 @@ def test_jobs_of_a_cronjob_go_with_it_or_stay(fleet):
 
 
 @pytest.mark.parametrize("kind", each(MAKERS, ["deployment", "statefulset"]))
-def test_a_node_that_dies_in_the_middle_holds_up_no_workload(fleet, kind):
+def test_a_node_failure_does_not_block_workloads(fleet, kind):
     """The node dies during an update, or during the first start for kinds without updates.
 
     It never returns. An administrator deletes it, which also frees StatefulSet pod names.

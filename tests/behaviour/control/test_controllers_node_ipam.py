@@ -3,7 +3,7 @@
 NETWORKS = {"cluster_cidrs": ["10.8.0.0/30", "fd00:8::/62"], "mask_sizes": {"4": 32, "6": 64}}
 
 
-def test_each_node_gets_a_part_of_each_network_and_gives_it_back(control_plane, make):
+def test_pod_cidrs_of_each_family_are_allocated_and_released(control_plane, make):
     async def test(plane):
         async def has(name):
             async def check():

@@ -61,7 +61,7 @@ def pod_on(make, name, node, **spec):
     return make.pod(name, nodeName=node, **spec)
 
 
-def test_a_node_that_falls_silent_is_tainted_and_its_pods_are_evicted(control_plane, make):
+def test_an_unresponsive_node_is_tainted_and_its_pods_are_evicted(control_plane, make):
     async def test(plane):
         for name in ("n1", "n2"):
             await plane.client.create("nodes", make.node(name))
@@ -111,7 +111,7 @@ def test_a_node_that_falls_silent_is_tainted_and_its_pods_are_evicted(control_pl
     control_plane(test)
 
 
-def test_no_pod_is_evicted_while_every_node_is_silent(control_plane, make):
+def test_no_pod_is_evicted_while_all_nodes_are_unresponsive(control_plane, make):
     async def test(plane):
         for name in ("n1", "n2"):
             await plane.client.create("nodes", make.node(name))
@@ -161,7 +161,7 @@ def test_pods_of_a_node_that_is_gone_are_removed(control_plane, make):
     control_plane(test)
 
 
-def test_of_finished_pods_the_newest_are_kept(control_plane, make):
+def test_the_newest_finished_pods_are_kept(control_plane, make):
     async def test(plane):
         for name in ("old", "evicted", "new"):
             await plane.client.create("pods", pod_on(make, name, "n1"))

@@ -18,7 +18,7 @@ async def family(plane, *, finalizers=()):
     return owner, await plane.client.create("configmaps", child)
 
 
-def test_background_deletion_takes_the_dependents_afterwards(control_plane):
+def test_background_deletion_deletes_dependents_after_the_owner(control_plane):
     async def test(plane):
         await plane.manager()
         _, child = await family(plane)
@@ -82,7 +82,7 @@ def test_a_dependent_stays_while_one_of_its_owners_does(control_plane):
     control_plane(test)
 
 
-def test_an_object_made_for_an_owner_that_never_was_is_deleted(control_plane):
+def test_an_object_whose_owner_never_existed_is_deleted(control_plane):
     async def test(plane):
         await plane.manager()
         ghost = configmap("ghost") | {"metadata": {"name": "ghost", "uid": "no-such-uid"}}
@@ -93,7 +93,7 @@ def test_an_object_made_for_an_owner_that_never_was_is_deleted(control_plane):
 
 
 @pytest.mark.parametrize("with_finalizer", [False, True])
-def test_a_namespace_goes_with_all_its_content(control_plane, make, with_finalizer):
+def test_deleting_a_namespace_deletes_its_content(control_plane, make, with_finalizer):
     async def test(plane):
         await plane.manager()
         await plane.run_pods()

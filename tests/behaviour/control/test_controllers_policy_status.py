@@ -29,7 +29,7 @@ async def checked(plane, generation=1, name="p"):
     return await plane.until(check)
 
 
-def test_fields_that_a_kind_does_not_have_are_told_until_the_policy_is_put_right(control_plane):
+def test_unknown_fields_are_reported_until_the_policy_is_fixed(control_plane):
     async def test(plane):
         await plane.manager()
         wrong = "object.replicas > 1"  # it is object.spec.replicas
@@ -50,7 +50,7 @@ def test_fields_that_a_kind_does_not_have_are_told_until_the_policy_is_put_right
     control_plane(test)
 
 
-def test_custom_kinds_parameters_and_variables_have_types_too(control_plane):
+def test_custom_kinds_parameters_and_variables_are_type_checked(control_plane):
     async def test(plane):
         await plane.manager()
         text, number = {"type": "string"}, {"type": "integer"}

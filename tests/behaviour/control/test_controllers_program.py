@@ -121,7 +121,7 @@ def test_a_users_own_controller_follows_its_objects_and_hands_over_cleanly(contr
     control_plane(body)
 
 
-def test_metrics_of_controllers_are_told_over_https_as_client_go_names_them(control_plane, make):
+def test_controller_metrics_are_served_over_https_with_client_go_names(control_plane, make):
     async def body(plane):
         tls = plane.identity("manager-pages", names=["127.0.0.1"])
         manager = await plane.manager(

@@ -24,7 +24,7 @@ def made_for(name, uid):
     return {"annotations": notes, "ownerReferences": [owner]}
 
 
-def test_devices_of_a_claim_whose_pod_went_first_are_given_back(control_plane):
+def test_device_quota_is_released_when_the_pod_is_deleted_before_its_claim(control_plane):
     async def test(plane):
         await plane.manager(controllers=["resourcequota"], use_service_account_credentials=True)
         device_class = {"apiVersion": "resource.k8s.io/v1", "kind": "DeviceClass"}

@@ -39,7 +39,7 @@ async def the_claim(plane):
     return await plane.until(check)
 
 
-def test_a_template_makes_a_claim_of_the_pods_own_that_ends_with_it(control_plane):
+def test_a_template_creates_a_claim_that_is_deleted_with_the_pod(control_plane):
     async def test(plane):
         await plane.manager()
         await plane.client.create("pods", pod("p", resourceClaimTemplateName="t"))
@@ -70,7 +70,7 @@ def test_a_template_makes_a_claim_of_the_pods_own_that_ends_with_it(control_plan
     control_plane(test)
 
 
-def test_pods_that_are_done_hold_a_claim_no_more_and_it_is_deallocated(control_plane):
+def test_finished_pods_release_their_claim_and_it_is_deallocated(control_plane):
     async def test(plane):
         await plane.manager()
         body = {
@@ -117,7 +117,7 @@ def test_pods_that_are_done_hold_a_claim_no_more_and_it_is_deallocated(control_p
     control_plane(test)
 
 
-def test_pods_leave_devices_that_get_a_taint_unless_their_claim_tolerates_it(control_plane):
+def test_pods_are_evicted_from_tainted_devices_unless_tolerated(control_plane):
     async def test(plane):
         only = ["device-taint-eviction"]
         await plane.manager(controllers=only, use_service_account_credentials=True)

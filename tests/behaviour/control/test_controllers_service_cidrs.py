@@ -32,7 +32,7 @@ async def condition(plane, name, status):
     return await plane.until(check)
 
 
-def test_a_network_stays_until_no_service_needs_it(control_plane, monkeypatch):
+def test_a_service_cidr_is_kept_while_a_service_uses_it(control_plane, monkeypatch):
     monkeypatch.setattr(service_cidrs, "GRACE_S", 0.2)
 
     async def test(plane):
@@ -52,7 +52,7 @@ def test_a_network_stays_until_no_service_needs_it(control_plane, monkeypatch):
     control_plane(test)
 
 
-def test_a_wider_network_takes_over_the_addresses_of_one_that_goes(control_plane, monkeypatch):
+def test_a_wider_cidr_takes_over_the_addresses_of_a_deleted_one(control_plane, monkeypatch):
     monkeypatch.setattr(service_cidrs, "GRACE_S", 0.2)
 
     async def test(plane):

@@ -20,7 +20,7 @@ SIMULATE = Path(__file__).parents[3] / "scripts/simulate"
 
 @pytest.mark.more
 @pytest.mark.parametrize("seed", [1, 11, 31, 50])
-def test_no_promise_to_workloads_is_broken_under_the_faults_of_a_seed(seed):
+def test_workload_invariants_hold_under_seeded_faults(seed):
     report = run_seed(seed)
     assert report.violations == [], f"replay: {report.replay}"
     assert report.revisions > 400
@@ -28,13 +28,13 @@ def test_no_promise_to_workloads_is_broken_under_the_faults_of_a_seed(seed):
 
 @pytest.mark.more
 @pytest.mark.parametrize("seed", [1, 2, 4, 20])
-def test_no_promise_is_broken_when_the_members_of_the_store_fail_as_well(seed):
+def test_invariants_hold_when_store_members_also_fail(seed):
     report = run_seed(seed, WholeCluster)
     assert report.violations == [], f"replay: {report.replay}"
     assert report.revisions > 400
 
 
-def test_a_seed_breaks_no_promise_and_replays_the_same_in_every_process():
+def test_a_seed_passes_and_replays_identically_in_every_process():
     lines = [
         subprocess.run(
             [SIMULATE, "controllers", "2"],
@@ -52,7 +52,7 @@ def test_a_seed_breaks_no_promise_and_replays_the_same_in_every_process():
     assert len(report["trace"]) == 32
 
 
-def test_the_faults_of_an_experiment_come_in_simulation_too():
+def test_experiment_faults_are_injected_in_simulation():
     command = [*RAYKUBE, "chaos", "simulate"]
     done = subprocess.run(
         [*command, "store-follower-without-leader", "--seeds", "1"],
@@ -65,7 +65,7 @@ def test_the_faults_of_an_experiment_come_in_simulation_too():
 
 
 @pytest.mark.more
-def test_a_failure_is_repeated_with_the_few_faults_that_it_needs():
+def test_a_failure_is_reproduced_with_a_minimal_set_of_faults():
     command = [SIMULATE, "controllers", "--seeds", "6", "--shrink"]
     bug = ("--bug", "nodes are given up on a stale cache")
     done = subprocess.run([*command, *bug], capture_output=True, text=True, timeout=seconds(280))

@@ -80,7 +80,7 @@ def first(seen, what):
     return list(dict.fromkeys(name for kind, name in seen if kind == what))
 
 
-def test_pods_come_up_in_order_with_names_and_volumes_and_go_in_reverse(control_plane):
+def test_pods_start_in_order_with_names_and_volumes_and_stop_in_reverse(control_plane):
     async def test(plane):
         await plane.manager()
         await plane.run_pods()
@@ -142,7 +142,7 @@ def test_an_update_goes_from_the_highest_down_to_the_partition_and_back(control_
     control_plane(test)
 
 
-def test_a_pod_that_is_not_ready_holds_up_the_next(control_plane):
+def test_an_unready_pod_blocks_the_next(control_plane):
     async def test(plane):
         await plane.manager()
         await plane.run_pods(ready=lambda pod: pod["metadata"]["name"] != "db-1")
@@ -180,7 +180,7 @@ def test_parallel_pods_are_made_at_once_and_updated_several_at_a_time(control_pl
     control_plane(test)
 
 
-def test_a_pod_is_made_once_another_one_of_its_name_is_gone(control_plane, make):
+def test_a_pod_is_created_once_a_pod_with_the_same_name_is_deleted(control_plane, make):
     async def test(plane):
         await plane.client.create("pods", make.pod("db-0"))
         await start(plane, replicas=1)

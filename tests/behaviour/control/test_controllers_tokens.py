@@ -38,7 +38,7 @@ def verified(signature, content, secret):
     return (json.loads(decoded(head)), empty, hmac.compare_digest(decoded(mac), wanted))
 
 
-def test_tokens_sign_the_cluster_info_until_they_end(control_plane):
+def test_tokens_sign_the_cluster_info_until_they_expire(control_plane):
     async def test(plane):
         await plane.manager(controllers=["bootstrap-signer", "token-cleaner"])
         body = {"apiVersion": "v1", "kind": "ConfigMap", "data": INFO}
@@ -72,7 +72,7 @@ def test_tokens_sign_the_cluster_info_until_they_end(control_plane):
     control_plane(test)
 
 
-def test_a_legacy_token_is_noted_when_used_and_taken_away_when_not(control_plane, monkeypatch):
+def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plane, monkeypatch):
     monkeypatch.setattr(legacy_tokens, "LOOK_S", 0.2)
 
     async def test(plane):

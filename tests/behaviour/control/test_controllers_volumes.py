@@ -35,7 +35,7 @@ def phase(plane, resource, name, wanted):
     return check
 
 
-def test_a_claim_gets_the_smallest_volume_that_fits_and_gives_it_back_released(control_plane):
+def test_a_claim_binds_the_smallest_fitting_volume_and_releases_it(control_plane):
     async def test(plane):
         await plane.manager(use_service_account_credentials=True)
         for name, size in (("small", "1Gi"), ("middle", "5Gi"), ("large", "50Gi")):

@@ -68,7 +68,7 @@ def test_a_client_certificate_is_renewed_and_connections_move_over(control_plane
     control_plane(test)
 
 
-def test_a_server_gets_the_names_of_its_node_and_no_others(control_plane, make):
+def test_a_serving_certificate_has_only_the_names_of_its_node(control_plane, make):
     async def test(plane):
         await signing_manager(plane)
         node = make.node("n1")

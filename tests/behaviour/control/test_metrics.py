@@ -112,7 +112,7 @@ HALF = {"type": "Utilization", "averageUtilization": 50}
 CPU = {"type": "Resource", "resource": {"name": "cpu", "target": HALF}}
 
 
-def test_kubectl_top_tells_what_busy_containers_use_and_the_autoscaler_follows(control_plane, make):
+def test_kubectl_top_reports_usage_and_the_autoscaler_reacts(control_plane, make):
     async def test(plane):
         await plane.manager(autoscaling_s=0.5)
         await plane.scheduler()
@@ -148,7 +148,7 @@ def test_kubectl_top_tells_what_busy_containers_use_and_the_autoscaler_follows(c
     control_plane(test)
 
 
-def test_a_metrics_server_that_somebody_installs_takes_the_place_of_ours(control_plane):
+def test_an_installed_metrics_server_replaces_the_built_in_one(control_plane):
     async def test(plane):
         service = "{name: metrics-server, namespace: kube-system}"
         adapter = plane.folder / "adapter.yaml"
@@ -173,7 +173,7 @@ def test_a_metrics_server_that_somebody_installs_takes_the_place_of_ours(control
     control_plane(test)
 
 
-def test_simulated_pods_use_what_their_annotation_says_and_are_scaled_by_it(control_plane, make):
+def test_simulated_pods_report_annotated_usage_and_are_autoscaled(control_plane, make):
     async def test(plane):
         await plane.manager(autoscaling_s=0.5)
         await plane.scheduler()
@@ -208,7 +208,7 @@ def test_simulated_pods_use_what_their_annotation_says_and_are_scaled_by_it(cont
     control_plane(test)
 
 
-def test_who_may_not_read_metrics_is_refused(control_plane, make):
+def test_unauthorized_metrics_requests_are_rejected(control_plane, make):
     async def test(plane):
         async with node(plane) as metrics:
             await available(plane)

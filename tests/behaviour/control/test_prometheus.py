@@ -91,7 +91,7 @@ def test_prometheus_jobs_find_nodes_pods_and_api_servers_and_scrape_all_of_them(
     control_plane(test)
 
 
-def test_a_kubelet_takes_tokens_that_are_known_and_allowed(control_plane):
+def test_a_kubelet_accepts_only_authenticated_and_authorized_tokens(control_plane):
     async def test(plane):
         async with kubelet(plane) as started:
             _, path = await account(plane)

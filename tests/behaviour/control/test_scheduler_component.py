@@ -43,7 +43,7 @@ def test_pods_spread_over_the_nodes(control_plane, make):
     control_plane(test)
 
 
-def test_a_pod_that_fits_nowhere_says_why_and_is_placed_when_a_node_comes(control_plane, make):
+def test_an_unschedulable_pod_reports_why_and_is_placed_on_a_new_node(control_plane, make):
     async def test(plane):
         tainted = make.node("n1")
         tainted["spec"] = {"taints": [{"key": "k", "value": "v", "effect": "NoSchedule"}]}
@@ -76,7 +76,7 @@ def test_a_pod_that_fits_nowhere_says_why_and_is_placed_when_a_node_comes(contro
     control_plane(test)
 
 
-def test_nodes_are_filled_but_never_overcommitted_and_freed_room_is_used(control_plane, make):
+def test_nodes_are_not_overcommitted_and_freed_capacity_is_reused(control_plane, make):
     async def test(plane):
         for n in range(2):
             await plane.client.create("nodes", make.node(f"n{n}", cpu="1"))
@@ -112,7 +112,7 @@ def test_a_gated_pod_waits_for_its_gates(control_plane, make):
     control_plane(test)
 
 
-def test_hand_over_in_the_middle_of_the_work_overcommits_nothing(control_plane, make):
+def test_a_leader_change_during_scheduling_overcommits_no_node(control_plane, make):
     async def test(plane):
         for n in range(2):
             await plane.client.create("nodes", make.node(f"n{n}", cpu="5"))

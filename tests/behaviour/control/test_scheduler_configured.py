@@ -38,7 +38,7 @@ async def told(plane, name):
     return await plane.until(check)
 
 
-def test_schedulers_leave_the_pods_of_other_names_alone(control_plane, make):
+def test_a_scheduler_ignores_pods_with_another_scheduler_name(control_plane, make):
     async def test(plane):
         await plane.client.create("nodes", make.node("n0"))
         await plane.scheduler("s0")
@@ -65,7 +65,7 @@ def test_schedulers_leave_the_pods_of_other_names_alone(control_plane, make):
     control_plane(test)
 
 
-def test_a_scheduler_learns_that_another_has_bound_to_the_node(control_plane, make):
+def test_a_scheduler_sees_the_bindings_of_another_scheduler(control_plane, make):
     async def test(plane):
         await plane.client.create("nodes", make.node("n0"))
         await plane.scheduler("s0")
@@ -152,7 +152,7 @@ def test_an_extender_filters_and_ranks_nodes(control_plane, make):
     control_plane(test)
 
 
-def test_an_extender_that_does_not_answer_stops_pods_unless_it_may_be_ignored(control_plane, make):
+def test_an_unresponsive_extender_blocks_pods_unless_ignorable(control_plane, make):
     async def test(plane):
         await plane.client.create("nodes", make.node("n0"))
         dead = {"urlPrefix": "http://127.0.0.1:1/ext", "filterVerb": "filter"}
@@ -174,7 +174,7 @@ def test_an_extender_that_does_not_answer_stops_pods_unless_it_may_be_ignored(co
 
 
 @pytest.mark.parametrize("cached", [False, True], ids=["pods are sent", "only their names are"])
-def test_an_extender_rules_out_nodes_on_which_room_could_be_made(control_plane, make, cached):
+def test_an_extender_excludes_preemption_candidates(control_plane, make, cached):
     async def test(plane):
         for name, value in (("lowest", 1), ("low", 2), ("high", 1000)):
             await plane.client.create("priorityclasses.scheduling.k8s.io", make_class(name, value))
@@ -283,7 +283,7 @@ def plugins(tmp_path, monkeypatch):
     sys.modules.pop("own_plugins", None)
 
 
-def test_plugins_of_users_take_part_and_a_broken_one_stops_no_others(control_plane, make, plugins):
+def test_user_plugins_run_and_a_broken_one_does_not_block_others(control_plane, make, plugins):
     async def test(plane):
         enabled = [{"name": "OnlyBlue"}, {"name": "Broken"}]
         configuration = {**VERSION, "profiles": [{"plugins": {"multiPoint": {"enabled": enabled}}}]}
@@ -301,7 +301,7 @@ def test_plugins_of_users_take_part_and_a_broken_one_stops_no_others(control_pla
     control_plane(test)
 
 
-def test_a_group_goes_on_when_the_binding_of_one_of_its_pods_fails(control_plane, make, plugins):
+def test_a_group_continues_after_one_binding_fails(control_plane, make, plugins):
     """Bound pods stay: a binding cannot be undone except by deleting the pod."""
 
     async def test(plane):

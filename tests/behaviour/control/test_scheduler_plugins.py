@@ -89,7 +89,7 @@ def test_each_plugin_decides_through_the_api(control_plane, make):
     control_plane(test)
 
 
-def test_pods_are_spread_kept_apart_and_brought_together_across_zones(control_plane, make):
+def test_spread_affinity_and_anti_affinity_work_across_zones(control_plane, make):
     async def test(plane):
         await add_nodes(plane, make, 6)
         await plane.scheduler()
@@ -181,7 +181,7 @@ def local_volume(name, node):
     }
 
 
-def test_claims_that_wait_get_volumes_where_their_pods_go(control_plane, make):
+def test_waiting_claims_get_volumes_on_the_node_of_their_pod(control_plane, make):
     async def test(plane):
         await add_nodes(plane, make, 3)
         await plane.manager(controllers=["persistentvolume-binder"])
@@ -242,7 +242,7 @@ def bound_pair(name, modes, labels=None, **spec):
     return claim, volume
 
 
-def test_zones_limits_and_single_users_of_volumes_decide(control_plane, make):
+def test_volume_zones_limits_and_single_pod_access_constrain_scheduling(control_plane, make):
     async def test(plane):
         await add_nodes(plane, make, 3)
         await plane.manager(controllers=["persistentvolume-binder"])
@@ -341,7 +341,7 @@ def test_claims_of_devices_are_allocated_and_reserved(control_plane, make):
     control_plane(test)
 
 
-def test_pods_that_come_with_their_claims_all_get_their_devices(control_plane, make):
+def test_pods_created_with_their_claims_all_get_devices(control_plane, make):
     async def test(plane):
         await add_nodes(plane, make, 2)
         await plane.scheduler()

@@ -18,7 +18,7 @@ def test_active_schedulers_never_overcommit_a_node_under_the_faults_of_a_seed(se
 
 
 @pytest.mark.more
-def test_without_the_check_of_what_a_scheduler_has_seen_nodes_are_overcommitted(monkeypatch):
+def test_nodes_are_overcommitted_without_the_binding_conflict_check(monkeypatch):
     charge = BindingConflicts.charge
 
     async def unchecked(self, node, writer, *, fresh):

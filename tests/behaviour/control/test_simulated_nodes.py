@@ -28,7 +28,7 @@ def bound(make, name, node, text="", **spec):
     return pod
 
 
-def test_a_deployment_runs_on_simulated_nodes_rolls_over_and_goes(control_plane, make):
+def test_a_deployment_is_created_updated_and_deleted_on_simulated_nodes(control_plane, make):
     async def body(plane):
         await plane.manager(controllers=["deployment", "replicaset", "garbage-collector"])
         await plane.scheduler()
@@ -89,7 +89,7 @@ def test_jobs_complete_and_their_failures_count(control_plane):
     control_plane(body)
 
 
-def test_what_does_not_fit_is_refused_and_bad_data_is_told_in_the_status(control_plane, make):
+def test_oversized_pods_are_rejected_and_bad_data_is_shown_in_the_status(control_plane, make):
     async def body(plane):
         await plane.fleet()
         await plane.nodes(1, Model(pods=2, cpu="1"))
@@ -116,7 +116,7 @@ def test_what_does_not_fit_is_refused_and_bad_data_is_told_in_the_status(control
     control_plane(body)
 
 
-def test_rules_in_the_config_map_hold_at_once_and_bad_ones_change_nothing(control_plane, make):
+def test_config_map_rules_apply_at_once_and_invalid_rules_are_ignored(control_plane, make):
     async def body(plane):
         fleet = await plane.fleet()
         await plane.nodes(1)
@@ -155,7 +155,7 @@ def test_rules_in_the_config_map_hold_at_once_and_bad_ones_change_nothing(contro
     control_plane(body)
 
 
-def test_a_node_without_power_is_silent_and_comes_back(control_plane, make):
+def test_a_powered_off_node_stops_heartbeats_and_recovers(control_plane, make):
     async def body(plane):
         await plane.manager(
             controllers=["node-lifecycle", "taint-eviction"], node_grace_s=seconds(1.5)
@@ -203,7 +203,7 @@ def test_a_node_without_power_is_silent_and_comes_back(control_plane, make):
     control_plane(body)
 
 
-def test_another_fleet_of_the_name_goes_on_where_the_first_was_killed(control_plane, make):
+def test_a_restarted_fleet_resumes_the_state_of_the_killed_one(control_plane, make):
     async def body(plane):
         first = await plane.fleet()
         await plane.nodes(3)
@@ -274,9 +274,7 @@ def test_kubectl_reads_the_logs_of_a_simulated_container(control_plane, make, op
     control_plane(body)
 
 
-def test_a_namespace_ends_with_its_pods_first_and_nothing_is_made_in_it_any_more(
-    control_plane, make
-):
+def test_a_terminating_namespace_deletes_pods_first_and_rejects_creates(control_plane, make):
     async def body(plane):
         await plane.manager(
             controllers=["deployment", "replicaset", "namespace", "garbage-collector"]

@@ -20,7 +20,7 @@ async def pods(plane):
     return {p["metadata"]["name"]: p["metadata"] for p in await plane.items("pods")}
 
 
-def test_workloads_stored_as_their_users_spelled_them_keep_their_pods(control_plane, make):
+def test_workloads_stored_in_non_canonical_form_keep_their_pods(control_plane, make):
     """A Go client reads and writes them back, with canonical quantities."""
 
     async def test(plane):

@@ -125,9 +125,7 @@ def etcd_from(folder: Path, tls: dict[str, str], backup: Path) -> Any:
 
 
 @pytest.mark.more
-def test_a_backup_of_etcd_lives_on_here_and_in_etcd_again(
-    tmp_path: Path, tls: dict[str, str]
-) -> None:
+def test_an_etcd_backup_round_trips_through_our_store(tmp_path: Path, tls: dict[str, str]) -> None:
     user = ("--user=root:pw",)
     (tmp_path / "first").mkdir()
     with running(clusters.EtcdCluster(tmp_path / "first", tls), tls) as etcd:
@@ -147,7 +145,7 @@ def test_a_backup_of_etcd_lives_on_here_and_in_etcd_again(
         assert json.loads(written)["header"]["revision"] == expected["revision"] + 1
 
 
-def test_a_backup_of_ours_holds_what_was_written_and_restored_members_go_on(
+def test_a_backup_has_all_writes_and_restored_members_work(
     tmp_path: Path, tls: dict[str, str]
 ) -> None:
     (tmp_path / "first").mkdir()

@@ -90,13 +90,13 @@ def lines_of(ctl: Ctl, *arguments: str, number: int) -> list[str]:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_answers_are_those_of_etcd(both: tuple[Ctl, Ctl], name: str) -> None:
+def test_responses_equal_those_of_etcd(both: tuple[Ctl, Ctl], name: str) -> None:
     etcd, ours = map(script(*CASES[name]), both)
     differing = [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]]
     assert differing == []
 
 
-def test_members_are_listed_with_what_is_known_of_them(both: tuple[Ctl, Ctl]) -> None:
+def test_members_are_listed_with_their_details(both: tuple[Ctl, Ctl]) -> None:
     def seen(ctl: Ctl) -> list[Any]:
         ctl("put", "some", "data")
         ctl.wait_for_same_data()
@@ -121,7 +121,7 @@ def test_members_are_listed_with_what_is_known_of_them(both: tuple[Ctl, Ctl]) ->
     assert ours == etcd
 
 
-def test_watches_see_what_etcd_shows(both: tuple[Ctl, Ctl]) -> None:
+def test_watch_output_equals_that_of_etcd(both: tuple[Ctl, Ctl]) -> None:
     seen = []
     for ctl in both:
         revision = json.loads(ctl("put", "w/1", "a", "-w", "json").out)["header"]["revision"]
@@ -148,7 +148,7 @@ def test_a_watch_from_a_compacted_revision_is_cancelled(both: tuple[Ctl, Ctl]) -
     assert ends[0] == ends[1]
 
 
-def test_leases_live_and_end_as_in_etcd(both: tuple[Ctl, Ctl]) -> None:
+def test_leases_behave_as_in_etcd(both: tuple[Ctl, Ctl]) -> None:
     transcripts = []
     for ctl in both:
         granted = ctl("lease", "grant", "100").out
@@ -216,7 +216,7 @@ def now(ctl: Ctl) -> int:
     return found
 
 
-def test_watches_are_asked_for_interactively_and_run_commands(both: tuple[Ctl, Ctl]) -> None:
+def test_interactive_watches_and_watch_commands_work(both: tuple[Ctl, Ctl]) -> None:
     def case(ctl: Ctl) -> list[str]:
         start = now(ctl) + 1
         script("put i/1 a", "put i/2 b", "del i/1", "put i/3 c")(ctl)

@@ -299,7 +299,7 @@ def test_locks_and_elections_are_those_of_etcd(
     assert ours == etcd
 
 
-def test_who_waits_for_a_lock_with_a_lease_that_ends_is_told(both: tuple[Caller, Caller]) -> None:
+def test_a_lock_waiter_whose_lease_expires_gets_an_error(both: tuple[Caller, Caller]) -> None:
     """Unlike etcd 3.4, which reports the lock as acquired, return the error of later versions."""
     outcomes = []
     for caller in both:

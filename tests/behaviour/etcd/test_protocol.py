@@ -115,7 +115,7 @@ def test_single_writes(both: tuple[Client, Client]) -> None:
     alike(both, lambda client: answers(client, *requests))
 
 
-def test_transactions_tell_each_operation_what_it_saw(both: tuple[Client, Client]) -> None:
+def test_transactions_return_the_result_of_each_operation(both: tuple[Client, Client]) -> None:
     b_is_b = [pb.Compare(key=b"t/2", target=pb.Compare.VALUE, value=b"b")]
     requests = [
         txn(),
@@ -131,7 +131,7 @@ def test_transactions_tell_each_operation_what_it_saw(both: tuple[Client, Client
     alike(both, lambda client: answers(client, *requests))
 
 
-def test_transactions_that_contradict_themselves(both: tuple[Client, Client]) -> None:
+def test_transactions_with_conflicting_operations(both: tuple[Client, Client]) -> None:
     k, gone = put(b"d"), delete(b"d")
     requests = [
         *(txn([k, k]), txn([k, gone]), txn([gone, k]), txn([gone, gone, delete(b"a", b"f")])),
@@ -149,7 +149,7 @@ def test_transactions_that_contradict_themselves(both: tuple[Client, Client]) ->
     alike(both, lambda client: answers(client, *requests))
 
 
-def test_transactions_are_bounded_alike(both: tuple[Client, Client]) -> None:
+def test_transaction_limits_equal_those_of_etcd(both: tuple[Client, Client]) -> None:
     def nested(depth: int) -> Any:
         return txn([nested(depth - 1)]) if depth else txn([put(b"deep")])
 
@@ -207,7 +207,7 @@ def test_compaction_and_hashes_of_what_is_kept(both: tuple[Client, Client]) -> N
     assert alike(both, case)[0] == -1
 
 
-def test_fields_of_newer_versions_are_passed_over(both: tuple[Client, Client]) -> None:
+def test_unknown_fields_are_ignored(both: tuple[Client, Client]) -> None:
     unknown = b"\xa2\x06\x03abc\xb8\x3e\x01"  # numbers 100 and 999
     requests = [put(b"u", b"1"), read(b"u"), txn([read(b"u")]), delete(b"u"), pb.AlarmRequest()]
 
@@ -247,7 +247,7 @@ def test_leases_and_their_keys(both: tuple[Client, Client]) -> None:
     alike(both, case)
 
 
-def test_alarms_and_what_they_refuse(both: tuple[Client, Client]) -> None:
+def test_alarms_block_requests(both: tuple[Client, Client]) -> None:
     get, activate, deactivate = range(3)
 
     def alarms(*fields: tuple[int, int, int]) -> list[Any]:
@@ -302,7 +302,7 @@ def watching(*creates: dict[str, Any], before: Any = (), after: Any = ()) -> Any
     return case
 
 
-def test_watches_catch_up_filter_and_tell_what_was_before(both: tuple[Client, Client]) -> None:
+def test_watches_catch_up_filter_and_return_previous_values(both: tuple[Client, Client]) -> None:
     start = revision(both[0]) + 1
     key = {"key": b"w/1"}
     case = watching(
@@ -335,7 +335,7 @@ def test_clients_choose_ids_of_watches(both: tuple[Client, Client]) -> None:
     alike(both, watching(*creates, after=[put(b"i", b"1")]))
 
 
-def test_a_cancelled_watch_shows_no_more_and_its_id_is_free(both: tuple[Client, Client]) -> None:
+def test_a_cancelled_watch_gets_no_events_and_frees_its_id(both: tuple[Client, Client]) -> None:
     def case(client: Client) -> Answers:
         stream = client.watch()
         try:
@@ -356,7 +356,7 @@ def test_a_cancelled_watch_shows_no_more_and_its_id_is_free(both: tuple[Client, 
     alike(both, case)
 
 
-def test_a_watch_of_what_is_compacted_is_cancelled_and_tells_since_when(
+def test_a_compacted_watch_is_cancelled_with_the_compact_revision(
     both: tuple[Client, Client],
 ) -> None:
     start = revision(both[0]) + 1
@@ -372,7 +372,7 @@ def test_a_watch_of_what_is_compacted_is_cancelled_and_tells_since_when(
     assert f"compact_revision: {start + 1}" in str(alike(both, case))
 
 
-def test_progress_is_told_when_asked_for(both: tuple[Client, Client]) -> None:
+def test_progress_is_sent_on_request(both: tuple[Client, Client]) -> None:
     def case(client: Client) -> Answers:
         stream = client.watch()
         try:
@@ -469,7 +469,7 @@ def token(client: Client, user: str, password: str) -> str:
     return found
 
 
-def test_users_do_what_their_roles_permit_as_long_as_their_password_stays(
+def test_roles_apply_until_the_password_changes(
     both: tuple[Client, Client],
 ) -> None:
     name = pb.AuthNameRequest
@@ -519,7 +519,7 @@ def test_users_do_what_their_roles_permit_as_long_as_their_password_stays(
     assert "UNAUTHENTICATED: etcdserver: invalid auth token" in alike(both, case)
 
 
-def test_monitors_see_the_same_pages(both: tuple[Client, Client]) -> None:
+def test_monitoring_endpoints_equal_those_of_etcd(both: tuple[Client, Client]) -> None:
     alike(both, lambda client: [client.page("/health"), sorted(client.page("/version"))])
 
 

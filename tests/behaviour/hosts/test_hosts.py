@@ -44,7 +44,9 @@ def second(hosts: Any) -> Machine:
     return Machine(hosts, f"{hosts.disk}/home", number=2)
 
 
-def test_every_machine_has_the_commands(hosts: Any, first: Machine, second: Machine) -> None:
+def test_the_commands_are_available_on_every_host(
+    hosts: Any, first: Machine, second: Machine
+) -> None:
     stranger = Machine(hosts, f"{hosts.disk}/another-home", number=2)
     by_ray = f"--ray-address={hosts.ray_address}"
     assert status(second).keys() == status(stranger, by_ray).keys() == status(first).keys()

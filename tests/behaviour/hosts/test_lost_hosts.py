@@ -129,7 +129,7 @@ def lose_a_host(hosts: Hosts, loss: int, acknowledged: list[str]) -> None:
     hosts.power_on(lost)
 
 
-def test_each_host_is_lost_for_good_while_a_scheduler_is_dead() -> None:
+def test_each_host_is_lost_permanently_while_a_scheduler_is_down() -> None:
     """Host 1 has Ray's head. A lost host is replaced by an empty one, which is the next spare."""
     with quick(4, off=1, **NOTICED_SOON) as hosts:
         at(hosts, 2).up(*OPTIONS)
@@ -143,7 +143,7 @@ def test_each_host_is_lost_for_good_while_a_scheduler_is_dead() -> None:
             assert not has_files(hosts, number)
 
 
-def test_the_auxiliary_store_is_whole_again_after_a_host_is_lost() -> None:
+def test_the_auxiliary_store_recovers_after_a_host_is_lost() -> None:
     with quick(4, off=1, **NOTICED_SOON) as hosts:
         head = at(hosts, 1)
         head.up("--nodes=1", "--machine-grace-period=15s", "--aux-store=leases")

@@ -19,9 +19,7 @@ SLEEP = ["--command", "--", "sleep", "1000"]
 DEPLOYMENT = ["create", "deployment", "web", "--image=any", "--replicas=2", "--", "sleep", "1000"]
 
 
-def test_what_stood_on_a_lost_machine_runs_elsewhere_and_a_node_comes_back_with_its_machine() -> (
-    None
-):
+def test_components_of_a_lost_host_move_and_its_node_returns_with_the_host() -> None:
     soon = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "1000"}
     with quick(3, **soon) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
@@ -45,7 +43,7 @@ def test_what_stood_on_a_lost_machine_runs_elsewhere_and_a_node_comes_back_with_
         first.raykube("down")
 
 
-def test_without_rays_head_commands_end_soon_and_a_start_brings_everything_back() -> None:
+def test_without_the_ray_head_commands_fail_fast_and_start_recovers() -> None:
     with quick(2) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
         first.up("--nodes", "auto", "--members", "1")
@@ -61,7 +59,7 @@ def test_without_rays_head_commands_end_soon_and_a_start_brings_everything_back(
 
 
 @RESTARTS_THE_HEAD
-def test_clients_go_on_while_the_machine_of_the_first_api_server_and_of_rays_head_is_away() -> None:
+def test_clients_work_while_the_host_of_the_first_api_server_and_ray_head_is_down() -> None:
     with quick(3, keep_head=True) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
         first.up("--nodes", "auto", "--api-servers", "3")
@@ -91,7 +89,7 @@ spec:
 
 
 @RESTARTS_THE_HEAD
-def test_what_an_experiment_breaks_on_another_machine_mends_itself(tmp_path: Path) -> None:
+def test_faults_on_a_remote_host_are_reverted_automatically(tmp_path: Path) -> None:
     file = tmp_path / "faults.yaml"
     file.write_text(FAULTS, encoding="utf-8")
     with quick(2, keep_head=True) as hosts:

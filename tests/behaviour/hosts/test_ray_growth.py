@@ -15,7 +15,7 @@ pytestmark = [*NEEDS, pytest.mark.more]
 DEPLOYMENT = ["create", "deployment", "web", "--image=any", "--replicas=2", "--", "sleep", "1000"]
 
 
-def test_nodes_come_for_pods_without_room_and_go_when_they_are_idle(tmp_path: Path) -> None:
+def test_nodes_are_added_for_pending_pods_and_removed_when_idle(tmp_path: Path) -> None:
     home = tmp_path / "home"
     home.mkdir()
     settings = home / "cloud.yaml"

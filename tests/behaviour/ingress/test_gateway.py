@@ -52,7 +52,7 @@ def apply(site: Site, *routes: Object) -> None:
     site.apply(ROUTES, *routes)
 
 
-def test_requests_are_matched_by_all_that_a_rule_names(gateway: Site) -> None:
+def test_requests_must_match_all_conditions_of_a_rule(gateway: Site) -> None:
     under = {"type": "PathPrefix", "value": "/x"}
     header, parameter = [{"name": "X-Try", "value": "it's }"}], [{"name": "q", "value": "a b"}]
     rules = [
@@ -74,7 +74,7 @@ def test_requests_are_matched_by_all_that_a_rule_names(gateway: Site) -> None:
     assert ask("http://other.example/").status == 404
 
 
-def test_filters_change_requests_and_answers(gateway: Site) -> None:
+def test_filters_modify_requests_and_responses(gateway: Site) -> None:
     def filtered(under: str, type_: str, **given: Any) -> Object:
         name = type_.replace("URL", "Url")
         filters = [{"type": type_, name[0].lower() + name[1:]: given}]
@@ -99,7 +99,7 @@ def test_filters_change_requests_and_answers(gateway: Site) -> None:
     assert gateway.ask("http://f.example/out").headers["c"] == odd
 
 
-def test_services_get_their_shares_of_requests(gateway: Site) -> None:
+def test_requests_are_split_by_backend_weight(gateway: Site) -> None:
     apply(
         gateway,
         route("share", to("one*3", "two*1", "nobody*4", "three*0"), hostnames=["s.example"]),
@@ -111,7 +111,7 @@ def test_services_get_their_shares_of_requests(gateway: Site) -> None:
     assert min(pods[""], pods["1"]) > pods["2"]
 
 
-def test_everybody_is_told_what_is_served(gateway: Site) -> None:
+def test_statuses_report_what_is_served(gateway: Site) -> None:
     apply(
         gateway,
         route("secure", to("one"), hostnames=["a.secure.example"]),

@@ -36,7 +36,7 @@ def test_the_most_exact_host_and_then_the_longest_path_decide(cluster: Site) -> 
     cluster.delete(INGRESSES, "paths", "rest")
 
 
-def test_each_host_has_its_certificate_and_http_leads_to_https(cluster: Site) -> None:
+def test_each_host_has_its_certificate_and_http_redirects_to_https(cluster: Site) -> None:
     cluster.secret("b", "b.example")
     cluster.secret("c", "c.example")
     cluster.secret("broken", "d.example", **{"tls.key": b"none"})
@@ -61,7 +61,7 @@ def test_each_host_has_its_certificate_and_http_leads_to_https(cluster: Site) ->
     cluster.delete(INGRESSES, "secure")
 
 
-def test_endpoints_and_ingresses_change_while_connections_go_on(cluster: Site) -> None:
+def test_connections_survive_endpoint_and_ingress_changes(cluster: Site) -> None:
     cluster.apply(INGRESSES, ingress("live", rule("live.example", {"/": "one"})))
     cluster.serves("http://live.example/", "1")
     with cluster.upgraded("live.example") as connection:
@@ -78,7 +78,7 @@ def test_endpoints_and_ingresses_change_while_connections_go_on(cluster: Site) -
     cluster.delete(INGRESSES, "live", "more")
 
 
-def test_what_cannot_be_served_is_told_and_the_rest_is_served(cluster: Site) -> None:
+def test_invalid_ingresses_are_reported_and_the_rest_are_served(cluster: Site) -> None:
     stored = {"resource": {"apiGroup": "x.example", "kind": "Bucket", "name": "b"}}
     rules = [rule("e.example", {"/": "one", "/gone": "nobody", "/o'%[x]": "two", "/\t": "two"})]
     rules[0]["http"]["paths"].append({"path": "/b", "pathType": "Prefix", "backend": stored})

@@ -37,7 +37,7 @@ for _ in range(int(sys.argv[2])):
 """
 
 
-def test_an_ingress_outlives_the_machine_that_carries_its_address() -> None:
+def test_an_ingress_survives_the_loss_of_the_host_with_its_address() -> None:
     with quick(2) as hosts:
         own = Machine(hosts, f"{hosts.disk}/home")
         pool = ("--load-balancer-pool", "10.77.0.200-10.77.0.203")

@@ -284,7 +284,7 @@ def test_delete_sends_options_and_waits(kubectl: Any) -> None:
     assert said.startswith('configmap "kube-root-ca.crt" deleted')
 
 
-def test_delete_cascades_as_told(kubectl: Any) -> None:
+def test_delete_honours_the_cascade_option(kubectl: Any) -> None:
     kubectl("create", "deployment", "d", "--image=i")
     kubectl("rollout", "status", "deployment/d", timeout())
     kubectl("delete", "deployment", "d", "--cascade=orphan")

@@ -81,7 +81,7 @@ def test_each_create_command_sends_protobuf(kubectl: Any, wire: Any, command: st
 
 
 @pytest.mark.parametrize("command", ["configmap", "secret generic", "role", "service nodeport"])
-def test_a_dry_run_of_create_is_answered_and_not_kept(kubectl: Any, command: str) -> None:
+def test_a_dry_run_of_create_stores_nothing(kubectl: Any, command: str) -> None:
     flags, resource, _, _ = CREATED[command]
     name, *rest = flags
     said = kubectl("create", *command.split(), name, *rest, "--dry-run=server")

@@ -131,7 +131,7 @@ def test_certificates_are_approved_and_denied(kubectl: Any, wire: Any) -> None:
     kubectl("delete", "csr", "bob", "eve")
 
 
-def test_can_i_and_who_am_i(kubectl: Any, wire: Any) -> None:
+def test_auth_can_i_and_whoami(kubectl: Any, wire: Any) -> None:
     assert kubectl("auth", "can-i", "create", "pods") == "yes\n"
     asked = kubectl.request("POST", "/selfsubjectaccessreviews")
     assert asked.content_type == wire.protobuf
@@ -155,7 +155,7 @@ def test_can_i_and_who_am_i(kubectl: Any, wire: Any) -> None:
 ROLE = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"}
 
 
-def test_reconcile_widens_roles_and_narrows_them_when_told(kubectl: Any) -> None:
+def test_reconcile_adds_permissions_and_removes_them_on_request(kubectl: Any) -> None:
     def role(verb: str) -> str:
         metadata = {"name": "r", "namespace": kubectl.namespace}
         rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": [verb]}]

@@ -91,7 +91,7 @@ def test_selectors(three: Any) -> None:
     assert everywhere[:2] == [three.namespace, "a"]
 
 
-def test_what_is_not_there(three: Any) -> None:
+def test_missing_objects_and_empty_lists(three: Any) -> None:
     assert 'configmaps "none" not found' in three("get", "cm", "none", ok=False)
     assert three("get", "cm", "none", "--ignore-not-found") == ""
     said = three("get", "nonsense", ok=False)
@@ -170,7 +170,7 @@ def test_describe_reads_objects_and_their_events(kubectl: Any) -> None:
     assert "Resource Quotas" in kubectl("describe", "namespace", kubectl.namespace)
 
 
-def test_explain_reads_version_three_of_the_schema(kubectl: Any) -> None:
+def test_explain_reads_openapi_v3(kubectl: Any) -> None:
     said = kubectl("explain", "deployment.spec.strategy")
     assert "GROUP:      apps" in said
     assert "rollingUpdate\t<RollingUpdateDeployment>" in said
@@ -186,7 +186,7 @@ def test_explain_reads_version_three_of_the_schema(kubectl: Any) -> None:
     assert "KIND:     Pod" in kubectl("explain", "pod", "--output=plaintext-openapiv2")
 
 
-def test_explain_says_what_fields_are_for(kubectl: Any) -> None:
+def test_explain_shows_field_descriptions(kubectl: Any) -> None:
     said = kubectl("explain", "deployment.spec.replicas")
     assert "Number of desired pods." in said
     assert "<no description>" not in kubectl("explain", "configmap.data")
@@ -210,7 +210,7 @@ def test_resources_and_versions_come_from_aggregated_discovery(kubectl: Any, tmp
     assert "Server Version: v1.36" in kubectl("version")
 
 
-def test_component_statuses_are_made_up_and_deprecated(kubectl: Any) -> None:
+def test_component_statuses_are_synthesized_and_deprecated(kubectl: Any) -> None:
     lines = kubectl("get", "componentstatuses").splitlines()
     assert lines[0].split() == ["NAME", "STATUS", "MESSAGE", "ERROR"]
     assert [line.split() for line in lines[1:]] == [
@@ -232,7 +232,7 @@ def test_endpoints_are_deprecated(kubectl: Any) -> None:
     ) in said
 
 
-def test_what_is_hardly_meant_is_told(kubectl: Any) -> None:
+def test_likely_mistakes_produce_warnings(kubectl: Any) -> None:
     spec = {"clusterIP": "None", "sessionAffinity": "ClientIP", "ports": [{"port": 80}]}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
     create = ("create", "--dry-run=server", "--warnings-as-errors", "-f", "-")

@@ -21,7 +21,7 @@ def images(kubectl: Any) -> str:
     return str(kubectl("get", "deployment", "web", "-o=jsonpath={..image}"))
 
 
-def test_status_follows_by_a_list_and_a_watch(kubectl: Any, web: str) -> None:
+def test_rollout_status_uses_a_list_and_a_watch(kubectl: Any, web: str) -> None:
     kubectl("set", "image", web, "nginx=nginx:2")
     said = kubectl("rollout", "status", web, timeout())
     assert said.endswith('deployment "web" successfully rolled out\n')
@@ -34,7 +34,7 @@ def test_status_follows_by_a_list_and_a_watch(kubectl: Any, web: str) -> None:
     assert "desired revision (1) is different from the running revision (2)" in said
 
 
-def test_history_undo_and_what_a_revision_held(kubectl: Any, web: str) -> None:
+def test_rollout_history_undo_and_revision_details(kubectl: Any, web: str) -> None:
     kubectl("annotate", web, "kubernetes.io/change-cause=first")
     kubectl("set", "image", web, "nginx=nginx:2")
     kubectl("annotate", web, "kubernetes.io/change-cause=second")

@@ -40,13 +40,13 @@ def words(first: str = "") -> set[str]:
     return found
 
 
-def test_every_command_of_kubectl_stands_on_the_page() -> None:
+def test_every_kubectl_command_is_on_the_page() -> None:
     assert len(ROWS) > 60
     assert commands() - words() == set()
 
 
 @pytest.mark.parametrize("of", ["create", "set", "rollout", "auth", "apply", "certificate"])
-def test_every_command_below_a_command_stands_on_the_page(of: str) -> None:
+def test_every_kubectl_subcommand_is_on_the_page(of: str) -> None:
     below = commands(of)
     assert below
     assert below - words(of) == set()

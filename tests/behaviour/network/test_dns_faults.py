@@ -128,7 +128,7 @@ def test_a_delayed_query_gets_its_response_when_the_fault_ends(dns: Dns) -> None
         ({"share": 0}, "above 0"),
     ],
 )
-def test_the_check_refuses_what_cannot_work(dns: Dns, settings: Any, reason: str) -> None:
+def test_the_check_rejects_invalid_faults(dns: Dns, settings: Any, reason: str) -> None:
     async def check() -> None:
         dns.server.faults()["dns"].check(Injection("dns", {"effect": "SERVFAIL", **settings}))
 

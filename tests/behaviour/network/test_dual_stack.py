@@ -40,7 +40,7 @@ def _no_change_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
-def test_a_service_answers_at_both_addresses(
+def test_a_service_is_reachable_at_both_addresses(
     dual_stack: Services, pods: tuple[str, str], protocol: str
 ) -> None:
     ipv4 = ("10.16.1.2", "10.16.2.2")
@@ -53,7 +53,7 @@ def test_a_service_answers_at_both_addresses(
         assert reached(dual_stack, client, SERVICE_IPV6, protocol=protocol) == set(pods)
 
 
-def test_node_ports_answer_at_nodes_at_the_machine_and_at_localhost(
+def test_node_ports_are_reachable_at_nodes_the_host_and_localhost(
     dual_stack: Services, pods: tuple[str, str]
 ) -> None:
     dual_stack.apply(service(SERVICE_IPV6, port={"nodePort": NODE_PORT}), endpoints(*pods))
@@ -63,9 +63,7 @@ def test_node_ports_answer_at_nodes_at_the_machine_and_at_localhost(
     assert reached(dual_stack, "machine", "::1", NODE_PORT) == set(pods)
 
 
-def test_the_kernel_keeps_the_addresses_of_clients(
-    dual_stack: Services, pods: tuple[str, str]
-) -> None:
+def test_client_addresses_are_preserved(dual_stack: Services, pods: tuple[str, str]) -> None:
     if dual_stack.mode == "userspace":
         pytest.skip("its sockets speak as the node")
     one, other = pods
@@ -82,7 +80,9 @@ def test_a_service_without_endpoints_refuses_at_once(
         assert is_refused(dual_stack, client, SERVICE_IPV6)
 
 
-def test_a_client_stays_with_its_pod(dual_stack: Services, pods: tuple[str, str]) -> None:
+def test_session_affinity_keeps_a_client_on_one_pod(
+    dual_stack: Services, pods: tuple[str, str]
+) -> None:
     wanted = service(SERVICE_IPV6, port={"nodePort": NODE_PORT}, **sticky())
     dual_stack.apply(wanted, endpoints(*pods))
     for client in (*pods, "outside"):
@@ -90,7 +90,7 @@ def test_a_client_stays_with_its_pod(dual_stack: Services, pods: tuple[str, str]
         assert reached(dual_stack, client, SERVICE_IPV6) == {stays}
 
 
-def test_a_udp_client_that_is_not_silent_leaves_a_pod_that_is_gone(
+def test_an_active_udp_client_moves_off_a_deleted_pod(
     dual_stack: Services, pods: tuple[str, str]
 ) -> None:
     one, other = pods
@@ -102,7 +102,7 @@ def test_a_udp_client_that_is_not_silent_leaves_a_pod_that_is_gone(
         eventually(lambda: said(client) == other)
 
 
-def test_a_local_policy_keeps_pods_to_their_nodes_and_ports_to_theirs(
+def test_a_local_traffic_policy_uses_only_node_local_endpoints(
     dual_stack: Services, pods: tuple[str, str]
 ) -> None:
     local = {"internalTrafficPolicy": "Local", "externalTrafficPolicy": "Local"}
@@ -116,7 +116,7 @@ def test_a_local_policy_keeps_pods_to_their_nodes_and_ports_to_theirs(
     assert is_refused(dual_stack, "outside", NODES_IPV6[0], NODE_PORT)
 
 
-def test_only_the_source_ranges_of_a_load_balancer_come_to_its_address(
+def test_load_balancer_source_ranges_are_enforced(
     dual_stack: Services, pods: tuple[str, str]
 ) -> None:
     """Ranges of the other IP family have no effect."""
@@ -129,7 +129,7 @@ def test_only_the_source_ranges_of_a_load_balancer_come_to_its_address(
         dual_stack.lab.ask(pods[0], "fd00:77::8", 80, patience_s=0.2)
 
 
-def test_machines_of_the_network_find_a_load_balancer_while_there_is_one(
+def test_other_hosts_reach_a_load_balancer_while_it_exists(
     dual_stack: Services, pods: tuple[str, str]
 ) -> None:
     address = "fd00:52::8"

@@ -28,9 +28,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 @pytest.mark.parametrize(("scheduler", "pods"), [("rr", 2), ("sh", 1)])
-def test_the_kernel_balances_by_the_scheduler_of_ones_choice(
-    lab: Lab, scheduler: str, pods: int
-) -> None:
+def test_ipvs_uses_the_configured_scheduler(lab: Lab, scheduler: str, pods: int) -> None:
     """Round robin, or by a hash of the client address."""
     services = Services(lab, "ipvs", scheduler)
     wanted = service("10.17.0.5", externalIPs=["203.0.113.7"])

@@ -275,7 +275,7 @@ def test_the_network_of_a_deleted_pod_is_released_during_the_fault(http: Http) -
         ({"tls": {}}, "no setting tls"),
     ],
 )
-def test_the_check_refuses_what_cannot_work(http: Http, settings: Any, reason: str) -> None:
+def test_the_check_rejects_invalid_faults(http: Http, settings: Any, reason: str) -> None:
     injection = Injection("pod-http", http.settings(WEB) | {"abort": True} | settings)
     with pytest.raises(ActorError, match=reason):
         http.lab.run(http.faults["node-0"].check(injection))

@@ -99,7 +99,7 @@ def links(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Links]:
         lab.close()
 
 
-def test_a_pod_that_is_cut_off_reaches_nobody_and_nobody_reaches_it(links: Links) -> None:
+def test_an_isolated_pod_can_neither_send_nor_receive(links: Links) -> None:
     with links.broken(WEB, cut=True):
         assert all(links.is_cut(place, WEB) for place in (CLIENT, "machine", "outside"))
         assert links.is_cut(WEB, CLIENT)
@@ -110,7 +110,7 @@ def test_a_pod_that_is_cut_off_reaches_nobody_and_nobody_reaches_it(links: Links
 
 
 @pytest.mark.parametrize("mode", ["nftables", "iptables"])
-def test_a_cut_between_two_pods_holds_through_a_service_too(links: Links, mode: str) -> None:
+def test_a_partition_between_pods_also_applies_through_a_service(links: Links, mode: str) -> None:
     with contextlib.closing(Services(links.lab, mode)) as services:
         services.apply(service(SERVICE), endpoints(WEB))
         with links.broken(CLIENT, peers=[WEB], cut=True):
@@ -121,7 +121,7 @@ def test_a_cut_between_two_pods_holds_through_a_service_too(links: Links, mode: 
         services.apply()
 
 
-def test_a_cut_of_one_way_lets_the_pod_hear_but_not_speak(links: Links) -> None:
+def test_a_one_way_partition_lets_the_pod_receive_but_not_send(links: Links) -> None:
     with (
         links.datagrams(CLIENT, WEB) as (sending, getting),
         links.broken(WEB, cut=True, direction="out"),
@@ -167,7 +167,7 @@ def test_a_stream_arrives_whole_and_no_faster_than_the_bandwidth(links: Links) -
         assert time.monotonic() - begun_s > 0.39
 
 
-def test_one_fault_goes_on_when_another_ends(links: Links) -> None:
+def test_one_fault_continues_when_another_ends(links: Links) -> None:
     with links.broken(CLIENT, cut=True):
         with links.broken(OTHER, cut=True):
             assert links.is_cut(WEB, OTHER)
@@ -292,7 +292,7 @@ def test_a_fault_ends_with_its_kubelet_and_the_next_start_removes_its_rules(link
         ({"cut": False, "reorder": 0.5}, "has no effect"),
     ],
 )
-def test_the_check_refuses_what_cannot_work(links: Links, settings: Any, reason: str) -> None:
+def test_the_check_rejects_invalid_faults(links: Links, settings: Any, reason: str) -> None:
     injection = Injection("pod-links", {"pods": [WEB], "cut": True, **settings})
     with pytest.raises(ActorError, match=reason):
         links.lab.run(links.faults["node-0"].faults()["pod-links"].check(injection))

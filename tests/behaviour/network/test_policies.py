@@ -106,7 +106,7 @@ def egress(*rules: Object) -> Object:
     return CLIENT | {"policyTypes": ["Egress"], "egress": list(rules)}
 
 
-def test_without_policies_everybody_reaches_a_pod_and_with_an_empty_one_nobody(
+def test_no_policy_allows_all_traffic_and_an_empty_policy_denies_all(
     policies: Policies,
 ) -> None:
     policies.apply()
@@ -185,14 +185,14 @@ def test_a_pod_reaches_only_what_its_egress_allows(policies: Policies) -> None:
     assert "other" in policies.who_reaches(policies.web)
 
 
-def test_what_one_of_several_policies_allows_is_allowed(policies: Policies) -> None:
+def test_several_policies_allow_the_union_of_their_traffic(policies: Policies) -> None:
     policies.apply(ingress(), ingress({"from": [CLIENT]}))
     assert policies.who_reaches(policies.web) == ALWAYS | {"client"}
     policies.apply(ingress({"from": [CLIENT]}), egress())
     assert policies.who_reaches(policies.web) == ALWAYS
 
 
-def test_a_connection_that_is_open_goes_on_under_a_new_policy(policies: Policies) -> None:
+def test_an_open_connection_survives_a_new_policy(policies: Policies) -> None:
     policies.apply()
     server = policies.lab.at(policies.web, partial(bound, socket.SOCK_STREAM, policies.web, 7000))
     connect = partial(socket.create_connection, (policies.web, 7000), seconds(5))
@@ -205,7 +205,7 @@ def test_a_connection_that_is_open_goes_on_under_a_new_policy(policies: Policies
                 assert other.recv(100) == b"still here"
 
 
-def test_policies_hold_for_what_comes_through_a_service(policies: Policies) -> None:
+def test_policies_apply_to_traffic_through_a_service(policies: Policies) -> None:
     services = Services(policies.lab, "nftables")
     try:
         services.apply(service(SERVICE), endpoints(policies.web))
@@ -215,7 +215,7 @@ def test_policies_hold_for_what_comes_through_a_service(policies: Policies) -> N
         services.close()
 
 
-def test_rules_come_back_after_somebody_has_flushed_them_all(policies: Policies) -> None:
+def test_rules_are_restored_after_a_flush(policies: Policies) -> None:
     policies.apply(ingress())
     policies.lab.at("machine", partial(command.run, "nft", "flush", "ruleset"))
     assert "client" in policies.who_reaches(policies.web)

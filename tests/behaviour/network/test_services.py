@@ -44,7 +44,7 @@ def is_refused(services: Services, client: str, address: str, port: int = 80) ->
 
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
-def test_every_pod_of_a_service_answers_clients_in_pods_and_on_the_machine(
+def test_every_endpoint_serves_clients_in_pods_and_on_the_host(
     services: Services, pods: tuple[str, str], protocol: str
 ) -> None:
     services.apply(service(SERVICE, protocol), endpoints(*pods, protocol=protocol))
@@ -52,7 +52,7 @@ def test_every_pod_of_a_service_answers_clients_in_pods_and_on_the_machine(
         assert reached(services, client, SERVICE, protocol=protocol) == set(pods)
 
 
-def test_node_ports_answer_at_nodes_at_the_machine_and_at_localhost(
+def test_node_ports_are_reachable_at_nodes_the_host_and_localhost(
     services: Services, pods: tuple[str, str]
 ) -> None:
     services.apply(service(SERVICE, port={"nodePort": NODE_PORT}), endpoints(*pods))
@@ -62,9 +62,7 @@ def test_node_ports_answer_at_nodes_at_the_machine_and_at_localhost(
     assert reached(services, "machine", "127.0.0.1", NODE_PORT) == set(pods)
 
 
-def test_the_kernel_keeps_the_addresses_of_clients(
-    services: Services, pods: tuple[str, str]
-) -> None:
+def test_client_addresses_are_preserved(services: Services, pods: tuple[str, str]) -> None:
     if services.mode == "userspace":
         pytest.skip("its sockets speak as the node")
     one, other = pods
@@ -85,7 +83,7 @@ def test_a_service_without_endpoints_refuses_at_once(
     assert is_refused(services, "outside", MACHINE, NODE_PORT)
 
 
-def test_a_client_stays_with_its_pod_until_its_time_is_over(
+def test_session_affinity_lasts_until_its_timeout(
     services: Services, pods: tuple[str, str]
 ) -> None:
     wanted = service(SERVICE, **sticky())
@@ -112,7 +110,7 @@ def sticky(time_s: int = 10800) -> dict[str, object]:
     return {"sessionAffinity": "ClientIP", "sessionAffinityConfig": config}
 
 
-def test_a_client_has_one_pod_whatever_node_and_address_it_asks(
+def test_session_affinity_is_the_same_across_nodes_and_addresses(
     services: Services, pods: tuple[str, str]
 ) -> None:
     wanted = service(SERVICE, port={"nodePort": NODE_PORT}, externalIPs=[EXTERNAL], **sticky())
@@ -128,7 +126,7 @@ def test_a_client_has_one_pod_whatever_node_and_address_it_asks(
     assert reached(services, client, SERVICE) == {stays}
 
 
-def test_a_udp_client_that_is_not_silent_leaves_a_pod_that_is_gone(
+def test_an_active_udp_client_moves_off_a_deleted_pod(
     services: Services, pods: tuple[str, str]
 ) -> None:
     one, other = pods
@@ -145,7 +143,7 @@ def said(client: socket.socket) -> str:
     return client.recv(100).decode().split()[0]
 
 
-def test_a_local_policy_keeps_pods_to_their_nodes_and_ports_to_theirs(
+def test_a_local_traffic_policy_uses_only_node_local_endpoints(
     services: Services, pods: tuple[str, str]
 ) -> None:
     local = {"internalTrafficPolicy": "Local", "externalTrafficPolicy": "Local"}
@@ -162,7 +160,7 @@ def test_a_local_policy_keeps_pods_to_their_nodes_and_ports_to_theirs(
     assert reached(services, "outside", MACHINE, NODE_PORT) == {pods[1]}
 
 
-def test_a_node_without_endpoints_does_not_lead_its_pods_to_a_program_of_the_machine(
+def test_a_node_without_endpoints_does_not_forward_pods_to_a_host_process(
     services: Services, pods: tuple[str, str]
 ) -> None:
     if services.mode == "userspace":
@@ -174,7 +172,7 @@ def test_a_node_without_endpoints_does_not_lead_its_pods_to_a_program_of_the_mac
     assert is_refused(services, pods[0], SERVICE)
 
 
-def test_endpoints_that_terminate_answer_while_there_are_no_others(
+def test_terminating_endpoints_serve_when_there_are_no_others(
     services: Services, pods: tuple[str, str]
 ) -> None:
     one, other = pods
@@ -185,9 +183,7 @@ def test_endpoints_that_terminate_answer_while_there_are_no_others(
     assert reached(services, other, SERVICE) == {one}
 
 
-def test_what_listens_on_the_machine_can_be_an_endpoint(
-    services: Services, pods: tuple[str, str]
-) -> None:
+def test_a_host_process_can_be_an_endpoint(services: Services, pods: tuple[str, str]) -> None:
     services.lab.serve("machine", "10.16.1.1", 8080)
     services.apply(service(SERVICE, port={"nodePort": NODE_PORT}), endpoints("10.16.1.1"))
     for client in (*pods, "machine"):
@@ -200,7 +196,7 @@ def balanced(**entry: str) -> dict[str, object]:
     return {"status": {"loadBalancer": {"ingress": [{"ip": BALANCED} | entry]}}}
 
 
-def test_external_addresses_lead_to_the_service(services: Services, pods: tuple[str, str]) -> None:
+def test_external_ips_route_to_the_service(services: Services, pods: tuple[str, str]) -> None:
     wanted = service(SERVICE, externalIPs=[EXTERNAL], **balanced(ipMode="VIP"))
     services.apply(wanted, endpoints(*pods))
     for address in (EXTERNAL, BALANCED):
@@ -210,7 +206,7 @@ def test_external_addresses_lead_to_the_service(services: Services, pods: tuple[
     assert is_refused(services, "outside", EXTERNAL)
 
 
-def test_only_the_source_ranges_of_a_load_balancer_come_to_its_address(
+def test_load_balancer_source_ranges_are_enforced(
     services: Services, pods: tuple[str, str]
 ) -> None:
     ranges = ["192.0.2.0/24", f"{OUTSIDE}/32"]
@@ -222,7 +218,7 @@ def test_only_the_source_ranges_of_a_load_balancer_come_to_its_address(
         services.lab.ask(pods[0], BALANCED, 80, patience_s=0.2)
 
 
-def test_a_load_balancer_that_speaks_for_its_clients_is_asked_itself(
+def test_a_load_balancer_in_proxy_mode_is_not_bypassed(
     services: Services, pods: tuple[str, str]
 ) -> None:
     """The load balancer's address belongs to an external server."""
@@ -231,7 +227,7 @@ def test_a_load_balancer_that_speaks_for_its_clients_is_asked_itself(
     assert reached(services, pods[0], OUTSIDE) == {OUTSIDE}
 
 
-def test_a_local_external_policy_does_not_hold_for_clients_in_the_cluster(
+def test_a_local_external_policy_does_not_apply_to_cluster_clients(
     services: Services, pods: tuple[str, str]
 ) -> None:
     """For these clients it is as if traffic left the cluster and re-entered at any node."""
@@ -272,7 +268,7 @@ def test_an_open_connection_outlives_the_last_endpoint(
 
 
 @pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
-def test_services_answer_behind_a_firewall_that_lets_nothing_pass_and_nothing_in(
+def test_services_work_behind_a_default_deny_firewall(
     services: Services, pods: tuple[str, str]
 ) -> None:
     def policy(verdict: str) -> None:
@@ -291,7 +287,7 @@ def test_services_answer_behind_a_firewall_that_lets_nothing_pass_and_nothing_in
 
 
 @pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
-def test_what_others_publish_on_the_machine_stays_as_it_is(
+def test_ports_published_by_other_programs_are_unaffected(
     services: Services, pods: tuple[str, str]
 ) -> None:
     """Publishes a port on the host with separate rules, as Docker does."""
@@ -320,9 +316,7 @@ def test_a_service_may_have_very_many_endpoints(services: Services, pods: tuple[
     assert asked == set(pods)
 
 
-def test_services_answer_while_their_proxies_start_again(
-    services: Services, pods: tuple[str, str]
-) -> None:
+def test_services_work_while_proxies_restart(services: Services, pods: tuple[str, str]) -> None:
     wanted = (service(SERVICE), endpoints(*pods))
     services.apply(*wanted)
     services.restart()

@@ -124,7 +124,7 @@ LIVES = {
 
 
 @pytest.mark.parametrize("key", [pytest.param(key, marks=shows(row)) for key, row in LIVES.items()])
-def test_the_life_of_an_object(api: Plane, key: str) -> None:
+def test_object_lifecycle(api: Plane, key: str) -> None:
     run_through_life(api, key)
 
 
@@ -177,7 +177,7 @@ def test_an_empty_key_is_refused(api: Plane, kind: str, data: str) -> None:
             "[sig-storage] Secrets should be immutable if `immutable` field is set")),
     ],
 )  # fmt: skip
-def test_what_is_immutable_stays_as_it_is(api: Plane, kind: str, data: str) -> None:
+def test_immutable_objects_cannot_be_changed(api: Plane, kind: str, data: str) -> None:
     fixed = {"apiVersion": "v1", "kind": kind, "metadata": {"name": "fixed"}, data: {"a": "1"}}
     api.apply(NAMESPACE, {**fixed, "immutable": True})
     changed = json.dumps({**fixed, data: {"a": "2"}, "immutable": True})
@@ -194,7 +194,7 @@ def pod(name: str, **spec: Any) -> Object:
 
 
 @shows("[sig-node] Sysctls [LinuxOnly] should reject invalid sysctls")
-def test_names_that_are_no_sysctls_are_refused(api: Plane) -> None:
+def test_invalid_sysctl_names_are_rejected(api: Plane) -> None:
     names = ("foo-", "kernel.shmmax", "safe-and-unsafe", "bar..")
     sysctls = [{"name": n, "value": "1"} for n in names]
     bad = json.dumps(pod("sysctls", securityContext={"sysctls": sysctls}))
@@ -238,9 +238,7 @@ def test_a_pod_of_an_unknown_runtime_class_is_refused(api: Plane, runtime_class:
     " Overhead",
     "[sig-node] RuntimeClass should schedule a Pod requesting a RuntimeClass without PodOverhead",
 )
-def test_the_overhead_of_a_runtime_class_becomes_the_pods(
-    api: Plane, runtime_class: Object
-) -> None:
+def test_a_pod_gets_the_overhead_of_its_runtime_class(api: Plane, runtime_class: Object) -> None:
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "for-classes"}}
     api.apply(NAMESPACE, node)
     amounts = {"cpu": "4", "memory": "4Gi", "pods": "10"}
@@ -266,7 +264,7 @@ def test_the_overhead_of_a_runtime_class_becomes_the_pods(
 
 
 @shows("[sig-storage] CSIInlineVolumes should support CSIVolumeSource in Pod API")
-def test_a_pod_may_name_a_volume_of_a_driver(api: Plane) -> None:
+def test_a_pod_may_have_an_inline_csi_volume(api: Plane) -> None:
     volume = {"name": "v", "csi": {"driver": "e2e.example.com", "readOnly": True}}
     api.apply(NAMESPACE, pod("inline", volumes=[volume]))
     found = api.read("pods", "inline", NAMESPACE)["spec"]["volumes"]
@@ -276,7 +274,7 @@ def test_a_pod_may_name_a_volume_of_a_driver(api: Plane) -> None:
 
 @shows("[sig-storage] VolumeAttachment Conformance should apply changes to a volumeattachment"
        " status")  # fmt: skip
-def test_the_status_of_an_attachment_is_its_own(api: Plane) -> None:
+def test_volume_attachment_status_is_a_subresource(api: Plane) -> None:
     of = Collection(api, "storage.k8s.io/v1/volumeattachments")
     of.new("status")
     merge = "application/merge-patch+json"
@@ -309,7 +307,7 @@ def _bound(api: Plane, name: str) -> None:
 
 @shows("[sig-storage] PersistentVolumes CSI Conformance should run through the lifecycle of a PV"
        " and a PVC")  # fmt: skip
-def test_a_volume_and_its_claim_live_and_go_together(api: Plane) -> None:
+def test_volume_and_claim_lifecycle(api: Plane) -> None:
     api.apply(NAMESPACE, *_volume("lives"))
     _bound(api, "lives")
     volume = api.get("pv", "lives")
@@ -326,7 +324,7 @@ def test_a_volume_and_its_claim_live_and_go_together(api: Plane) -> None:
 
 
 @shows("[sig-storage] PersistentVolumes CSI Conformance should apply changes to a pv/pvc status")
-def test_the_statuses_of_volumes_and_claims_are_their_own(api: Plane) -> None:
+def test_volume_and_claim_statuses_are_subresources(api: Plane) -> None:
     api.apply(NAMESPACE, *_volume("statuses"))
     _bound(api, "statuses")
     entry = {"type": "StatusPatched", "status": "True", "reason": "E2E"}

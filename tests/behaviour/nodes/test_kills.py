@@ -23,7 +23,7 @@ TIMES, PODS = 2, 3
     "as_root",
     [pytest.param(True, id="root"), pytest.param(False, id="another user", marks=pytest.mark.more)],
 )
-def test_pods_go_on_when_their_kubelet_is_killed(plane: Plane, as_root: bool) -> None:
+def test_pods_keep_running_when_their_kubelet_is_killed(plane: Plane, as_root: bool) -> None:
     user = None
     if not as_root and os.geteuid() == 0:
         user = OTHER_USER

@@ -197,7 +197,7 @@ def test_init_containers_run_one_after_another_before_the_others(pods: Node) -> 
 
 
 @shows("[sig-node] InitContainer should invoke init containers on a RestartAlways pod")
-def test_a_pod_that_goes_on_is_initialized_once(pods: Node) -> None:
+def test_a_long_running_pod_is_initialized_once(pods: Node) -> None:
     pod = pods.until("init-always", phase("Running"))
     assert condition(pod, "Initialized") == "True"
     assert [s["state"]["terminated"]["exitCode"] for s in pod["status"]["initContainerStatuses"]] \
@@ -209,7 +209,7 @@ def test_a_pod_that_goes_on_is_initialized_once(pods: Node) -> None:
     " fail on a RestartNever pod",
     needs=["init"],
 )
-def test_a_failed_init_container_is_the_end_of_a_pod_that_is_not_restarted(pods: Node) -> None:
+def test_a_failed_init_container_fails_a_pod_that_never_restarts(pods: Node) -> None:
     pod = pods.until("init-fails-never", phase("Failed"))
     assert state(pod, "first", True)["terminated"]["exitCode"] == 1
     assert "waiting" in state(pod, "second", True)
@@ -222,7 +222,7 @@ def test_a_failed_init_container_is_the_end_of_a_pod_that_is_not_restarted(pods:
     " RestartAlways pod",
     needs=["init"],
 )
-def test_a_failed_init_container_is_tried_again(pods: Node) -> None:
+def test_a_failed_init_container_is_retried(pods: Node) -> None:
     pod = pods.until("init-fails-always", lambda p: state(p, "first", True)["restarts"] >= 2)
     assert pod["status"]["phase"] == "Pending"
     assert "waiting" in state(pod)
@@ -240,7 +240,7 @@ def test_a_sidecar_ends_with_the_pod(pods: Node) -> None:
     "[sig-node] Container Runtime blackbox test when starting a container that exits should run"
     " with the expected status"
 )
-def test_what_becomes_of_containers_that_end(pods: Node) -> None:
+def test_status_of_exited_containers(pods: Node) -> None:
     wanted = {"exits-0-never": "Succeeded", "exits-1-never": "Failed",
               "exits-0-onfailure": "Succeeded"}  # fmt: skip
     for name, of in wanted.items():
@@ -258,7 +258,7 @@ def test_what_becomes_of_containers_that_end(pods: Node) -> None:
     "[sig-node] Kubelet when scheduling a busybox command that always fails in a pod should have"
     " an terminated reason"
 )
-def test_a_container_that_fails_says_so(pods: Node) -> None:
+def test_a_failed_container_reports_its_termination(pods: Node) -> None:
     pod = pods.until("exits-1-never", phase("Failed"))
     assert state(pod)["terminated"]["reason"] == "Error"
 
@@ -300,7 +300,7 @@ RUNTIME = "[sig-node] Container Runtime blackbox test on terminated container sh
             " TerminationMessagePolicy FallbackToLogsOnError is set")),
     ],
 )  # fmt: skip
-def test_the_last_word_of_a_container(pods: Node, container: str, message: str) -> None:
+def test_termination_message(pods: Node, container: str, message: str) -> None:
     pod = pods.until("messages", lambda p: "terminated" in state(p, container))
     assert state(pod, container)["terminated"].get("message", "") == message
 
@@ -309,7 +309,7 @@ HOOK = "[sig-node] Container Lifecycle Hook when create a pod with lifecycle hoo
 
 
 @real(f"{HOOK} poststart exec hook properly")
-def test_a_hook_runs_after_the_start(pods: Node) -> None:
+def test_post_start_exec_hook_runs(pods: Node) -> None:
     pods.until("started", phase("Running"))
     pods.until("reader", phase("Running"))
     read = 'cat "$RAYKUBE_MOUNTS/shared/started"'
@@ -317,7 +317,7 @@ def test_a_hook_runs_after_the_start(pods: Node) -> None:
 
 
 @real(f"{HOOK} prestop exec hook properly")
-def test_a_hook_runs_before_the_end(pods: Node) -> None:
+def test_pre_stop_exec_hook_runs(pods: Node) -> None:
     pods.until("stopping", phase("Running"))
     pods.until("reader", phase("Running"))
     pods.kubectl("delete", "pod", "stopping", "--grace-period=20", timeout())
@@ -341,7 +341,7 @@ def _asks_server(pods: Node, name: str, when: str) -> None:
 
 
 @real(f"{HOOK} poststart http hook properly")
-def test_a_page_is_asked_for_after_the_start(pods: Node) -> None:
+def test_post_start_http_hook_runs(pods: Node) -> None:
     _asks_server(pods, "asks-first", "postStart")
 
 
@@ -349,7 +349,7 @@ def test_a_page_is_asked_for_after_the_start(pods: Node) -> None:
     f"{HOOK} prestop http hook properly",
     "[sig-node] PreStop should call prestop when killing a pod",
 )
-def test_a_page_is_asked_for_before_the_end(pods: Node) -> None:
+def test_pre_stop_http_hook_runs(pods: Node) -> None:
     _asks_server(pods, "asks-last", "preStop")
 
 
@@ -374,7 +374,7 @@ def test_a_failing_probe_restarts_the_container(pods: Node, name: str) -> None:
 
 
 @real(f"{PROBE} have monotonically increasing restart count")
-def test_restarts_are_counted_upwards(pods: Node) -> None:
+def test_the_restart_count_increases_monotonically(pods: Node) -> None:
     seen: list[int] = []
 
     def enough(pod: Object) -> bool:

@@ -54,7 +54,7 @@ def _pod(node: Node, name: str, folder: Path) -> Object:
     "[sig-node] Mount propagation should propagate mounts within defined scopes",
     needs=("root",),
 )
-def test_mounts_are_seen_by_those_who_asked_for_them(node: Node, folder: Path) -> None:
+def test_mounts_propagate_as_requested(node: Node, folder: Path) -> None:
     pods = [name for name in SEEN if name != "host"]
     node.apply(*(_pod(node, name, folder) for name in pods))
     for name in pods:
@@ -73,7 +73,7 @@ def test_mounts_are_seen_by_those_who_asked_for_them(node: Node, folder: Path) -
 
 
 @real("a container whose mounts could not reach the host is refused", needs=("root",))
-def test_a_mount_that_tells_nobody_is_an_error(node: Node, folder: Path) -> None:
+def test_an_unavailable_mount_propagation_is_an_error(node: Node, folder: Path) -> None:
     linux.mount("", str(folder), flags=linux.MS_PRIVATE)
     node.apply(_pod(node, "master", folder))
 

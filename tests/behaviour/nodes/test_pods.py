@@ -50,7 +50,7 @@ def running(pods: Node, name: str) -> Object:
 
 @shows("[sig-node] Kubelet when scheduling a busybox command in a pod should print the output to"
        " logs")  # fmt: skip
-def test_what_a_container_prints_is_in_its_log(pods: Node) -> None:
+def test_container_output_is_in_its_log(pods: Node) -> None:
     running(pods, "steady")
     eventually(lambda: pods.kubectl("logs", "steady") == "up\n")
     stamped = pods.kubectl("logs", "steady", "--timestamps", "--tail=1")
@@ -80,7 +80,7 @@ def test_input_and_exit_code_of_a_command(pods: Node) -> None:
 
 
 @shows("[sig-node] Pods should get a host IP")
-def test_a_pod_knows_the_address_of_its_node(pods: Node) -> None:
+def test_a_pod_sees_the_host_ip(pods: Node) -> None:
     status = running(pods, "steady")["status"]
     addresses = pods.plane.get("node", pods.name)["status"]["addresses"]
     (host,) = [a["address"] for a in addresses if a["type"] == "InternalIP"]
@@ -91,7 +91,7 @@ def test_a_pod_knows_the_address_of_its_node(pods: Node) -> None:
     "[sig-node] Pods Extended Pods Set QOS Class should be set on Pods with matching resource"
     " requests and limits for memory and cpu"
 )
-def test_the_class_of_service_follows_requests_and_limits(pods: Node) -> None:
+def test_the_qos_class_follows_requests_and_limits(pods: Node) -> None:
     wanted = {"best-effort": "BestEffort", "burstable": "Burstable", "guaranteed": "Guaranteed"}
     for name, of in wanted.items():
         assert running(pods, name)["status"]["qosClass"] == of
@@ -140,7 +140,7 @@ def test_an_ephemeral_container_joins_a_running_pod(pods: Node) -> None:
 
 
 @shows("[sig-node] Pods should be submitted and removed")
-def test_a_pod_is_watched_from_its_creation_to_its_end(pods: Node) -> None:
+def test_a_pod_is_watched_from_creation_to_deletion(pods: Node) -> None:
     pods.apply(pods.pod("watched", main()))
     watch = ("get", "pods", "--watch", "--output-watch-events", "-l", "app=watched")
     command = pods.plane.command("-n", pods.namespace, *watch)
@@ -187,7 +187,7 @@ def test_the_generation_of_a_pod_counts_changes_of_its_spec(pods: Node) -> None:
     "[sig-node] Pods Extended (pod generation) Pod Generation issue 500 podspec updates and verify"
     " generation and observedGeneration eventually converge"
 )
-def test_the_node_tells_which_generation_it_has_seen(pods: Node) -> None:
+def test_the_kubelet_reports_the_observed_generation(pods: Node) -> None:
     running(pods, "guaranteed")
     found = pods.read("guaranteed")["spec"]["tolerations"]
     for number in range(50):
@@ -203,7 +203,7 @@ def test_the_node_tells_which_generation_it_has_seen(pods: Node) -> None:
     "[sig-node] Pods Extended (pod generation) Pod Generation custom-set generation on new pods"
     " and graceful delete"
 )
-def test_a_generation_is_not_taken_from_users_and_counts_a_deletion(pods: Node) -> None:
+def test_generation_ignores_user_values_and_increases_on_deletion(pods: Node) -> None:
     new = pods.pod("generated", main(), metadata={"generation": 100, "finalizers": ["t/hold"]})
     pods.apply(new)
     assert running(pods, "generated")["metadata"]["generation"] == 1

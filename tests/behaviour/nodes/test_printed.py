@@ -17,7 +17,7 @@ def objects_of(node: Node) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize(("group", "number"), parameters(GROUPS))
-def test_a_container_prints(pods: Node, group: Group, number: int) -> None:
+def test_container_output_is_as_expected(pods: Node, group: Group, number: int) -> None:
     check, name = group.checks[number], f"c{number}"
     pod = pods.until(group.name, ended(name))
     facts = Facts(pod, pods.plane.read("nodes", pods.name, ""), pods.service_ip)

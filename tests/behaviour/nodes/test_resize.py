@@ -91,7 +91,7 @@ def _running(pods: Node, name: str) -> Object:
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=real(case[0])) for name, case in CASES.items()]
 )
-def test_containers_get_other_resources_without_a_restart(pods: Node, name: str) -> None:
+def test_containers_are_resized_without_a_restart(pods: Node, name: str) -> None:
     _, _, after = CASES[name]
     _running(pods, f"resize-{name}")
     named = [{"name": f"c{n}", "resources": of} for n, of in enumerate(after, 1)]
@@ -102,7 +102,7 @@ def test_containers_get_other_resources_without_a_restart(pods: Node, name: str)
 
 
 @real(f"{RESIZE} resize pod via the replace endpoint")
-def test_resources_are_replaced_through_their_own_path(pods: Node) -> None:
+def test_resources_are_replaced_through_the_resize_subresource(pods: Node) -> None:
     _running(pods, "resize-replaced")
     path = f"/api/v1/namespaces/{pods.namespace}/pods/resize-replaced/resize"
     _, pod = pods.plane.json("GET", path)
@@ -119,7 +119,7 @@ LIMIT = (
 
 
 @real(needs=["cgroups"])
-def test_a_container_reads_its_own_limits_where_programs_look_for_them(pods: Node) -> None:
+def test_a_container_sees_its_limits_at_the_standard_cgroup_paths(pods: Node) -> None:
     _running(pods, "resize-read")
     read = ("exec", "resize-read", "--", "sh", "-c", LIMIT)
     assert pods.kubectl(*read).split() == [str(64 << 20)]

@@ -44,7 +44,7 @@ def tainted(pods: Node) -> Any:
     "[sig-node] NoExecuteTaintManager Multiple Pods evicts pods with minTolerationSeconds",
     "[sig-node] NoExecuteTaintManager Single Pod removing taint cancels eviction",
 )
-def test_a_taint_ends_pods_in_their_time_unless_it_is_taken_away(tainted: Node) -> None:
+def test_a_taint_evicts_pods_after_their_toleration_unless_removed(tainted: Node) -> None:
     tainted.kubectl("wait", "--for=delete", "pod/tolerates-1", timeout())
     tainted.kubectl("taint", "node", tainted.name, "suite/taint:NoExecute-")
     tainted.apply(_pod(tainted, "afterwards", 1))

@@ -93,7 +93,7 @@ ROWS = {
 @pytest.mark.parametrize(
     "folder", [pytest.param(folder, marks=real(row)) for folder, row in ROWS.items()]
 )
-def test_a_volume_follows_its_object(changed: Node, folder: str) -> None:
+def test_a_volume_is_updated_when_its_source_changes(changed: Node, folder: str) -> None:
     follows(changed, folder)
 
 
@@ -109,7 +109,7 @@ ITEMS = {
 @pytest.mark.parametrize(
     "folder", [pytest.param(folder, marks=real(row)) for folder, row in ITEMS.items()]
 )
-def test_a_volume_follows_the_pod_itself(changed: Node, folder: str) -> None:
+def test_a_downward_api_volume_is_updated_when_the_pod_changes(changed: Node, folder: str) -> None:
     follows(changed, folder, "word")
 
 
@@ -130,7 +130,9 @@ PROJECTED = {
         *(pytest.param("p-", kind, marks=real(row)) for kind, row in PROJECTED.items()),
     ],
 )
-def test_an_optional_object_may_come_and_go(changed: Node, prefix: str, kind: str) -> None:
+def test_an_optional_source_may_be_created_and_deleted(
+    changed: Node, prefix: str, kind: str
+) -> None:
     follows(changed, f"{prefix}later-{kind}")
     eventually(holds(changed, f"{prefix}gone-{kind}/data", ""))
 

@@ -113,7 +113,7 @@ def test_a_sub_path_may_not_be_absolute(pods: Node) -> None:
 
 @real(f"{EXPANSION} verify that a failing subpath expansion can be modified during the lifecycle"
       " of a container")  # fmt: skip
-def test_a_sub_path_that_failed_is_taken_anew(pods: Node) -> None:
+def test_a_failed_sub_path_is_retried(pods: Node) -> None:
     pods.until("mended", _waiting("CreateContainerConfigError"))
     pods.kubectl("annotate", "pod", "mended", "path=mended", "--overwrite")
     pods.until("mended", lambda pod: pod["status"].get("phase") == "Running")
@@ -128,7 +128,7 @@ def test_what_is_written_below_a_sub_path_is_in_the_volume(pods: Node) -> None:
 
 
 @real("[sig-node] KubeletManagedEtcHosts should test kubelet managed /etc/hosts file")
-def test_the_hosts_file_is_kept_unless_the_pod_brings_its_own(pods: Node) -> None:
+def test_the_hosts_file_is_managed_unless_the_pod_mounts_its_own(pods: Node) -> None:
     for name in ("managed", "own"):
         pods.until("hosts", ended(name))
     assert pods.logs("hosts", "managed").startswith("# Kubernetes-managed hosts file")
@@ -153,7 +153,7 @@ def test_many_small_volumes_at_once(pods: Node) -> None:
 
 @real("[sig-storage] Secrets should be able to mount in a volume regardless of a different secret"
       " existing with same name in different namespace")  # fmt: skip
-def test_a_secret_is_that_of_the_pods_own_namespace(pods: Node) -> None:
+def test_a_secret_is_read_from_the_namespace_of_the_pod(pods: Node) -> None:
     other = f"{pods.namespace}-other"
     pods.plane.kubectl("create", "namespace", other)
     pods.plane.apply(other, secret("shared-name", {"data": "of somebody else"}))

@@ -86,7 +86,9 @@ def test_containers_have_the_devices_of_the_requests_that_they_name(
 
 
 @pytest.mark.parametrize("driver", ["v1beta1"], indirect=True)
-def test_a_shared_claim_is_undone_after_its_last_pod(cluster: Cluster, driver: DraDriver) -> None:
+def test_a_shared_claim_is_unprepared_after_its_last_pod(
+    cluster: Cluster, driver: DraDriver
+) -> None:
     cluster.apply(claim("shared"), user("first", "shared"), user("last", "shared"))
     uid = allocate(cluster, "shared", "first", "last")
     for name in ("first", "last"):
@@ -99,7 +101,7 @@ def test_a_shared_claim_is_undone_after_its_last_pod(cluster: Cluster, driver: D
 
 
 @pytest.mark.more
-def test_a_driver_that_fails_is_asked_again(cluster: Cluster, driver: DraDriver) -> None:
+def test_a_failing_driver_is_retried(cluster: Cluster, driver: DraDriver) -> None:
     driver.failing.add("prepare")
     cluster.apply(claim("later"), user("later", "later"))
     allocate(cluster, "later", "later")
@@ -112,7 +114,7 @@ def test_a_driver_that_fails_is_asked_again(cluster: Cluster, driver: DraDriver)
     cluster.kubectl("delete", "pod", "later")
 
 
-def test_what_is_prepared_is_undone_after_a_forced_deletion_and_a_restart(
+def test_claims_are_unprepared_after_a_forced_deletion_and_a_restart(
     cluster: Cluster, driver: DraDriver
 ) -> None:
     old = run(cluster, "forced")
@@ -131,9 +133,7 @@ def test_what_is_prepared_is_undone_after_a_forced_deletion_and_a_restart(
     cluster.kubectl("delete", "pod", "forced")
 
 
-def test_the_pods_status_tells_the_health_of_its_devices(
-    cluster: Cluster, driver: DraDriver
-) -> None:
+def test_the_pod_status_reports_device_health(cluster: Cluster, driver: DraDriver) -> None:
     run(cluster, "ill")
     driver.health.put(("ill-0", 2, "too hot"))
 
@@ -147,7 +147,7 @@ def test_the_pods_status_tells_the_health_of_its_devices(
     cluster.kubectl("delete", "pod", "ill")
 
 
-def test_the_kubelet_removes_slices_of_drivers_that_are_not_here_any_more(cluster: Cluster) -> None:
+def test_the_kubelet_removes_slices_of_unregistered_drivers(cluster: Cluster) -> None:
     def slice_of(node: str) -> dict[str, Any]:
         pool = {"name": node, "generation": 1, "resourceSliceCount": 1}
         return {

@@ -79,9 +79,7 @@ def test_a_pod_gets_devices_and_keeps_them_when_the_kubelet_starts_again(
     cluster.kubectl("delete", "pod", "two", "another", "last")
 
 
-def test_a_device_that_fails_is_not_given_to_anybody(
-    cluster: Cluster, plugin: DevicePlugin
-) -> None:
+def test_an_unhealthy_device_is_not_allocated(cluster: Cluster, plugin: DevicePlugin) -> None:
     cluster.apply(user("unlucky", 1))
     cluster.wait("unlucky", "condition=Ready")
     plugin.tell({"a": "Healthy", "b": "Healthy", "c": "Unhealthy"})
@@ -95,6 +93,8 @@ def test_a_device_that_fails_is_not_given_to_anybody(
     cluster.kubectl("delete", "pod", "unlucky")
 
 
-def test_a_plugin_of_another_version_is_told_so(cluster: Cluster, plugin: DevicePlugin) -> None:
+def test_a_plugin_with_an_unsupported_version_is_rejected(
+    cluster: Cluster, plugin: DevicePlugin
+) -> None:
     with pytest.raises(grpc.RpcError, match="'v9' is not supported"):
         plugin.register("v9")

@@ -50,7 +50,7 @@ def container_of(cluster: Cluster, name: str) -> Any:
     return (status_of(cluster, name).get("containerStatuses") or [{}])[0]
 
 
-def test_a_static_pod_is_shown_by_a_mirror_that_comes_again(cluster: Cluster) -> None:
+def test_the_mirror_of_a_static_pod_is_recreated(cluster: Cluster) -> None:
     manifests = Path(cluster.data_dir) / "manifests"
     manifests.mkdir()
     (manifests / "web.yaml").write_text(STATIC)
@@ -115,7 +115,7 @@ def test_a_container_that_takes_too_much_memory_is_shown_as_oom_killed(
 
 
 @needs_root
-def test_security_settings_hold_in_the_container(cluster: Cluster) -> None:
+def test_security_settings_apply_in_the_container(cluster: Cluster) -> None:
     script = (
         "id -u; id -G; unshare -m true 2>&1 | grep -o 'not permitted'; touch /x 2>&1 | tail -c 22"
     )
@@ -136,7 +136,7 @@ def test_security_settings_hold_in_the_container(cluster: Cluster) -> None:
 
 
 @needs_root
-def test_containers_of_a_pod_share_their_processes_if_it_says_so(cluster: Cluster) -> None:
+def test_containers_share_a_process_namespace_on_request(cluster: Cluster) -> None:
     there = "grep -aqs '4321[0]' /proc/[0-9]*/cmdline"
     look = f"until {there}; do sleep 0.05; done; echo seen; exec sleep 1000"
     obj = pod("shared", "sh", "-c", look)

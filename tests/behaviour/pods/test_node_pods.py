@@ -165,7 +165,7 @@ def answers(url: str) -> str | None:
         return None
 
 
-def test_pods_go_on_while_the_kubelet_restarts_and_end_gracefully(cluster: Cluster) -> None:
+def test_pods_survive_a_kubelet_restart_and_stop_gracefully(cluster: Cluster) -> None:
     script = "trap 'echo bye; exit 0' TERM; echo up; while :; do sleep 0.1; done"
     cluster.apply(pod("steady", "sh", "-c", script))
     cluster.wait("steady", "condition=Ready")
@@ -203,7 +203,7 @@ def test_volumes_follow_their_source_after_a_kubelet_restart(cluster: Cluster, k
     cluster.kubectl("delete", "pod", name, timeout())
 
 
-def test_a_restarted_kubelet_removes_what_a_dead_one_left_of_a_deleted_pod(
+def test_a_restarted_kubelet_cleans_up_a_deleted_pod(
     cluster: Cluster,
 ) -> None:
     left = Path(cluster.data_dir) / "pods" / "11111111-2222-3333-4444-555555555555"
@@ -212,7 +212,7 @@ def test_a_restarted_kubelet_removes_what_a_dead_one_left_of_a_deleted_pod(
     eventually(lambda: not left.exists())
 
 
-def test_a_job_like_pod_ends_and_a_bad_one_says_why(cluster: Cluster) -> None:
+def test_a_run_to_completion_pod_finishes_and_a_bad_one_reports_why(cluster: Cluster) -> None:
     cluster.apply(pod("job", "sh", "-c", "echo done; exit 3", restartPolicy="Never"))
     cluster.wait("job", "jsonpath={.status.phase}=Failed")
     assert cluster.kubectl("logs", "job") == "done\n"
@@ -233,7 +233,7 @@ def bad_pod(cluster: Cluster) -> dict[str, Any]:
     return nothing
 
 
-def test_a_kubelet_asks_whether_a_user_may_read_from_it(cluster: Cluster) -> None:
+def test_a_kubelet_authorizes_read_requests(cluster: Cluster) -> None:
     def status_for(user: str, groups: tuple[str, ...] = ()) -> int:
         files = cluster._files(user, groups)
         context = ssl.create_default_context(cafile=files["ca"])

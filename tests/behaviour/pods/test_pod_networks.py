@@ -91,7 +91,7 @@ def test_pods_listen_on_the_same_port_and_reach_each_other(cluster: Cluster) -> 
     assert cluster.kubectl("exec", "one", "--", sys.executable, "-c", asked).strip() == "two"
 
 
-def test_a_port_of_the_node_leads_to_a_container(cluster: Cluster) -> None:
+def test_a_host_port_forwards_to_a_container(cluster: Cluster) -> None:
     made = web("at-node")
     made["spec"]["containers"][0]["ports"] = [{"containerPort": 8080, "hostPort": 8088}]
     cluster.apply(made)
@@ -105,7 +105,7 @@ def test_a_port_of_the_node_leads_to_a_container(cluster: Cluster) -> None:
         eventually(lambda: "FailedToBindPort" in cluster.kubectl("describe", "pod", "too-late"))
 
 
-def test_containers_of_a_pod_meet_at_localhost_which_others_do_not_reach(cluster: Cluster) -> None:
+def test_containers_of_a_pod_share_a_private_localhost(cluster: Cluster) -> None:
     made = web("inner", bind="127.0.0.1")
     fetch = "import urllib.request as u; print(u.urlopen('http://127.0.0.1:8080/').read().decode())"
     script = f'until {sys.executable} -c "{fetch}"; do sleep 0.1; done; sleep 1000'
@@ -141,7 +141,7 @@ def test_a_pod_sees_its_own_link_and_has_its_own_sysctls(cluster: Cluster) -> No
         assert file.read().strip() != "79"
 
 
-def test_the_network_of_a_pod_that_is_over_goes_and_its_log_stays(cluster: Cluster) -> None:
+def test_a_finished_pod_loses_its_network_and_keeps_its_log(cluster: Cluster) -> None:
     before = set(links())
     cluster.apply(pod("brief", "sh", "-c", "echo said; sleep 1", restartPolicy="Never"))
     cluster.wait("brief", "jsonpath={.status.phase}=Succeeded")
@@ -150,7 +150,7 @@ def test_the_network_of_a_pod_that_is_over_goes_and_its_log_stays(cluster: Clust
     assert cluster.get("pod", "brief")["status"]["podIP"]
 
 
-def test_a_pod_with_the_nodes_network_has_the_nodes_address_and_links(cluster: Cluster) -> None:
+def test_a_host_network_pod_has_the_address_and_links_of_the_node(cluster: Cluster) -> None:
     command = "cat /proc/net/dev; sleep 1000"
     cluster.apply(pod("shares", "sh", "-c", command, hostNetwork=True))
     cluster.wait("shares", "condition=Ready")
@@ -173,7 +173,7 @@ def test_a_restart_of_the_kubelet_keeps_networks_and_connections(cluster: Cluste
     assert set(names) < set(links())
 
 
-def test_services_answer_within_pods_and_by_name(cluster: Cluster) -> None:
+def test_services_are_reachable_from_pods_and_by_name(cluster: Cluster) -> None:
     """One pod reaches another pod's Service, also through cluster DNS."""
     cluster.apply(*web_service(SERVICE_IP, [address(cluster, "stays")]))
     eventually(lambda: answers(f"http://{SERVICE_IP}/") == "stays")
@@ -183,13 +183,13 @@ def test_services_answer_within_pods_and_by_name(cluster: Cluster) -> None:
         assert said.strip() == "stays"
 
 
-def test_the_network_of_a_pod_goes_with_it(cluster: Cluster) -> None:
+def test_the_network_of_a_pod_is_removed_with_the_pod(cluster: Cluster) -> None:
     before = set(links())
     cluster.kubectl("delete", "pod", "later", "stays", timeout())
     eventually(lambda: len(before - set(links())) == 2)
 
 
-def test_a_policy_keeps_others_from_a_pod_or_an_event_says_that_it_does_not(
+def test_a_policy_is_enforced_or_an_event_reports_that_it_is_not(
     cluster: Cluster,
 ) -> None:
     cluster.apply(web("closed"), pod("stranger", "sleep", "1000"))
@@ -243,7 +243,7 @@ http.server.HTTPServer(("", 8080), Handler).serve_forever()
 """
 
 
-def test_beyond_the_cluster_a_pod_speaks_as_its_node(cluster: Cluster, outside: str) -> None:
+def test_outbound_pod_traffic_is_masqueraded(cluster: Cluster, outside: str) -> None:
     cluster.apply(web("asks"))
     cluster.wait("asks", "condition=Ready")
     read_it = f"import urllib.request as u; print(u.urlopen('http://{outside}:8080/').read())"
@@ -251,7 +251,7 @@ def test_beyond_the_cluster_a_pod_speaks_as_its_node(cluster: Cluster, outside: 
     assert "198.51.100.1" in cluster.kubectl("exec", "asks", "--", sys.executable, "-c", read_it)
 
 
-def test_the_traffic_of_a_pod_is_told(cluster: Cluster) -> None:
+def test_pod_network_traffic_is_reported(cluster: Cluster) -> None:
     """Uses the pod of the previous test."""
     wanted = {"name": "asks", "namespace": "default"}
 
@@ -267,9 +267,7 @@ def test_the_traffic_of_a_pod_is_told(cluster: Cluster) -> None:
 
 
 @pytest.mark.skipif(not os.path.exists("/bin/busybox"), reason="busybox-static is not installed")
-def test_a_pod_with_users_of_its_own_may_serve_at_any_port(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_a_pod_with_a_user_namespace_may_bind_any_port(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "root" / "bin").mkdir(parents=True)
     shutil.copy("/bin/busybox", tmp_path / "root" / "bin" / "busybox")
     (tmp_path / "root" / "page").write_text("served")

@@ -94,7 +94,7 @@ def is_gone(cluster: VolumeCluster, name: str) -> bool:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_pod_that_cannot_start_says_why_and_goes_when_it_is_deleted(
+def test_a_pod_that_cannot_start_reports_why_and_can_be_deleted(
     cluster: VolumeCluster, name: str
 ) -> None:
     spec, reason, text = CASES[name]

@@ -20,7 +20,7 @@ SEEDS = [pytest.param(s, marks=() if s in USUAL else pytest.mark.more) for s in 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_promise_is_broken_under_the_faults_of_a_seed(seed: int) -> None:
+def test_invariants_hold_under_seeded_faults(seed: int) -> None:
     report = run_seed(seed, members=5 if seed % 10 == 0 else 3)
     assert report.violations == [], f"replay: {report.replay}"
     assert report.answered > 100
@@ -61,7 +61,7 @@ def test_a_planted_bug_is_found(name: str, first: int) -> None:
         assert any(run_seed(seed).violations for seed in (first, *range(1, 10)))
 
 
-def test_a_failure_tells_the_command_that_replays_the_very_same() -> None:
+def test_a_failure_prints_the_command_that_replays_it() -> None:
     """Another process and another hash seed: the same faults, violations and trace hash."""
     first = _simulate(["store", "--seeds", "1", "--bug", "lost watch event"], hash_seed="1")
     replay = re.search(r"replay: scripts/simulate (.*)", first)

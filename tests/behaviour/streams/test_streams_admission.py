@@ -101,7 +101,7 @@ def test_a_validating_webhook_sees_the_options_and_its_refusal_reaches_kubectl(
     }  # fmt: skip
 
 
-def test_a_mutating_webhook_changes_what_is_run_before_others_judge_it(
+def test_a_mutating_webhook_changes_the_command_before_validation(
     cluster: Cluster, hooks: Any
 ) -> None:
     change = {"op": "replace", "path": "/command", "value": ["echo", "changed"]}

@@ -133,7 +133,7 @@ def received(made: Any) -> dict[int, bytes]:
 EXEC = f"{PODS}/web/exec?command=cat&stdin=true&stdout=true&stderr=true"
 
 
-def test_v5_closes_input_in_half(cluster: Cluster) -> None:
+def test_v5_half_closes_stdin(cluster: Cluster) -> None:
     with raw_socket(cluster, EXEC, "v5.channel.k8s.io") as made:
         made.send_binary(b"\x00some ")
         made.send_binary(b"\x00text")
@@ -153,7 +153,7 @@ def test_base64_channels_and_the_old_protocol_without_status(cluster: Cluster) -
     assert (found[1], b"exit status 2" in found[3]) == (b"hi\n", True)
 
 
-def test_a_handshake_for_something_unknown_is_refused(cluster: Cluster) -> None:
+def test_a_handshake_for_an_unknown_protocol_is_rejected(cluster: Cluster) -> None:
     with (
         pytest.raises(websocket.WebSocketBadStatusException, match="400"),
         raw_socket(cluster, EXEC, "v9.channel.k8s.io"),
@@ -184,7 +184,7 @@ def test_services_and_nodes_are_reached_by_name_and_port(cluster: Cluster) -> No
     assert "web" in [item["metadata"]["name"] for item in items]
 
 
-def test_answers_redirects_and_refusals_of_proxies(cluster: Cluster) -> None:
+def test_proxy_responses_redirects_and_errors(cluster: Cluster) -> None:
     proxy = f"{PODS}/web/proxy"
     status, headers, _ = ask(cluster, "GET", proxy)
     assert (status, headers["Location"]) == (301, f"{proxy}/")
@@ -269,7 +269,7 @@ def test_running_commands_needs_permission_to_create(cluster: Cluster) -> None:
     assert b'cannot create resource "pods/exec"' in refused.stderr, refused
 
 
-def test_policies_judge_connections(cluster: Cluster) -> None:
+def test_admission_policies_apply_to_connections(cluster: Cluster) -> None:
     match = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"]}
     expression = "object.kind != 'PodExecOptions' || !('forbidden' in object.command)"
     cluster.apply(

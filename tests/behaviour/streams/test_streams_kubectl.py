@@ -133,7 +133,7 @@ def processes(text: str) -> list[str]:
     return found.stdout.split()
 
 
-def test_exec_has_the_containers_environment_and_folder_and_tells_the_exit_code(
+def test_exec_uses_the_container_environment_and_directory_and_returns_the_exit_code(
     streams: Streams,
 ) -> None:
     script = "echo $COLOUR; pwd; echo oops >&2; exit 7"
@@ -146,7 +146,7 @@ def test_exec_has_the_containers_environment_and_folder_and_tells_the_exit_code(
     assert killed.returncode == 137
 
 
-def test_exec_passes_standard_input_on_to_its_end(streams: Streams) -> None:
+def test_exec_forwards_stdin_until_eof(streams: Streams) -> None:
     data = os.urandom(8 << 20)
     script = "sha256sum; echo done >&2"
     done = streams.run("exec", "-i", "box", "-c", "main", "--", "sh", "-c", script, stdin=data)
@@ -234,7 +234,9 @@ def test_run_attaches_to_a_new_pod_and_takes_its_exit_code(streams: Streams) -> 
     assert streams.run("get", "pod", name).returncode == 1
 
 
-def test_who_leaves_the_input_open_is_free_to_go_and_the_pod_runs_on(streams: Streams) -> None:
+def test_a_client_that_leaves_stdin_open_can_detach_and_the_pod_keeps_running(
+    streams: Streams,
+) -> None:
     name = f"open-{os.urandom(3).hex()}"
     here = '--overrides={"spec":{"nodeName":"node-1"}}'
     arguments = ("run", name, "-i", "--leave-stdin-open", "--image=any", here, "--command", "--")
@@ -246,7 +248,7 @@ def test_who_leaves_the_input_open_is_free_to_go_and_the_pod_runs_on(streams: St
     streams.cluster.kubectl("delete", "pod", name, "--grace-period=1")
 
 
-def test_several_clients_attach_and_the_first_to_leave_ends_input_that_is_open_once(
+def test_with_stdin_once_the_first_client_to_detach_closes_stdin(
     streams: Streams,
 ) -> None:
     name = f"shared-{os.urandom(3).hex()}"
@@ -321,7 +323,7 @@ def test_ports_are_forwarded_for_many_connections_at_once(streams: Streams) -> N
         assert echoed(port, data) == data
 
 
-def test_a_port_that_nobody_listens_on_is_reported_and_others_go_on(streams: Streams) -> None:
+def test_a_closed_port_is_reported_and_other_ports_keep_working(streams: Streams) -> None:
     with streams.start(
         "port-forward", "pod/box", ":7001", ":7000", stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as process:
@@ -335,7 +337,7 @@ def test_a_port_that_nobody_listens_on_is_reported_and_others_go_on(streams: Str
         process.kill()
 
 
-def test_kubectl_proxy_leads_through_pods_with_all_methods(cluster: Cluster) -> None:
+def test_kubectl_proxy_forwards_all_methods_to_pods(cluster: Cluster) -> None:
     server = """
 import http.server, os
 class H(http.server.BaseHTTPRequestHandler):
@@ -406,7 +408,7 @@ def test_debug_adds_a_container_that_sees_the_processes_of_another(streams: Stre
     streams.cluster.kubectl("delete", "pod", name, "--grace-period=1", timeout())
 
 
-def test_services_are_forwarded_to_and_a_killed_forward_lets_go(streams: Streams) -> None:
+def test_a_service_is_port_forwarded_and_a_killed_client_is_cleaned_up(streams: Streams) -> None:
     cluster = streams.cluster
     port = {"port": 70, "targetPort": 7000}
     cluster.apply(

@@ -33,7 +33,7 @@ def peak_mib() -> float:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
-def test_64_mib_come_through_unchanged_and_memory_stays_bounded(cluster: Cluster) -> None:
+def test_64_mib_arrive_unchanged_and_memory_stays_bounded(cluster: Cluster) -> None:
     """API server and kubelet are in this process."""
     size = 64 << 20
     before = peak_mib()
@@ -70,7 +70,7 @@ def test_64_mib_come_through_unchanged_and_memory_stays_bounded(cluster: Cluster
     assert peak_mib() - before < 48
 
 
-def test_a_reader_that_stands_still_stops_nobody_else_and_gets_everything_later(
+def test_a_stalled_reader_blocks_no_others_and_gets_all_data_later(
     cluster: Cluster,
 ) -> None:
     size = 32 << 20
@@ -89,7 +89,7 @@ def test_a_reader_that_stands_still_stops_nobody_else_and_gets_everything_later(
     assert peak_mib() - before < 160  # Little more than the responses that this test holds.
 
 
-def test_an_attached_client_that_stands_still_is_dropped_and_the_container_goes_on(
+def test_a_stalled_attach_client_is_dropped_and_the_container_continues(
     cluster: Cluster,
 ) -> None:
     script = (
@@ -120,7 +120,7 @@ def tasks_of_streams(cluster: Cluster) -> list[str]:
     return list(cluster._call(find()))
 
 
-def test_nothing_is_left_of_streams_whose_api_server_is_killed(cluster: Cluster) -> None:
+def test_streams_are_cleaned_up_when_their_api_server_is_killed(cluster: Cluster) -> None:
     mark = f"77{os.getpid()}.25"
 
     with (
@@ -157,7 +157,7 @@ async def _cut(cluster: Cluster) -> None:
         each._transport.abort()
 
 
-def test_a_new_kubelet_finds_no_commands_of_the_old_one_and_attaches_to_what_runs_on(
+def test_a_new_kubelet_has_no_old_exec_sessions_and_can_attach_to_containers(
     cluster: Cluster,
 ) -> None:
     mark = f"76{os.getpid()}.25"

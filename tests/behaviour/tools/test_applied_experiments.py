@@ -61,7 +61,7 @@ def test_faults_and_the_verdict_are_events(kube: Any) -> None:
         assert text in events
 
 
-def test_one_whose_server_died_is_undecided(kube: Any) -> None:
+def test_an_experiment_whose_server_died_is_undecided(kube: Any) -> None:
     async def dies(*_: Any) -> dict[str, Any]:
         raise MemoryError
 
@@ -81,7 +81,7 @@ def test_a_verdict_that_cannot_be_written_is_logged(kube: Any, monkeypatch, capl
     assert f"failed to write the phase Failed to the status of Experiment {name}" in caplog.text
 
 
-def test_to_delete_one_ends_its_run_and_a_new_one_of_that_name_is_run(kube: Any) -> None:
+def test_deleting_an_experiment_stops_it_and_a_recreated_one_runs(kube: Any) -> None:
     async def is_replaced(*_: Any) -> Any:
         await asyncio.to_thread(kube.kubectl, "delete", "experiment", name)
         await asyncio.to_thread(apply, kube, name)

@@ -74,12 +74,12 @@ def test_each_bug_is_found_by_its_pattern(tmp_path: Path, bug: str, plan: str, t
 
 
 @pytest.mark.more
-def test_the_example_comes_through_everything() -> None:
+def test_the_example_operator_passes_all_disturbances() -> None:
     done = CliRunner().invoke(cli, ["test", "operator", str(FILE), "--limit", "6"])
     assert done.exception is None, done.output
 
 
-def test_an_operator_that_does_not_start_is_told_with_its_words(tmp_path: Path) -> None:
+def test_an_operator_that_fails_to_start_is_reported_with_its_output(tmp_path: Path) -> None:
     (tmp_path / "websites.yaml").write_text(FILE.with_name("websites.yaml").read_text())
     (tmp_path / "test.yaml").write_text(FILE.read_text().replace("kopf", "./no-such-program"))
     done = CliRunner().invoke(cli, ["test", "operator", str(tmp_path / "test.yaml")])

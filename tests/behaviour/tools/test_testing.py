@@ -54,7 +54,7 @@ def test_workloads_run_and_outlive_the_loss_of_components(cluster: Cluster) -> N
     cluster.wait_gone("namespace", namespace, timeout_s=seconds())
 
 
-def test_a_folder_is_applied_file_by_file_and_a_mistake_in_it_is_named(
+def test_a_directory_is_applied_file_by_file_and_errors_are_located(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     for name in ("one", "two"):
@@ -67,12 +67,12 @@ def test_a_folder_is_applied_file_by_file_and_a_mistake_in_it_is_named(
         cluster.apply(tmp_path)
 
 
-def test_what_does_not_come_true_ends_with_what_was_seen_last(cluster: Cluster) -> None:
+def test_a_wait_that_times_out_reports_the_last_state(cluster: Cluster) -> None:
     with pytest.raises(TimeoutError, match=r"namespace default not as expected.*kubernetes\.io"):
         cluster.wait("namespace", "default", lambda _: False, timeout_s=0.5)
 
 
-def test_programs_find_the_authorities_by_which_the_api_server_knows_users(
+def test_programs_can_read_the_client_cas_of_the_api_server(
     cluster: Cluster,
 ) -> None:
     found = cluster.get("configmap", "extension-apiserver-authentication", "kube-system")["data"]
@@ -80,7 +80,7 @@ def test_programs_find_the_authorities_by_which_the_api_server_knows_users(
         assert "BEGIN CERTIFICATE" in found[name]
 
 
-def test_an_unknown_component_is_refused_with_those_that_exist(cluster: Cluster) -> None:
+def test_an_unknown_component_is_rejected_with_the_valid_names(cluster: Cluster) -> None:
     with (
         pytest.raises(ValueError, match="available components: api-server"),
         cluster.without("cloud"),

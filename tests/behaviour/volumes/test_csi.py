@@ -130,7 +130,7 @@ def on(name: str, **more: Any) -> dict[str, Any]:
     return claim(name, storageClassName="folders", **more)
 
 
-def test_a_node_says_which_drivers_it_has_and_where_they_see_it(
+def test_a_node_reports_its_drivers_and_their_topology(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
     (entry,) = cluster.get("csinode", "node-1")["spec"]["drivers"]
@@ -147,7 +147,7 @@ def test_a_node_says_which_drivers_it_has_and_where_they_see_it(
     cluster.reaches("csinode", "node-1", f"{listed}.allocatable.count", "8")
 
 
-def test_a_volume_is_made_attached_staged_and_published_and_all_of_it_is_undone(
+def test_a_volume_is_provisioned_attached_staged_published_and_torn_down(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
     script = "echo kept > /data/x; stat -c %g /data; echo up; exec sleep 1000"
@@ -182,7 +182,7 @@ def test_a_volume_is_made_attached_staged_and_published_and_all_of_it_is_undone(
     assert not mounted(cluster)
 
 
-def test_storage_is_unstaged_when_it_stands_nowhere_on_the_node_any_more(
+def test_a_volume_is_unstaged_after_its_last_use_on_the_node(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
     twice = user("twice", "echo kept > /data/x; exec sleep 1000", volume=of_claim("shared"))
@@ -208,7 +208,7 @@ def test_storage_is_unstaged_when_it_stands_nowhere_on_the_node_any_more(
     cluster.gone(f"pv/{name}")
 
 
-def test_a_driver_that_fails_or_dies_is_tried_again_and_nothing_is_lost(
+def test_a_failing_or_crashed_driver_is_retried_without_data_loss(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
     for call in ("CreateVolume", "ControllerPublishVolume", "NodeStageVolume"):
@@ -229,9 +229,7 @@ def test_a_driver_that_fails_or_dies_is_tried_again_and_nothing_is_lost(
     assert not mounted(cluster)
 
 
-def test_a_pod_fails_on_a_node_that_can_have_no_more_volumes(
-    cluster: VolumeCluster, driver: Driver
-) -> None:
+def test_a_pod_fails_on_a_node_at_its_volume_limit(cluster: VolumeCluster, driver: Driver) -> None:
     driver.fail("ControllerPublishVolume", "RESOURCE_EXHAUSTED")
     cluster.apply(on("many"), user("many", "exec sleep 1000", volume=of_claim("many")))
     cluster.reaches("pod", "many", ".status.reason", "VolumeAttachmentLimitExceeded")
@@ -240,7 +238,7 @@ def test_a_pod_fails_on_a_node_that_can_have_no_more_volumes(
     eventually(lambda: not driver.volumes())
 
 
-def test_a_volume_grows_in_the_driver_then_on_the_node(
+def test_a_volume_is_expanded_by_the_controller_and_then_the_node(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
     cluster.apply(on("grow"), user("grow", "exec sleep 1000", volume=of_claim("grow")))
@@ -256,9 +254,7 @@ def test_a_volume_grows_in_the_driver_then_on_the_node(
     eventually(lambda: not driver.volumes())
 
 
-def test_a_size_that_cannot_be_had_can_be_taken_back(
-    cluster: VolumeCluster, driver: Driver
-) -> None:
+def test_an_infeasible_expansion_can_be_reverted(cluster: VolumeCluster, driver: Driver) -> None:
     def ask(size: str) -> None:
         patch = {"spec": {"resources": {"requests": {"storage": size}}}}
         cluster.kubectl("patch", "pvc", "large", "-p", json.dumps(patch))
@@ -281,7 +277,9 @@ def test_a_size_that_cannot_be_had_can_be_taken_back(
     eventually(lambda: not driver.volumes())
 
 
-def test_a_claim_gets_attributes_and_others_later(cluster: VolumeCluster, driver: Driver) -> None:
+def test_volume_attributes_are_set_and_later_modified(
+    cluster: VolumeCluster, driver: Driver
+) -> None:
     def attributes(name: str, **parameters: str) -> dict[str, Any]:
         head = {"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttributesClass"}
         return {
@@ -323,9 +321,7 @@ def test_a_claim_gets_attributes_and_others_later(cluster: VolumeCluster, driver
     eventually(lambda: not driver.volumes())
 
 
-def test_a_pod_may_bring_a_volume_of_a_driver_with_it(
-    cluster: VolumeCluster, driver: Driver
-) -> None:
+def test_a_pod_can_use_an_inline_csi_volume(cluster: VolumeCluster, driver: Driver) -> None:
     attributes = {"ephemeral": "yes"}
     inline = {"csi": {"driver": csi_driver.NAME, "volumeAttributes": attributes}}
     cluster.apply(user("inline", "echo x > /data/x; cat /data/x", volume=inline))

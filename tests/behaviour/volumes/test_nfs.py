@@ -43,7 +43,7 @@ def source(server: nfs_server.NfsServer) -> dict[str, Any]:
     return {"nfs": {"server": nfs_server.ADDRESS, "path": str(server.folder)}}
 
 
-def test_a_pod_names_a_share_itself_and_leaves_no_mount(
+def test_an_inline_nfs_volume_works_and_leaves_no_mount(
     cluster: VolumeCluster, server: nfs_server.NfsServer
 ) -> None:
     cluster.apply(user("inline", "echo $HOSTNAME > /data/from", volume=source(server)))
@@ -76,7 +76,7 @@ def test_pods_of_two_nodes_share_a_volume(
     assert not mounted()
 
 
-def test_a_class_makes_a_folder_of_the_share_for_each_claim_and_removes_it(
+def test_a_class_creates_and_removes_a_directory_for_each_claim(
     cluster: VolumeCluster, server: nfs_server.NfsServer
 ) -> None:
     made_by = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass"}
@@ -97,7 +97,7 @@ def test_a_class_makes_a_folder_of_the_share_for_each_claim_and_removes_it(
     assert not mounted()
 
 
-def test_a_server_that_is_away_holds_up_its_own_pods_only(
+def test_an_unreachable_server_blocks_only_its_own_pods(
     cluster: VolumeCluster, server: nfs_server.NfsServer
 ) -> None:
     cluster.apply(user("before", "exec sleep 1000", volume=source(server)))

@@ -34,7 +34,7 @@ def mounted(cluster: VolumeCluster) -> list[str]:
     return [point for point, _ in host_mounts.mounts() if point.startswith(cluster.data_dir)]
 
 
-def test_a_stateful_set_keeps_its_data_and_its_claims_give_the_space_back(
+def test_a_stateful_set_keeps_its_data_and_deleted_claims_free_their_space(
     cluster: VolumeCluster,
 ) -> None:
     script = "cat /data/kept 2>/dev/null; echo $HOSTNAME >> /data/kept; exec sleep 1000"
@@ -114,7 +114,7 @@ def test_a_volume_has_the_size_of_its_claim_and_grows_while_it_is_used(
     cluster.kubectl("delete", "pvc", "sized", timeout())
 
 
-def test_a_pod_tells_that_its_claim_gets_no_volume(cluster: VolumeCluster) -> None:
+def test_a_pod_reports_an_unbound_claim(cluster: VolumeCluster) -> None:
     cluster.apply(
         claim("shared", accessModes=["ReadWriteMany"]),
         user("shares", "true", volume=of_claim("shared")),
@@ -143,7 +143,7 @@ def persistent(name: str, source: dict[str, Any], **spec: Any) -> dict[str, Any]
     return {**head, "spec": given}
 
 
-def test_volumes_made_by_hand_are_used_where_they_are_and_kept(
+def test_static_volumes_are_used_on_their_node_and_retained(
     cluster: VolumeCluster, tmp_path: Path
 ) -> None:
     here = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-1"]}
@@ -189,7 +189,7 @@ def test_a_block_volume_is_a_device_that_keeps_its_content(cluster: VolumeCluste
     cluster.gone(f"pv/{name}")
 
 
-def test_an_ephemeral_volume_ends_with_its_pod_and_parts_of_it_can_be_mounted(
+def test_an_ephemeral_volume_supports_sub_paths_and_is_deleted_with_its_pod(
     cluster: VolumeCluster,
 ) -> None:
     spec = claim("x")["spec"]
@@ -212,7 +212,7 @@ def test_an_ephemeral_volume_ends_with_its_pod_and_parts_of_it_can_be_mounted(
     assert not mounted(cluster)
 
 
-def test_only_one_pod_has_a_volume_that_is_for_one(cluster: VolumeCluster) -> None:
+def test_a_read_write_once_pod_volume_is_used_by_one_pod_only(cluster: VolumeCluster) -> None:
     cluster.apply(
         claim("single", accessModes=["ReadWriteOncePod"]),
         user("single-1", "exec sleep 1000", volume=of_claim("single")),
@@ -227,7 +227,7 @@ def test_only_one_pod_has_a_volume_that_is_for_one(cluster: VolumeCluster) -> No
     cluster.kubectl("delete", "pvc", "single", timeout())
 
 
-def test_volumes_stay_while_the_kubelet_restarts_and_go_with_pods_that_went_meanwhile(
+def test_volumes_survive_a_kubelet_restart_and_those_of_deleted_pods_are_removed(
     cluster: VolumeCluster,
 ) -> None:
     script = "echo before > /data/x; until [ -e /data/go ]; do sleep 0.2; done; exec sleep 1000"

@@ -35,7 +35,7 @@ LATER, TIED = Term(3, "address=10.0.0.1"), Term(2, "address=10.0.0.3")
         (Knowledge(100.0, True, OWN), Verdict.EXIT),
     ],
 )
-def test_the_verdict(known: Knowledge, verdict: Verdict) -> None:
+def test_fencing_decision(known: Knowledge, verdict: Verdict) -> None:
     assert decide(OWN, known, 100.0) is verdict
 
 

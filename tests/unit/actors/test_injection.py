@@ -62,7 +62,7 @@ async def heal(seams: Seams) -> None:
     await inject(seams, Injection(HEAL, {}, 0))
 
 
-def test_a_cut_ends_connections_and_new_ones_wait_until_it_is_over(seams: Seams) -> None:
+def test_a_partition_closes_connections_and_delays_new_ones_until_it_heals(seams: Seams) -> None:
     async def play() -> None:
         listener = await seams.network.listen("127.0.0.1", 0, Echo)
         _, first = await seams.network.connect("127.0.0.1", listener.port, Heard)
@@ -103,14 +103,14 @@ def test_a_slow_link_delivers_everything_late_and_in_order(seams: Seams) -> None
     asyncio.run(play())
 
 
-def test_pieces_on_a_narrow_link_wait_for_those_before_them() -> None:
+def test_writes_on_a_bandwidth_limited_link_are_queued_in_order() -> None:
     rule = LinkRule(frozenset(), {}, bytes_per_s=100)
     assert [rule.queue(50, "out", now_s=0) for _ in range(3)] == [0.5, 1.0, 1.5]
     assert rule.queue(50, "in", now_s=0) == 0.5
     assert rule.queue(50, "out", now_s=10) == 0.5
 
 
-def test_what_waits_on_a_narrow_link_arrives_when_the_fault_ends(seams: Seams) -> None:
+def test_data_queued_on_a_limited_link_arrives_when_the_fault_ends(seams: Seams) -> None:
     async def play() -> None:
         listener = await seams.network.listen("127.0.0.1", 0, Echo)
         settings = {"bytes_per_s": 1 / LONG_S, "to": [f"127.0.0.1:{listener.port}"]}
@@ -136,7 +136,7 @@ def test_a_fault_ends_by_itself(seams: Seams) -> None:
     asyncio.run(play())
 
 
-def test_a_clock_that_runs_too_fast_gets_further_and_further_ahead(seams: Seams) -> None:
+def test_a_fast_clock_drifts_further_ahead_over_time(seams: Seams) -> None:
     async def play() -> None:
         await inject(seams, Injection("clock", {"ahead_s": 0, "drift": 0.5}, LONG_S))
         while seams.clock.wall() < time.time() + 0.02:
@@ -150,7 +150,7 @@ def test_a_clock_that_runs_too_fast_gets_further_and_further_ahead(seams: Seams)
 @pytest.mark.parametrize(
     ("settings", "number"), [({"full": True}, errno.ENOSPC), ({"failing": True}, errno.EIO)]
 )
-def test_a_disk_fails_as_disks_do(
+def test_disk_faults_raise_realistic_errors(
     seams: Seams, tmp_path: Path, settings: dict[str, Any], number: int
 ) -> None:
     async def play() -> None:
@@ -203,7 +203,7 @@ def test_a_torn_write_leaves_out_whole_sectors_and_nothing_is_written_after_it(
     assert not any(map(any, missing))
 
 
-def test_a_damaging_disk_has_one_wrong_bit_in_every_write(tmp_path: Path) -> None:
+def test_a_corrupting_disk_flips_one_bit_in_every_write(tmp_path: Path) -> None:
     found = damaged(tmp_path / "log", "flipped_bits")
     wrong = [(one ^ other).bit_count() for one, other in zip(found, WRITTEN, strict=True)]
     assert (sum(wrong[100:400]), sum(wrong[400:])) == (1, 1)
@@ -263,7 +263,7 @@ def test_a_process_without_free_descriptors_opens_nothing_until_the_fault_is_ove
     assert (done.returncode, done.stdout) == (0, "Too many open files\n"), done.stderr
 
 
-def test_an_unknown_fault_is_refused_with_those_that_exist() -> None:
+def test_an_unknown_fault_is_rejected_with_the_valid_names() -> None:
     async def play() -> None:
         actor = LocalActor(ActorSpec("a", "store", ()), system_seams())
         with pytest.raises(ActorError, match="available faults: clock, cpu, descriptors, disk, "):

@@ -34,7 +34,7 @@ def test_only_what_was_synced_survives(tmp_path: pathlib.Path) -> None:
     assert again.open(f"{folder}/lost").read_at(0, 20) == b""
 
 
-def test_names_survive_only_the_sync_of_their_folder(tmp_path: pathlib.Path) -> None:
+def test_file_names_are_durable_only_after_a_directory_sync(tmp_path: pathlib.Path) -> None:
     folder, disk = str(tmp_path), _nothing_early()
     for name in ("renamed", "removed"):
         disk.open(f"{folder}/{name}", create=True).sync()
@@ -63,7 +63,7 @@ def test_unsynced_bytes_may_be_lost_torn_or_kept(tmp_path: pathlib.Path) -> None
     assert outcomes <= {0, 176, 412, 512, 588, 688, 924, 1100}, "sectors are whole or absent"
 
 
-def test_a_sync_that_power_cuts_short_leaves_some_sectors(
+def test_an_interrupted_sync_persists_only_some_sectors(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class PowerCut(BaseException):
@@ -87,7 +87,9 @@ def test_a_sync_that_power_cuts_short_leaves_some_sectors(
     assert {0, 512, 1024, 1536, 2048} == found
 
 
-def test_a_failed_sync_promises_nothing_and_a_full_disk_refuses(tmp_path: pathlib.Path) -> None:
+def test_a_failed_sync_guarantees_nothing_and_a_full_disk_rejects_writes(
+    tmp_path: pathlib.Path,
+) -> None:
     disk = _nothing_early()
     file = disk.open(f"{tmp_path}/f", create=True)
     disk.failing_syncs = 1
@@ -174,7 +176,7 @@ class Pair:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_to_its_process_it_is_a_disk_like_any_other(tmp_path: pathlib.Path, seed: int) -> None:
+def test_a_lossy_disk_behaves_normally_for_its_process(tmp_path: pathlib.Path, seed: int) -> None:
     pair = Pair(tmp_path, seed)
     for _ in range(300):
         pair.step()

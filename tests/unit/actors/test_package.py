@@ -14,7 +14,7 @@ def test_an_extra_is_included_if_it_is_installed():
     assert "mfusepy" in names
 
 
-def test_scripts_and_bytecode_stay_behind():
+def test_scripts_and_bytecode_are_excluded():
     names = dict(package.installed_files(package.distributions("pytest")[0]))
     assert "pytest/__init__.py" in names
     assert not [name for name in names if name.startswith("..") or name.endswith(".pyc")]

@@ -25,7 +25,7 @@ def test_each_cluster_gets_ports_of_its_own_and_keeps_them_while_it_is_stopped(t
     assert ports.reserve(str(tmp_path / "c"), "127.0.0.2", usual) == first  # another machine
 
 
-def test_a_port_where_another_program_listens_is_left_to_it(tmp_path: Path):
+def test_a_port_in_use_by_another_program_is_skipped(tmp_path: Path):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
         (found,) = ports.reserve(str(tmp_path / "a"), "127.0.0.1", {"a:1": taken}).values()

@@ -20,7 +20,7 @@ class Later:
         return Mock()
 
 
-def test_a_change_of_state_is_published_at_once_and_numbers_together_later() -> None:
+def test_state_changes_are_published_at_once_and_counters_are_batched() -> None:
     facts: dict[str, Any] = {"leader": False, "revision": 0}
     later, seen = Later(), list[Any]()
 

@@ -10,7 +10,7 @@ from actors.hosts import ray_head
 from actors.hosts.ray_head import RayHead
 
 
-def test_whoever_clears_the_temporary_folder_finds_the_heads_files_in_use(tmp_path):
+def test_the_files_of_the_head_are_protected_from_temp_cleaners(tmp_path):
     files = tmp_path / "session"
     files.mkdir()
     ray_head.hold_files(str(tmp_path))

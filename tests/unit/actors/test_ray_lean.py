@@ -30,7 +30,7 @@ def test_a_ray_that_names_its_options_differently_is_refused():
         ray_lean.lean_command(["raylet", "--runtime_env_agent_command=python agent.py"])
 
 
-def test_the_stub_tells_its_ports_and_ends_with_its_parent(tmp_path):
+def test_the_stub_reports_its_ports_and_exits_with_its_parent(tmp_path):
     command = [str(ray_lean.STUB), str(tmp_path), "node1", "runtime_env_agent_port=1"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as stub:
         while not (tmp_path / "runtime_env_agent_port_node1").exists():

@@ -20,7 +20,7 @@ def process() -> Iterator[subprocess.Popen[bytes]]:
         made.kill()
 
 
-def test_only_the_very_process_on_its_own_machine_is_killed(
+def test_only_the_exact_process_on_the_local_host_is_killed(
     process: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ray_process, "_own_node", lambda: "here")

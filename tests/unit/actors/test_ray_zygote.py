@@ -18,7 +18,7 @@ def is_served(path: Path) -> bool:
         return connection.connect_ex(str(path)) == 0
 
 
-def test_it_serves_although_one_from_before_a_reboot_has_left_its_socket(tmp_path: Path) -> None:
+def test_the_zygote_starts_despite_a_stale_socket(tmp_path: Path) -> None:
     path = tmp_path / "zygote"
     with socket.socket(socket.AF_UNIX) as old:
         old.bind(str(path))

@@ -25,7 +25,7 @@ def notes(path: Path) -> str:
 
 
 @pytest.mark.parametrize(("pause_s", "runs"), [(0.0, 2), (3600.0, 1)])
-def test_what_is_damaged_is_repaired_once_in_a_while(
+def test_damage_repairs_are_rate_limited(
     tmp_path: Path, monkeypatch: Any, pause_s: float, runs: int
 ) -> None:
     monkeypatch.setattr(repairs, "PAUSE_S", pause_s)
@@ -43,7 +43,7 @@ def test_what_is_damaged_is_repaired_once_in_a_while(
     asyncio.run(play())
 
 
-def test_a_machine_that_is_away_is_replaced_after_a_while_and_not_if_it_comes_back(
+def test_a_lost_host_is_replaced_after_a_delay_unless_it_returns(
     monkeypatch: Any,
 ) -> None:
     begun: list[tuple[str, ...]] = []
@@ -72,7 +72,7 @@ class Clock(SystemClock):
         return self.now_s
 
 
-def test_other_ends_and_other_kinds_are_left_alone() -> None:
+def test_other_exit_causes_and_kinds_are_ignored() -> None:
     known = Repair(["store"], ["CorruptLog"], [])
     assert not known.fits("store", "module:Member: OSError: no space left")
     assert not known.fits("node", DAMAGED)

@@ -36,7 +36,7 @@ def test_unsynced_bytes_may_be_lost_torn_or_kept() -> None:
     assert {0, 600} < outcomes
 
 
-def test_a_rename_is_whole_or_not_at_all() -> None:
+def test_a_rename_is_atomic() -> None:
     names = set()
     for seed in range(30):
         disk = _disk(seed)
@@ -48,7 +48,7 @@ def test_a_rename_is_whole_or_not_at_all() -> None:
     assert names == {("a",), ("b",)}
 
 
-def test_a_failed_sync_promises_nothing_and_a_full_disk_refuses() -> None:
+def test_a_failed_sync_guarantees_nothing_and_a_full_disk_rejects_writes() -> None:
     disk = _disk()
     file = disk.open("/d/f", create=True)
     disk.failing_syncs = 1

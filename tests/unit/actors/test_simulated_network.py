@@ -57,7 +57,7 @@ def _run(scenario: Callable[[_Pair], Any]) -> _Pair:
         loop.close()
 
 
-def test_bytes_of_a_lost_connection_may_come_behind_those_of_the_next() -> None:
+def test_data_of_a_lost_connection_may_arrive_after_that_of_the_next() -> None:
     async def scenario(pair: _Pair) -> None:
         (await pair.connect()).write(b"old")
         pair.fabric.break_senders("c", "s", 1.0)
@@ -69,7 +69,7 @@ def test_bytes_of_a_lost_connection_may_come_behind_those_of_the_next() -> None:
     assert pair.lost == ["lost"]
 
 
-def test_who_writes_to_a_connection_that_the_other_side_gave_up_is_told_so() -> None:
+def test_writing_to_a_connection_that_the_peer_closed_fails() -> None:
     async def scenario(pair: _Pair) -> None:
         transport = await pair.connect()
         pair.fabric.cut.add(("s", "c"))
@@ -82,7 +82,7 @@ def test_who_writes_to_a_connection_that_the_other_side_gave_up_is_told_so() -> 
     assert _run(scenario).lost == ["lost"]
 
 
-def test_what_is_under_way_when_a_cut_heals_arrives() -> None:
+def test_data_in_flight_arrives_when_a_partition_heals() -> None:
     async def scenario(pair: _Pair) -> None:
         transport = await pair.connect()
         pair.fabric.cut.add(("c", "s"))
@@ -97,7 +97,7 @@ def test_what_is_under_way_when_a_cut_heals_arrives() -> None:
     assert _run(scenario).got == [b"late", "lost"]
 
 
-def test_links_may_be_slow_between_some_only() -> None:
+def test_latency_can_apply_to_selected_links() -> None:
     async def scenario(pair: _Pair) -> None:
         transport = await pair.connect()
         pair.fabric.slow["c", "s"] = (0.5, 0.5)

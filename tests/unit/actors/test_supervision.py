@@ -22,7 +22,7 @@ def test_a_crash_loop_backs_off_up_to_the_bound():
     assert state.restarts == 8
 
 
-def test_a_long_healthy_life_is_forgiven_what_came_before():
+def test_a_long_healthy_run_resets_the_back_off():
     state = SupervisionState(POLICY)
     for second in range(5):
         crash(state, float(second))
@@ -39,7 +39,7 @@ def test_a_start_that_fails_counts_as_a_failure():
     assert state.last_error == "port in use"
 
 
-def test_silence_kills_only_after_several_misses_in_a_row():
+def test_an_actor_is_killed_only_after_several_missed_probes():
     state = SupervisionState(POLICY)
     state.starting()
     answers = (False, False, True, False, False)
@@ -47,14 +47,14 @@ def test_silence_kills_only_after_several_misses_in_a_row():
     assert state.probed(False, took_s=5.0)
 
 
-def test_an_actor_that_waits_for_a_processor_is_not_silent():
+def test_an_actor_starved_of_cpu_is_not_considered_hung():
     state = SupervisionState(POLICY)
     state.starting()
     assert not any(state.probed(False, took_s=5.0, starved_s=4.5) for _ in range(20))
     assert state.probed(False, took_s=5.0)
 
 
-def test_an_actor_on_hold_is_not_started_before_its_time():
+def test_an_actor_on_hold_is_not_started_early():
     state = SupervisionState(POLICY)
     state.starting()
     state.started(0.0)

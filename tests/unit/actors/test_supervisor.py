@@ -75,7 +75,7 @@ def supervise(specs: list[ActorSpec], body: Callable[[Supervisor], Awaitable[Non
     asyncio.run(main())
 
 
-def test_an_actor_that_is_removed_stops_for_good():
+def test_a_removed_actor_stops_permanently():
     async def body(supervisor: Supervisor) -> None:
         while not all(entry["ready"] for entry in supervisor.picture().values()):
             await asyncio.sleep(0.01)
@@ -193,14 +193,14 @@ def test_a_start_that_fails_is_tried_again_and_its_error_is_shown():
     assert any("address already in use" in error for error in seen)
 
 
-def test_an_actor_that_answers_no_probe_is_replaced():
+def test_an_actor_that_responds_to_no_probe_is_replaced():
     async def body(supervisor):
         await until(lambda: STORY.count("start a") == 2 and ready(supervisor, "a"))
 
     supervise([spec("a", silent=True)], body)
 
 
-def test_a_component_that_says_it_has_failed_is_started_again():
+def test_a_component_that_reports_failure_is_restarted():
     async def body(supervisor):
         await until(lambda: STORY.count("start a") == 2 and ready(supervisor, "a"))
         assert supervisor.picture()["a"]["restarts"] == 1
@@ -208,7 +208,7 @@ def test_a_component_that_says_it_has_failed_is_started_again():
     supervise([spec("a", fails=True)], body)
 
 
-def test_an_actor_is_started_at_once_with_other_settings_even_while_it_waits():
+def test_new_settings_start_a_waiting_actor_at_once():
     Obedient.refusals = {"a": 10**9}
 
     async def body(supervisor):
@@ -224,7 +224,7 @@ def test_an_actor_is_started_at_once_with_other_settings_even_while_it_waits():
     supervise([spec("a")], body)
 
 
-def test_why_a_component_failed_stays_to_be_seen():
+def test_the_cause_of_a_component_failure_stays_visible():
     seen = []
 
     async def body(supervisor):
@@ -242,7 +242,7 @@ def test_changed_settings_are_kept(tmp_path):
     assert overrides.read(str(tmp_path)) == {"store-0": {"identity": 2}, "store-1": {"other": 3}}
 
 
-def test_killing_what_does_not_exist_names_what_does():
+def test_killing_an_unknown_actor_lists_the_known_ones():
     async def body(supervisor):
         with pytest.raises(NotFound, match="there are: a, b"):
             await supervisor.kill("c")
@@ -250,7 +250,7 @@ def test_killing_what_does_not_exist_names_what_does():
     supervise([spec("a"), spec("b")], body)
 
 
-def test_writers_stop_before_what_they_write_to():
+def test_writers_stop_before_their_dependencies():
     specs = [spec("s", "store"), spec("n", "node"), spec("api", "api-server"), spec("x", "other")]
     assert stop_waves(specs) == [["x"], ["n"], ["api"], ["s"]]
 
@@ -263,7 +263,7 @@ def test_writers_stop_before_what_they_write_to():
     ]  # fmt: skip
 
 
-def test_the_control_socket_answers_and_tells_errors(tmp_path):
+def test_the_control_socket_responds_and_reports_errors(tmp_path):
     async def handler(request):
         if request["verb"] == "kill":
             raise NotFound("no component named 'x'")
@@ -282,7 +282,7 @@ def test_the_control_socket_answers_and_tells_errors(tmp_path):
         control.call(str(tmp_path), {"verb": "picture"})
 
 
-def test_the_endpoints_file_is_replaced_whole(tmp_path):
+def test_the_endpoints_file_is_replaced_atomically(tmp_path):
     assert discovery.read(str(tmp_path)) == {}
     discovery.publish(str(tmp_path), {"store-0": {"pid": 1}})
     discovery.publish(str(tmp_path), {"store-0": {"pid": 2}})

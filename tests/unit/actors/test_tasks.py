@@ -58,7 +58,9 @@ class Loop:
             self.ended += 1
 
 
-def test_a_loop_that_raises_once_goes_on_and_is_told(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_loop_that_raises_once_continues_and_is_reported(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def test() -> None:
         tasks, loop = Tasks(LoopClock()), Loop(times=1)
         tasks.keep("lease", loop.run, about="node-1")
@@ -76,7 +78,7 @@ def test_a_loop_that_raises_once_goes_on_and_is_told(caplog: pytest.LogCaptureFi
     assert record.exc_info
 
 
-def test_a_loop_that_always_raises_is_tried_with_bounded_back_off_and_is_not_ready() -> None:
+def test_a_failing_loop_is_retried_with_bounded_back_off_and_is_not_ready() -> None:
     async def test() -> None:
         tasks, loop = Tasks(LoopClock()), Loop(times=1000)
         tasks.keep("lease", loop.run)
@@ -90,7 +92,7 @@ def test_a_loop_that_always_raises_is_tried_with_bounded_back_off_and_is_not_rea
     run(test)
 
 
-def test_a_slow_loop_that_always_raises_is_not_forgiven_between_its_failures() -> None:
+def test_the_back_off_of_a_slow_failing_loop_is_not_reset() -> None:
     async def slow() -> None:
         await asyncio.sleep(50)
         raise OSError("no space left")
@@ -105,7 +107,7 @@ def test_a_slow_loop_that_always_raises_is_not_forgiven_between_its_failures() -
     run(test)
 
 
-def test_work_that_runs_once_is_told_too_and_its_owner_gets_the_exception() -> None:
+def test_a_failed_one_shot_task_is_reported_and_raises_to_its_owner() -> None:
     async def work() -> None:
         raise ValueError("broken")
 
@@ -120,7 +122,7 @@ def test_work_that_runs_once_is_told_too_and_its_owner_gets_the_exception() -> N
     run(test)
 
 
-def test_stopping_waits_for_all_and_for_what_they_start_meanwhile() -> None:
+def test_stopping_waits_for_all_tasks_including_newly_started_ones() -> None:
     async def test() -> None:
         tasks, story = Tasks(LoopClock()), []
 
@@ -147,7 +149,7 @@ def test_stopping_waits_for_all_and_for_what_they_start_meanwhile() -> None:
     run(test)
 
 
-def test_a_loop_goes_on_when_only_what_it_waited_for_was_cancelled() -> None:
+def test_a_loop_continues_when_only_an_awaited_task_was_cancelled() -> None:
     async def test() -> None:
         tasks, starts = Tasks(LoopClock()), list[int]()
 
@@ -189,7 +191,7 @@ def test_a_task_that_is_cancelled_as_its_wait_completes_still_ends(turns: int) -
     run(test)
 
 
-def test_what_runs_alongside_ends_with_the_body() -> None:
+def test_a_background_task_is_cancelled_when_the_block_exits() -> None:
     async def test() -> None:
         loop = Loop(times=0)
         async with alongside(loop.run()) as [task]:
@@ -227,7 +229,7 @@ class Broken:
         return Health(True, "fine")
 
 
-def test_the_health_of_a_component_tells_of_a_loop_that_keeps_failing() -> None:
+def test_component_health_reports_a_loop_that_keeps_failing() -> None:
     async def test() -> None:
         spec = ActorSpec("node-0", "node", (ComponentSpec(f"{__name__}:Broken", {}),))
         broken, other = (ComponentGroup(spec, system_seams()) for _ in range(2))

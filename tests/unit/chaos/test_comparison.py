@@ -11,7 +11,7 @@ def result(**figures: float | None) -> dict[str, Any]:
     return {"started": "today", "verdict": "Passed", "figures": figures}
 
 
-def test_figures_stand_side_by_side_with_their_ratio() -> None:
+def test_results_are_shown_side_by_side_with_their_ratio() -> None:
     rows = comparison.table(
         result(longestOutageSeconds=2.0, lostWrites=None), result(longestOutageSeconds=5.0, more=1)
     )

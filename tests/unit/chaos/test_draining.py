@@ -13,7 +13,7 @@ def pod(phase: str = "Running", **metadata: Any) -> dict[str, Any]:
     return {"metadata": {"name": "p", **metadata}, "status": {"phase": phase}}
 
 
-def test_pods_of_daemonsets_static_pods_and_those_that_ended_stay() -> None:
+def test_daemon_set_static_and_finished_pods_are_not_evicted() -> None:
     assert has_to_go(pod())
     assert has_to_go(pod(ownerReferences=[{"kind": "ReplicaSet", "controller": True}]))
     assert not has_to_go(pod(ownerReferences=[{"kind": "DaemonSet", "controller": True}]))
@@ -21,7 +21,7 @@ def test_pods_of_daemonsets_static_pods_and_those_that_ended_stay() -> None:
     assert not has_to_go(pod("Succeeded"))
 
 
-def test_a_node_is_opened_again_when_its_time_is_over() -> None:
+def test_a_node_is_uncordoned_when_the_fault_expires() -> None:
     node = {"metadata": {"annotations": {CORDONED_UNTIL: meta.format_time(1000.0)}}}
     assert [is_cordon_over(node, now_s) for now_s in (999.0, 1000.0)] == [False, True]
     assert not is_cordon_over({"metadata": {}}, 1000.0)

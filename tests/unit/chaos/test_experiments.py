@@ -44,7 +44,7 @@ def written(**fault: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("file", CATALOGUE, ids=lambda file: file.name)
-def test_experiments_of_the_catalogue_say_what_they_do(file: Any) -> None:
+def test_catalogue_experiments_have_descriptions(file: Any) -> None:
     found = read(config_files.parse(file.read_bytes(), file.name))
     assert f"{found.name}.yaml" == file.name
     assert found.description
@@ -59,7 +59,7 @@ def test_every_fault_of_the_api_can_be_given_to_a_server() -> None:
     assert effects == {*rules.EFFECTS} - {rules.STOP}
 
 
-def test_what_is_not_given_has_a_default() -> None:
+def test_omitted_fields_have_defaults() -> None:
     found = read(written())
     assert (found.duration_s, found.load.clients, found.recovery_s) == (60, 6, 120)
 
@@ -107,13 +107,13 @@ def test_what_is_not_given_has_a_default() -> None:
         ({"action": "KillContainer"}, "this action needs target.pods"),
     ],
 )
-def test_a_mistake_is_refused_by_its_place(fault: dict[str, Any], told: str) -> None:
+def test_a_mistake_is_rejected_with_its_location(fault: dict[str, Any], told: str) -> None:
     with pytest.raises(ValueError, match="spec") as caught:
         read(written(**fault))
     assert told in str(caught.value)
 
 
-def test_faults_come_again_and_again_until_the_time_is_over() -> None:
+def test_faults_repeat_until_the_duration_is_over() -> None:
     fault = read(written(every="10s")).faults[0]
     assert moments(fault, 30) == [5, 15, 25]
     assert moments(fault, 4) == []
@@ -129,12 +129,12 @@ def test_faults_come_again_and_again_until_the_time_is_over() -> None:
         (Target(kind="fleet"), set()),
     ],
 )
-def test_targets_are_found_by_what_runs_now(target: Target, hit: set[str]) -> None:
+def test_targets_are_resolved_from_the_running_components(target: Target, hit: set[str]) -> None:
     found = targets.fitting(target, PICTURE, {})
     assert set(targets.choose(found, target, seeded_randomness(1))) == hit
 
 
-def test_a_zone_has_its_nodes_and_what_stands_beside_no_others() -> None:
+def test_a_zone_includes_its_nodes_and_components_with_no_other_zone_nearby() -> None:
     machines = {"node-0": "m1", "store-0": "m1", "node-1": "m2", "node-2": "m2", "store-1": "m2"}
     picture = {
         name: {"kind": name.partition("-")[0], "host": machine}
@@ -152,14 +152,14 @@ def test_a_share_of_the_targets_is_rounded_up() -> None:
     assert len(targets.choose(["a", "b", "c"], third, seeded_randomness(1))) == 2
 
 
-def test_a_shape_is_made_of_all_that_fit_unless_it_says_how_many() -> None:
+def test_a_partition_shape_uses_all_matches_unless_a_count_is_given() -> None:
     ring = {"action": "Partition", "shape": "Ring"}
     assert read(written(**ring)).faults[0].target == Target(kind="store", percent=100)
     four = read(written(**ring, target={"kind": "store", "count": 4}))
     assert four.faults[0].target == Target(kind="store", count=4)
 
 
-def test_a_bridge_alone_reaches_both_halves() -> None:
+def test_only_the_bridge_reaches_both_halves() -> None:
     left, right = ["a", "b"], ["d", "e"]
     assert component_actions.partition_cuts("Bridge", "abcde") == {
         "a": right,
@@ -170,7 +170,7 @@ def test_a_bridge_alone_reaches_both_halves() -> None:
 
 
 @pytest.mark.parametrize("count", range(4, 10))
-def test_in_a_ring_each_reaches_a_majority_of_its_own(count: int) -> None:
+def test_in_a_ring_each_member_reaches_a_different_majority(count: int) -> None:
     names = "abcdefghi"[:count]
     cuts = component_actions.partition_cuts("Ring", names)
     reached = {frozenset(names) - {*others} for others in cuts.values()}
@@ -186,7 +186,7 @@ def done(components: mock.AsyncMock, **fault: Any) -> Occurrence:
     return occurrence
 
 
-def test_a_ring_of_three_is_not_made() -> None:
+def test_a_ring_of_three_is_rejected() -> None:
     found = done(mock.AsyncMock(), action="Partition", shape="Ring")
     assert (found.targets, found.problem) == ([], "a Ring needs 4 components, but 3 match")
 
@@ -227,7 +227,7 @@ def experiment() -> Experiment:
     return read(written())
 
 
-def test_an_experiment_passes_if_every_answer_was_right(experiment: Experiment) -> None:
+def test_an_experiment_passes_if_every_response_was_correct(experiment: Experiment) -> None:
     result = judge(experiment, observed())
     assert (result["verdict"], result["reasons"]) == (verdict.PASSED, [])
 
@@ -240,7 +240,7 @@ def test_a_lost_write_fails_the_experiment(experiment: Experiment, writes: list[
     assert told in result["reasons"]
 
 
-def test_a_stale_read_is_told_with_the_write_before_it_in_the_times_of_the_run(
+def test_a_stale_read_is_reported_with_the_preceding_write_and_run_relative_times(
     experiment: Experiment,
 ) -> None:
     update = Call("update", "object-0", 2.0, "value-2", returned_s=2.1, outcome="ok", revision=8)
@@ -266,9 +266,7 @@ def test_a_stale_read_is_told_with_the_write_before_it_in_the_times_of_the_run(
     ],
     ids=str,
 )
-def test_what_is_not_known_is_undecided_and_not_passed(
-    experiment: Experiment, unknown: dict[str, Any]
-) -> None:
+def test_an_unknown_result_is_undecided(experiment: Experiment, unknown: dict[str, Any]) -> None:
     assert judge(experiment, observed(**unknown))["verdict"] == verdict.UNDECIDED
 
 
@@ -294,7 +292,7 @@ def test_an_outage_longer_than_allowed_fails_the_experiment() -> None:
         ({"longestPodStart": "5s"}, "slowest pod start: 7.5 s (limit: 5 s)"),
     ],
 )
-def test_who_waits_longer_than_allowed_fails_the_experiment(
+def test_a_wait_longer_than_allowed_fails_the_experiment(
     objectives: dict[str, str], reason: str
 ) -> None:
     given = copy.deepcopy(written())
@@ -312,12 +310,12 @@ def test_an_objective_without_a_measurement_is_undecided() -> None:
     assert result["reasons"] == ["objective slowest pod start was not measured"]
 
 
-def test_only_what_a_fault_has_ended_may_start_again(experiment: Experiment) -> None:
+def test_only_components_killed_by_a_fault_may_restart(experiment: Experiment) -> None:
     result = judge(experiment, observed(restarted=["store-0", "api-server-0"]))
     assert result["reasons"] == ["api-server-0 restarted, although no fault stopped it"]
 
 
-def test_containers_may_start_again_after_a_power_cut_alone(experiment: Experiment) -> None:
+def test_containers_may_restart_only_after_a_power_cut(experiment: Experiment) -> None:
     lives = PodLives(restarted=["web"])
     [reason] = judge(experiment, observed(lives=lives))["reasons"]
     assert reason.startswith("a container of the load's pod web restarted")
@@ -341,7 +339,7 @@ def test_components_that_run_in_another_process_have_restarted() -> None:
     assert targets.restarted({"store-0": {"pid": 3}, "store-1": {"pid": 2}}, pids) == ["store-0"]
 
 
-def test_texts_of_users_stay_text_in_the_report(experiment: Experiment) -> None:
+def test_user_text_is_escaped_in_the_report(experiment: Experiment) -> None:
     text = "<script>alert('x')</script>"
     facts = dict.fromkeys(("experiment", "description", "cluster", "command", "version"), text)
     result = {**judge(experiment, observed()), **facts, "started": text}

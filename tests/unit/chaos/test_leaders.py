@@ -11,7 +11,7 @@ def picture(**leads: bool) -> dict[str, Any]:
     return {name: {"kind": "scheduler", "facts": {"leader": own}} for name, own in leads.items()}
 
 
-def test_a_change_counts_once_though_the_last_leaders_health_is_told_late() -> None:
+def test_a_leader_change_counts_once_despite_late_health_reports() -> None:
     leaders = ["b"]
     for seen in (
         picture(a=False, b=True),

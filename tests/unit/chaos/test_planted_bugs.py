@@ -9,13 +9,13 @@ import pytest
 from campaigns.planted.bugs import BUGS, EXPERIMENTS
 
 
-def test_each_experiment_of_the_catalogue_has_a_bug_to_find() -> None:
+def test_each_catalogue_experiment_has_a_planted_bug() -> None:
     files = resources.files("cluster.chaos").joinpath("catalogue").iterdir()
     assert {*EXPERIMENTS} == {file.name.removesuffix(".yaml") for file in files}
     assert {*EXPERIMENTS.values()} == {*BUGS}
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_what_a_bug_replaces_is_still_there(bug: str) -> None:
+def test_the_patch_target_of_each_planted_bug_exists(bug: str) -> None:
     with BUGS[bug]():
         pass

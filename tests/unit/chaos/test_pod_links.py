@@ -49,7 +49,7 @@ def between_zones() -> Any:
     return read({**head, "metadata": {"name": "mine"}, "spec": spec})
 
 
-def test_each_kubelet_of_a_zone_cuts_its_own_pods_but_none_with_the_machines_network() -> None:
+def test_each_kubelet_of_a_zone_partitions_its_pods_except_host_network_pods() -> None:
     cluster: Any = Cluster()
     actions = Actions(cluster, cluster, seeded_randomness(1))
     asyncio.run(actions.do(done := Occurrence(between_zones().faults[0])))
@@ -61,5 +61,5 @@ def test_each_kubelet_of_a_zone_cuts_its_own_pods_but_none_with_the_machines_net
     }
 
 
-def test_simulations_refuse_it() -> None:
+def test_simulations_reject_pod_link_faults() -> None:
     assert [*refusals(between_zones())] == ["spec.faults[0]: links of pods are not simulated"]

@@ -20,11 +20,13 @@ def after(seconds: str) -> Recovery:
     [("++++", 0), ("+---++", 3), ("++---+", 4), ("+---++-+", 3), ("+++", None), ("++++-", None)],
     ids=["never broken", "broken", "told late", "a later hiccup", "too early to say", "broken now"],
 )
-def test_it_has_recovered_when_it_is_first_whole(seconds: str, took_s: float | None) -> None:
+def test_recovery_time_ends_when_the_cluster_is_first_healthy(
+    seconds: str, took_s: float | None
+) -> None:
     assert after(seconds).took_s == took_s
 
 
-def test_it_has_to_recover_from_each_new_fault() -> None:
+def test_each_new_fault_restarts_the_recovery_time() -> None:
     recovery = after("++++")
     recovery.faults_end(4.0)
     assert recovery.took_s is None

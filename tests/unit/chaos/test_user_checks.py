@@ -42,7 +42,7 @@ class Prometheus(BaseHTTPRequestHandler):
         (200, "<html>", "is not a Prometheus query result"),
     ],
 )
-def test_a_query_holds_while_it_has_a_result(status: int, body: str, told: str) -> None:
+def test_a_query_check_passes_while_it_has_a_result(status: int, body: str, told: str) -> None:
     handler = type("Handler", (Prometheus,), {"status": status, "body": body})
     with HTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.serve_forever).start()
@@ -63,7 +63,7 @@ def test_a_query_holds_while_it_has_a_result(status: int, body: str, told: str) 
         ("def hole(): pass", "checks.py has no function whole"),
     ],
 )
-def test_a_function_holds_unless_it_raises_or_says_no(
+def test_a_function_check_passes_unless_it_raises_or_returns_false(
     tmp_path: Path, source: str, told: str
 ) -> None:
     (tmp_path / "checks.py").write_text(source)
@@ -73,7 +73,7 @@ def test_a_function_holds_unless_it_raises_or_says_no(
     assert bool(told) == bool(problem)
 
 
-def test_an_answer_that_is_no_http_fails_the_check() -> None:
+def test_a_non_http_response_fails_the_check() -> None:
     handler = type("Handler", (Prometheus,), {"do_GET": lambda self: self.wfile.write(b"hi\n")})
     with HTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.handle_request).start()
@@ -121,7 +121,7 @@ def test_an_outage_lasts_until_the_next_successful_probe() -> None:
     assert (history.longest_outage_s, history.exceeded) == (10.5, True)
 
 
-def test_a_check_that_does_not_hold_is_not_verified() -> None:
+def test_a_failing_check_is_not_verified() -> None:
     monitor = CheckMonitor(Check("never", 1, seconds(), 60, command=["false"]))
     assert not asyncio.run(monitor.verify(0))
     assert [*not_holding([monitor.history])] == ["check never does not hold: exit code 1"]

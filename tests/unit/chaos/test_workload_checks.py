@@ -43,7 +43,7 @@ def test_a_broken_workload_in_another_namespace_is_not_blamed_on_faults_in_pods(
     asyncio.run(scenario())
 
 
-def test_a_node_that_got_more_pods_than_it_can_hold_is_told() -> None:
+def test_an_overcommitted_node_is_reported() -> None:
     async def scenario() -> None:
         store = Store()
         await store.write("nodes/small", "Node", status={"allocatable": {"cpu": "1"}})
@@ -62,7 +62,7 @@ def test_a_node_that_got_more_pods_than_it_can_hold_is_told() -> None:
     asyncio.run(scenario())
 
 
-def test_only_what_the_experiment_left_undone_is_told() -> None:
+def test_only_incomplete_work_caused_by_the_experiment_is_reported() -> None:
     async def scenario() -> None:
         store = Store()
         waiting = {"spec": {"containers": []}, "status": {"phase": "Pending"}}
@@ -81,7 +81,7 @@ def test_only_what_the_experiment_left_undone_is_told() -> None:
     asyncio.run(scenario())
 
 
-def test_nobody_is_blamed_for_pods_that_users_delete() -> None:
+def test_pods_that_users_delete_are_not_violations() -> None:
     async def scenario() -> None:
         store = Store()
         owner = {"kind": "StatefulSet", "name": "db", "uid": "db", "controller": True}

@@ -52,13 +52,13 @@ def run(*arguments: str) -> str:
     return result.output
 
 
-def test_certificates_are_listed_by_their_end(cluster: ClusterSpec) -> None:
+def test_certificates_are_listed_by_expiry(cluster: ClusterSpec) -> None:
     lines = run("list").splitlines()
     assert [line.split()[-1] for line in lines][-1] == "store-client"
     assert "9 days  kube-apiserver " in run("list")
 
 
-def test_what_ends_soon_is_renewed_for_the_same_names(
+def test_expiring_certificates_are_renewed_with_the_same_names(
     cluster: ClusterSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     restarted: list[str] = []
@@ -86,7 +86,7 @@ def test_what_ends_soon_is_renewed_for_the_same_names(
     assert restarted == ["api-server-0"]  # there is nothing left to do
 
 
-def test_what_was_renewed_is_not_written_over_when_its_user_starts(tmp_path: Path) -> None:
+def test_a_renewed_certificate_is_not_overwritten_on_start(tmp_path: Path) -> None:
     kept, other = str(tmp_path / "kept"), str(tmp_path / "other")
     files = [(kept, b"old"), (other, b"old")]
     write_files(files)

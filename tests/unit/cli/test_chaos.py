@@ -20,7 +20,7 @@ def test_stop_says_when_no_experiment_is_running() -> None:
         chaos_commands.stop("default")
 
 
-def test_a_report_needs_a_writable_file_or_a_writable_folder(tmp_path: Path, monkeypatch) -> None:
+def test_a_report_needs_a_writable_file_or_directory(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(os, "access", lambda path, _mode: path != str(tmp_path))
     words = ["chaos", "compare", "one", "other", "--report", str(tmp_path / "page.html")]
     assert "not a writable directory" in CliRunner().invoke(cli, words).output

@@ -55,14 +55,14 @@ def test_a_name_can_be_taken_only_once_until_it_is_free_again():
 
 
 @pytest.mark.parametrize("name", ["", "Big", "a/b", "-a", "a" * 40, "..", "a_b"])
-def test_a_bad_name_is_a_usage_error_and_makes_no_folder(name, home):
+def test_a_bad_name_is_a_usage_error_and_creates_no_directory(name, home):
     with pytest.raises(CommandError) as refused:
         clusters.create(name)
     assert refused.value.code == USAGE
     assert not home.exists()
 
 
-def test_the_last_cluster_takes_the_home_with_it(home):
+def test_removing_the_last_cluster_removes_the_home_directory(home):
     clusters.create("one")
     clusters.create("two")
     clusters.forget("one")
@@ -79,7 +79,7 @@ def test_an_unknown_cluster_names_the_known_ones():
     assert refused.value.hint == "existing clusters: here"
 
 
-def test_merging_keeps_what_others_put_into_the_kubeconfig(tmp_path):
+def test_merging_keeps_other_kubeconfig_entries(tmp_path):
     path = tmp_path / "config"
     other = {"clusters": [{"name": "kind-x", "cluster": {}}], "current-context": "kind-x"}
     path.write_text(yaml.safe_dump(other))
@@ -93,7 +93,7 @@ def test_merging_keeps_what_others_put_into_the_kubeconfig(tmp_path):
     assert [entry["name"] for entry in left["clusters"]] == ["kind-x"]
 
 
-def test_a_kubeconfig_that_was_only_ours_goes_with_the_cluster(tmp_path):
+def test_a_kubeconfig_with_only_our_entries_is_removed_with_the_cluster(tmp_path):
     path = tmp_path / "new" / "config"
     kubeconfig.merge(path, kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR))
     kubeconfig.remove(path, "one")
@@ -147,7 +147,7 @@ def test_a_plan_has_every_actor_with_its_own_address_and_files():
                     assert {tls["ca"], tls["cert"], tls["key"]} <= paths
 
 
-def test_what_ray_says_a_machine_has_is_an_extended_resource_of_its_first_node():
+def test_ray_resources_of_a_host_are_extended_resources_of_its_first_node():
     has = {"CPU": 8.0, "GPU": 4.0, "memory": 1e9, "node:10.0.0.1": 1.0, "half": 0.5, "TPU-v4": 2.0}
     machine = Machine("10.0.0.1", "a", "1", has)
     cluster = compose.ClusterSpec("one", "/var/lib/one", 16, nodes=2)
@@ -202,7 +202,7 @@ def test_certificates_carry_users_groups_and_names():
     )
 
 
-def test_what_is_not_ready_is_named_with_its_reason(tmp_path):
+def test_unready_components_are_named_with_the_reason(tmp_path):
     from actors import discovery
 
     picture = {"store-0": {"ready": True}, "node-0": {"ready": False, "detail": "no lease yet"}}
@@ -211,7 +211,7 @@ def test_what_is_not_ready_is_named_with_its_reason(tmp_path):
     assert lines == ["  node-0: no lease yet", "  node-1: unknown"]
 
 
-def test_commands_about_a_cluster_that_is_not_there_end_with_three():
+def test_commands_on_an_unknown_cluster_exit_with_code_3():
     for verb in (["down"], ["status"], ["kubeconfig"], ["logs", "store-0"], ["kill", "store-0"]):
         done = raykube(*verb)
         assert done.returncode == NO_CLUSTER, verb
@@ -263,9 +263,7 @@ def test_ray_is_imported_with_the_token_of_the_new_head_in_its_environment(monke
     assert seen == [("ray", "token", f"{cluster.folder}/ray-token")]
 
 
-def test_pods_get_no_networks_of_their_own_if_one_machine_cannot_and_that_is_said(
-    monkeypatch, capsys
-):
+def test_pod_networks_are_disabled_with_a_notice_if_one_host_lacks_support(monkeypatch, capsys):
     machines = [Machine(f"10.1.0.{n}", str(n), str(n), {}) for n in range(1, 4)]
     refusals = {"10.1.0.2": "it needs root"}
     monkeypatch.setattr(ray_host, "ask", lambda machine, _check: refusals.get(machine.address))
@@ -285,7 +283,7 @@ def test_pods_get_no_networks_of_their_own_if_one_machine_cannot_and_that_is_sai
         [Machine(f"10.1.0.{n}", host, str(n), {}) for n, host in enumerate(("", "b"), 1)],
     ],
 )
-def test_a_fleet_that_is_added_later_is_the_one_that_could_have_been_there_at_first(machines):
+def test_a_fleet_added_later_equals_one_planned_at_creation(machines):
     wanted = clusters.create("one", fleets=1)
     planned = compose.plan(wanted, machines)
     picture = {

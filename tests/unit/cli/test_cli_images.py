@@ -31,7 +31,7 @@ def run(*arguments: str) -> str:
     return result.output
 
 
-def test_a_folder_is_loaded_listed_and_removed(folder: Path) -> None:
+def test_a_directory_is_loaded_listed_and_removed(folder: Path) -> None:
     assert run("load", str(folder), "--as", "mine:1") == "loaded docker.io/library/mine:1\n"
     assert "docker.io/library/mine:1" in run("list")
     (found,) = json.loads(run("list", "-o", "json"))
@@ -40,12 +40,12 @@ def test_a_folder_is_loaded_listed_and_removed(folder: Path) -> None:
     assert json.loads(run("list", "-o", "json")) == []
 
 
-def test_the_same_image_by_another_name_is_told_by_that_name(folder: Path) -> None:
+def test_the_same_image_under_another_name_is_reported_by_that_name(folder: Path) -> None:
     run("load", str(folder), "--as", "mine:1")
     assert run("load", str(folder), "--as", "mine:2") == "loaded docker.io/library/mine:2\n"
 
 
-def test_errors_tell_the_next_step(folder: Path) -> None:
+def test_errors_suggest_the_next_step(folder: Path) -> None:
     with pytest.raises(CommandError) as nameless:
         run("load", str(folder))
     assert nameless.value.hint == "give it one with --as NAME"

@@ -36,14 +36,14 @@ def options(words: str) -> UpOptions:
     return UpOptions.of(main.up.make_context("up", words.split()))
 
 
-def test_only_a_ray_cluster_has_machines_for_more_nodes() -> None:
+def test_only_a_ray_cluster_can_provide_hosts_for_more_nodes() -> None:
     assert cloud.max_nodes(options("--max-nodes 5 --ray-address auto")) == 5
     for wrong in ("", "--ray-address auto --nodes 6", "--ray-address auto --nodes auto"):
         with pytest.raises(CommandError, match="--max-nodes"):
             cloud.max_nodes(options(f"--max-nodes 5 {wrong}"))
 
 
-def test_nodes_follow_the_machines_of_a_ray_cluster_if_they_are_to() -> None:
+def test_nodes_follow_ray_hosts_when_enabled() -> None:
     assert cloud.nodes(options("--nodes auto --ray-address auto")) == (1, True)
     assert cloud.nodes(options("--nodes auto")) == (1, False)
     assert cloud.nodes(options("--nodes 4 --ray-address auto")) == (4, False)
@@ -52,7 +52,7 @@ def test_nodes_follow_the_machines_of_a_ray_cluster_if_they_are_to() -> None:
 
 
 @pytest.mark.parametrize("nodes", ["auto", "4"])
-def test_every_number_of_nodes_makes_a_specification(nodes: str) -> None:
+def test_every_node_count_gives_a_valid_spec(nodes: str) -> None:
     settings = up._settings(options(f"--nodes {nodes} --ray-address auto --pod-network host"))
     assert settings["each_machine"] == (nodes == "auto")
     ClusterSpec("one", "/var/lib/one", 16, **settings)

@@ -77,7 +77,7 @@ def test_the_file_may_come_from_standard_input(monkeypatch: pytest.MonkeyPatch) 
     assert [(each.name, each.nodes, each.members) for each in started] == [("piped", 1, 1)]
 
 
-def test_a_file_of_kind_is_translated(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_kind_config_is_translated(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     options = read(
         KINDS
         + """
@@ -118,7 +118,7 @@ nodes:
     assert "nodes[0].image is ignored" in capsys.readouterr().err
 
 
-def test_a_single_node_of_kind_runs_pods() -> None:
+def test_a_single_node_kind_config_runs_pods() -> None:
     assert read(KINDS).node_taints == ()
 
 

@@ -17,7 +17,7 @@ from cluster.cli.store import store_relocation
 A, B, C = (Machine(f"10.0.0.{n}", "", str(n), {}) for n in (1, 2, 3))
 
 
-def test_a_machine_with_a_part_of_a_cluster_knows_where_its_folder_is() -> None:
+def test_a_remote_host_knows_where_the_cluster_directory_is() -> None:
     spec = compose.ClusterSpec("one", str(clusters.folder("one")), 16, home=A.pin)
     (node,) = [a for a in compose.plan(spec, [A, B]).actors if a.name == "node-1"]
     written = {path: content for path, content in node.files}
@@ -32,11 +32,11 @@ def test_a_machine_with_a_part_of_a_cluster_knows_where_its_folder_is() -> None:
 
 
 @pytest.mark.parametrize("given", [["--ray-address", "auto"], ["--ray-address=auto"]])
-def test_the_command_there_is_the_same_but_for_the_way_to_it(given: list[str]) -> None:
+def test_the_routing_option_is_removed_from_a_forwarded_command(given: list[str]) -> None:
     assert forwarding.without_option(["logs", *given, "store-0"]) == ["logs", "store-0"]
 
 
-def test_what_the_command_says_comes_back_with_its_exit_code(tmp_path: Path) -> None:
+def test_a_forwarded_command_returns_its_output_and_exit_code(tmp_path: Path) -> None:
     said = list(forwarding.run(str(tmp_path / "one"), ["status"], {}))
     assert said[-1] == (0, b"3")
     assert b"no cluster named one" in b"".join(text for kind, text in said if kind == 2)
@@ -47,7 +47,7 @@ def test_a_log_is_read_from_its_end(tmp_path: Path) -> None:
     assert list(logs.lines(str(tmp_path / "log"), False, 2)) == ["b\nc\n"]
 
 
-def test_a_member_moves_to_the_machine_with_the_fewest() -> None:
+def test_a_member_moves_to_the_host_with_the_fewest_members() -> None:
     assert store_relocation.choose([A, B], [A, B, C]) == C
     assert store_relocation.choose([A, B], [B, A]) == A
 
@@ -58,7 +58,7 @@ def test_a_member_that_moved_is_planned_on_its_new_machine_and_the_others_stay()
     assert addresses == [A.address, C.address, A.address]
 
 
-def test_status_names_a_lost_machine_with_what_to_do() -> None:
+def test_status_reports_a_lost_host_with_a_remedy() -> None:
     entry = {"host": B.pin, "phase": "away"}
     kinds = {"store-1": "store", "node-1": "node", "api-server-1": "api-server"}
     picture = {name: {**entry, "kind": kind} for name, kind in kinds.items()}
@@ -69,7 +69,7 @@ def test_status_names_a_lost_machine_with_what_to_do() -> None:
     assert not list(status_warnings.away({"store-0": picture["store-0"]}))
 
 
-def test_a_cluster_takes_a_network_that_no_other_one_has_on_any_of_its_machines() -> None:
+def test_a_cluster_gets_a_network_that_is_free_on_all_its_hosts() -> None:
     assert shared_hosts.free_network(16, {18}) == 16
     assert shared_hosts.free_network(16, {16, 18}) == 20
     with pytest.raises(CommandError, match="no free address range"):

@@ -41,7 +41,7 @@ def cluster() -> compose.ClusterSpec:
     return made
 
 
-def test_a_cluster_on_a_machine_that_is_away_keeps_its_folder_until_that_is_back(
+def test_a_cluster_with_an_unreachable_host_keeps_its_directory(
     cluster: compose.ClusterSpec, cleaned: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(CommandError, match="b cannot be reached: pods and keys") as refused:
@@ -54,7 +54,7 @@ def test_a_cluster_on_a_machine_that_is_away_keeps_its_folder_until_that_is_back
     assert clusters.names() == []
 
 
-def test_by_force_a_cluster_goes_without_the_machine_that_is_away(
+def test_force_removes_a_cluster_despite_an_unreachable_host(
     cluster: compose.ClusterSpec, cleaned: list[str]
 ) -> None:
     down.remove(cluster, force=True)

@@ -23,7 +23,7 @@ def ports(machines: list[Machine], spec: compose.ClusterSpec = SPEC) -> set[int]
     return {int(address or port) for address, port in found}
 
 
-def test_on_a_ray_cluster_of_others_no_component_listens_where_workers_do() -> None:
+def test_on_an_existing_ray_cluster_components_avoid_worker_ports() -> None:
     for machines in (OF_OTHERS, OF_OTHERS[:1], [Machine("127.0.0.1", "", "", {})]):
         found = ports(machines)
         assert {2379, 6443, 21250, 21257, 21259, 23379} <= found
@@ -44,7 +44,7 @@ def test_components_listen_at_the_ports_that_were_chosen_for_them() -> None:
     assert not compose.usual_ports(compose.layout(SPEC, OWN))  # each has an address of its own
 
 
-def test_an_api_port_that_a_person_chose_is_kept() -> None:
+def test_a_user_chosen_api_port_is_kept() -> None:
     spec = compose.ClusterSpec("one", "/var/lib/one", 16, api_port=16443)
     urls = compose.plan(spec, OF_OTHERS).layout.api_urls
     assert urls == ["https://10.0.0.1:16443"]

@@ -27,7 +27,7 @@ OLD = ClusterSpec("one", "/var/lib/one", 16, pod_networks=True)
         ("iptables", "process", True, "install nftables", "iptables"),
     ],
 )
-def test_the_kernel_is_chosen_where_it_can_be(
+def test_a_kernel_mode_is_chosen_when_available(
     monkeypatch: pytest.MonkeyPatch,
     option: str,
     runtime: str,
@@ -40,7 +40,7 @@ def test_the_kernel_is_chosen_where_it_can_be(
     assert proxy_modes.wanted(option, runtime, pod_networks=pod_networks) == mode
 
 
-def test_a_mode_that_cannot_be_is_refused_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unavailable_mode_is_rejected_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     for mode in ("nftables", "iptables"):
         with pytest.raises(CommandError, match=f"install {mode}"):
@@ -49,7 +49,7 @@ def test_a_mode_that_cannot_be_is_refused_with_the_reason(monkeypatch: pytest.Mo
             proxy_modes.checked(replace(OLD, proxy_mode=mode, pod_networks=False))
 
 
-def test_a_kernel_without_ipvs_is_refused_with_what_to_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_kernel_without_ipvs_is_rejected_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     def missing() -> None:
         raise OSError("no such family")
 
@@ -60,14 +60,14 @@ def test_a_kernel_without_ipvs_is_refused_with_what_to_do(monkeypatch: pytest.Mo
         proxy_modes.wanted("ipvs", "process", pod_networks=True)
 
 
-def test_the_virtual_servers_of_a_machine_go_with_its_first_node() -> None:
+def test_virtual_servers_belong_to_the_first_node_of_a_host() -> None:
     cluster = replace(OLD, proxy_mode="ipvs")
     for is_first, balanced in ((True, "10.16.0.0/16"), (False, "")):
         told = cluster.kubelet_network(tables=["some"], is_first=is_first)["network"]
         assert NodeNetwork(cluster.pod_range(0), **told).balanced == balanced
 
 
-def test_a_cluster_from_before_there_was_a_choice_stays_with_userspace() -> None:
+def test_a_cluster_from_an_older_release_keeps_userspace_mode() -> None:
     assert OLD.proxy_mode == "userspace"
     assert OLD.tables(0) == {}
     assert replace(OLD, proxy_mode="nftables").tables(1) == {

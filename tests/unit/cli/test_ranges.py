@@ -42,19 +42,17 @@ def test_ranges_of_both_families_are_taken_as_they_are() -> None:
         ("10.1.0.1/16", "10.2.0.0/16", "has host bits set"),
     ],
 )
-def test_ranges_that_a_cluster_cannot_have_are_refused_with_the_cause(
-    pods: str, services: str, reason: str
-) -> None:
+def test_invalid_ranges_are_rejected_with_the_cause(pods: str, services: str, reason: str) -> None:
     with pytest.raises(CommandError, match=reason):
         wanted(pods, services, 4)
 
 
-def test_pods_on_addresses_of_the_machine_have_no_ranges() -> None:
+def test_ranges_are_rejected_without_pod_networks() -> None:
     with pytest.raises(CommandError, match="pods have no network namespaces"):
         wanted("10.1.0.0/16", "10.2.0.0/16", pod_networks=False)
 
 
-def test_ranges_that_the_machine_reaches_elsewhere_are_refused(
+def test_ranges_that_conflict_with_host_routes_are_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = ClusterSpec("a", "/a", 16, cluster_cidr=PODS, service_cluster_ip_range=SERVICES)
@@ -85,7 +83,7 @@ def test_a_dual_stack_cluster_gives_each_part_the_ranges_of_both_families() -> N
     assert configs["DnsServer"]["address"] == "10.96.0.10:53,[fd00:10:96::a]:53"
 
 
-def test_a_cluster_from_before_there_was_a_choice_has_the_ranges_that_it_had() -> None:
+def test_a_cluster_from_an_older_release_keeps_its_ranges() -> None:
     saved = ClusterSpec("a", "/a", 16, pod_networks=True).to_dict()
     for field in ("cluster_cidr", "service_cluster_ip_range"):
         del saved[field]

@@ -35,7 +35,7 @@ def lost(folder: Path, away: set[str]) -> LostComponents:
         ({"api-server-0"}, [], ["api-server-0", "scheduler-0", "node-0", "node-1"]),
     ],
 )
-def test_what_a_lost_machine_had_starts_elsewhere_but_for_its_node(
+def test_components_of_a_lost_host_move_except_its_node(
     tmp_path: Path, away: set[str], members: list[str], started_anew: list[str]
 ) -> None:
     found = lost(tmp_path, away)

@@ -26,7 +26,7 @@ def saved(cluster: compose.ClusterSpec, **more: object) -> None:
     path.write_text(json.dumps(json.loads(path.read_text()) | more))
 
 
-def test_a_folder_of_a_newer_format_is_refused_with_the_version_that_reads_it() -> None:
+def test_a_newer_directory_format_is_rejected_with_the_required_version() -> None:
     cluster = clusters.create("one")
     saved(cluster, format=99, written_by="7.8.9")
     with pytest.raises(CommandError, match=r"written by raykube 7\.8\.9") as refused:
@@ -41,7 +41,7 @@ def test_a_setting_that_this_version_does_not_know_is_not_dropped() -> None:
         clusters.load("one")
 
 
-def test_a_cluster_is_found_where_its_folder_is_now(home: Path) -> None:
+def test_a_moved_cluster_directory_is_relocated(home: Path) -> None:
     clusters.create("one")
     (home / "one").rename(home / "moved")
     cluster = clusters.load("moved")
@@ -72,7 +72,7 @@ def test_a_missing_key_is_named_before_anything_is_started() -> None:
         key_files.read(cluster, [])
 
 
-def test_components_return_to_the_machines_of_their_disks_whatever_ids_ray_gives_them() -> None:
+def test_components_return_to_the_hosts_of_their_disks_despite_new_ray_ids() -> None:
     cluster = clusters.create("one")
     plan = compose.plan(cluster, [ONE, TWO])
     host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)
@@ -82,7 +82,7 @@ def test_components_return_to_the_machines_of_their_disks_whatever_ids_ray_gives
     assert [each.here for each in known] == [True, False]
 
 
-def test_a_cluster_starts_without_a_machine_unless_most_of_its_store_is_there() -> None:
+def test_a_cluster_starts_without_a_host_unless_it_has_the_store_majority() -> None:
     cluster = clusters.create("one", api_servers=2)
     plan = compose.plan(cluster, [ONE, TWO])
     host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)
@@ -103,7 +103,7 @@ def test_a_cluster_starts_without_a_machine_unless_most_of_its_store_is_there() 
 
 
 @pytest.mark.parametrize("wanted", [{"members": 5}, {"nodes": 1}, {"runtime": "docker"}])
-def test_a_start_changes_nothing_that_would_cost_the_cluster_something(
+def test_start_rejects_fixed_setting_changes_and_fewer_nodes(
     wanted: dict[str, object],
 ) -> None:
     cluster = clusters.create("one", members=3, nodes=3)
@@ -113,7 +113,7 @@ def test_a_start_changes_nothing_that_would_cost_the_cluster_something(
     assert start.changed(cluster, {"nodes": 4}).nodes == 4
 
 
-def test_status_of_a_dead_cluster_says_so_whatever_was_published_last(
+def test_status_reports_a_dead_cluster_despite_stale_published_state(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     cluster = clusters.create("one")

@@ -108,7 +108,7 @@ def test_a_healthy_member_is_left_alone(tmp_path: pathlib.Path) -> None:
     changes.run(tmp_path, 3, scenario)
 
 
-def test_what_would_cost_the_majority_is_refused(tmp_path: pathlib.Path) -> None:
+def test_a_replacement_that_would_lose_quorum_is_rejected(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
         await changes.until_named(client, *store.names)
         [lost] = [name for name in store.names if name != store.leader()]

@@ -57,7 +57,7 @@ def test_one_leads_and_the_other_takes_over_as_soon_as_it_stops(with_api):
     with_api(test)
 
 
-def test_a_leader_whose_last_renewal_was_not_answered_still_releases_the_lease(with_api):
+def test_a_leader_releases_its_lease_after_an_unacknowledged_renewal(with_api):
     async def test(api, http, client):
         leader = Candidate(client, "one", lease_s=60, renew_s=40, retry_s=10)
         async with within():
@@ -84,7 +84,7 @@ def test_a_leader_renews_its_lease_by_one_request(with_api):
     with_api(test)
 
 
-def test_a_dead_leaders_lease_is_taken_only_after_it_stood_still_for_its_whole_length(with_api):
+def test_a_lease_is_taken_over_only_after_its_full_duration_without_renewal(with_api):
     async def test(api, http, client):
         api.put(
             LEASE,
@@ -128,7 +128,7 @@ def test_a_leader_that_cannot_renew_stops_leading_before_its_lease_ends(with_api
     with_api(test)
 
 
-def test_a_leader_on_a_machine_that_is_too_busy_takes_a_longer_lease(with_api):
+def test_a_leader_on_an_overloaded_host_takes_a_longer_lease(with_api):
     async def test(api, http, client):
         candidate = Candidate(client, "one")
         async with within():
@@ -209,7 +209,7 @@ def test_a_leader_whose_lease_is_deleted_ends_its_term_and_leads_in_a_new_one(wi
     with_api(test)
 
 
-def test_what_was_done_at_the_end_of_the_work_may_still_be_written(with_api):
+def test_the_final_writes_of_a_leader_are_still_allowed(with_api):
     async def test(api, http, client):
         over = []
 

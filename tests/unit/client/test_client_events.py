@@ -57,7 +57,7 @@ def test_a_full_queue_drops_events_instead_of_blocking(with_api):
     with_api(test)
 
 
-def test_an_event_that_expired_is_written_anew(with_api):
+def test_an_expired_event_is_recreated(with_api):
     async def test(api, http, client):
         recorder = EventRecorder(client, client.seams, "tester")
         recorder.start()
@@ -86,7 +86,7 @@ def test_more_than_ten_similar_messages_become_one_event():
     assert series[13].occurrence.message == "(combined from similar events): m13"
 
 
-def test_an_object_with_too_many_events_is_held_back_and_recovers_slowly():
+def test_events_of_a_noisy_object_are_rate_limited():
     correlator = Correlator()
     results = [correlator.observe(occurrence("same"), 0.0) for _ in range(30)]
     assert [r is None for r in results] == [False] * 25 + [True] * 5

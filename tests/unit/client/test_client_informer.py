@@ -32,7 +32,7 @@ class Seen:
                 await self._event.wait()
 
 
-def test_an_informer_lists_and_then_follows(with_api):
+def test_an_informer_lists_and_then_watches(with_api):
     async def test(api, http, client):
         api.put(f"{PODS}/a", pod("a", app="x"))
         by_app = {"app": lambda o: [o["metadata"]["labels"].get("app", "")]}
@@ -100,7 +100,7 @@ def test_an_expired_version_leads_to_a_new_list_that_shows_what_was_missed(with_
     with_api(test)
 
 
-def test_a_later_subscriber_is_told_of_what_is_known(with_api):
+def test_a_late_subscriber_receives_the_cached_objects(with_api):
     async def test(api, http, client):
         api.put(f"{PODS}/a", pod("a"))
         informer = Informer(client, "pods", "ns")
@@ -112,7 +112,7 @@ def test_a_later_subscriber_is_told_of_what_is_known(with_api):
     with_api(test)
 
 
-def test_an_object_that_nobody_can_read_is_lost_alone(with_api):
+def test_a_failing_indexer_or_handler_affects_only_its_object(with_api):
     async def test(api, http, client):
         for name in ("a", "b", "c"):
             api.put(f"{PODS}/{name}", pod(name) | ({} if name == "b" else {"spec": {"node": "n"}}))
@@ -131,7 +131,7 @@ def test_an_object_that_nobody_can_read_is_lost_alone(with_api):
     with_api(test)
 
 
-def test_an_object_made_again_under_its_name_is_a_deletion_and_an_addition(with_api):
+def test_a_recreated_object_is_a_deletion_and_an_addition(with_api):
     async def test(api, http, client):
         informer = Informer(client, "pods", "ns")
         await informer._replace([_versioned("a", "1", "u1")])

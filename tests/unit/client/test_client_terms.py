@@ -46,7 +46,7 @@ def test_a_write_names_its_term_and_a_read_does_not(with_server, http_answer):
     assert seen[0] == ("GET", None)
 
 
-def test_nothing_is_written_when_somebody_else_may_lead_but_reading_goes_on(with_api):
+def test_writes_stop_when_leadership_is_uncertain_and_reads_continue(with_api):
     async def test(api, http, client):
         clock = Clock()
         term = Term(clock, FENCE, 10.0)

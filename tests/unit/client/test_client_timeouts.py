@@ -43,7 +43,7 @@ class Timer:
         self.done = True
 
 
-def test_a_body_that_is_touched_goes_on_and_a_silent_one_is_ended_in_time():
+def test_an_active_body_continues_and_an_idle_one_times_out():
     async def test():
         clock = CountedClock()
         ended = []

@@ -19,7 +19,7 @@ def free_port() -> int:
         return sock.getsockname()[1]
 
 
-def test_requests_one_after_the_other_share_one_connection(with_server, http_answer):
+def test_sequential_requests_share_one_connection(with_server, http_answer):
     async def handler(method, path, query, headers, body, writer):
         http_answer(writer, 200, {"path": path})
 
@@ -32,7 +32,7 @@ def test_requests_one_after_the_other_share_one_connection(with_server, http_ans
     with_server(handler, test)
 
 
-def test_a_watch_goes_on_with_the_connection_of_the_list_before_it(with_server, http_answer):
+def test_a_watch_reuses_the_connection_of_its_list(with_server, http_answer):
     async def handler(method, path, query, headers, body, writer):
         http_answer(writer, 200, {"items": []})
 
@@ -74,7 +74,7 @@ class CountingNetwork(SystemNetwork):
             self.opening -= 1
 
 
-def test_connections_are_opened_in_turn(http_server, http_answer):
+def test_connections_are_opened_one_at_a_time(http_server, http_answer):
     async def handler(method, path, query, headers, body, writer):
         http_answer(writer, 200, {})
 
@@ -90,7 +90,7 @@ def test_connections_are_opened_in_turn(http_server, http_answer):
     asyncio.run(run())
 
 
-def test_who_waits_for_a_turn_learns_that_the_server_cannot_be_reached():
+def test_queued_requests_fail_when_the_server_is_unreachable():
     async def run():
         network = CountingNetwork()
         seams = dataclasses.replace(system_seams(), network=network)
@@ -115,7 +115,7 @@ def test_a_refused_connection_is_unreachable():
     asyncio.run(run())
 
 
-def test_a_write_that_gets_no_answer_has_an_unknown_outcome_and_is_not_repeated(with_server):
+def test_a_write_without_a_response_has_an_unknown_outcome_and_is_not_retried(with_server):
     async def handler(method, path, query, headers, body, writer):
         return "close"
 
@@ -139,7 +139,7 @@ def test_a_silent_server_times_out_with_an_unknown_outcome(with_server):
     with_server(handler, test)
 
 
-def test_another_server_answers_when_one_is_gone(http_server, http_answer):
+def test_requests_fail_over_to_another_server(http_server, http_answer):
     async def handler(method, path, query, headers, body, writer):
         http_answer(writer, 201, {"made": True})
 
@@ -187,7 +187,7 @@ def test_a_refusal_is_an_api_error_with_its_status(with_server, http_answer):
     with_server(handler, test)
 
 
-def test_requests_are_counted_by_their_answers(with_server, http_answer):
+def test_requests_are_counted_by_response_code(with_server, http_answer):
     async def handler(method, path, query, headers, body, writer):
         if method == "GET":
             http_answer(writer, 200, {})
@@ -267,7 +267,7 @@ users: [{name: u, user: {client-certificate-data: LS0tLS1CRUdJTg==, client-key: 
         ClientConfig.from_kubeconfig(str(path), "nowhere")
 
 
-def test_a_server_that_is_starting_is_passed_over(http_server, http_answer):
+def test_a_starting_server_is_skipped(http_server, http_answer):
     async def starting(method, path, query, headers, body, writer):
         http_answer(writer, 503, {}, "Retry-After: 1\r\n")
 
@@ -286,7 +286,7 @@ def test_a_server_that_is_starting_is_passed_over(http_server, http_answer):
     asyncio.run(run())
 
 
-def test_what_came_too_late_on_a_connection_is_sent_again_whatever_it_is(with_server, http_answer):
+def test_a_write_that_gets_408_is_resent_on_a_new_connection(with_server, http_answer):
     async def handler(method, path, query, headers, body, writer):
         seen.append(method)
         if len(seen) == 1:

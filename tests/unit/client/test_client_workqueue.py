@@ -50,7 +50,7 @@ def test_a_key_that_waits_is_not_queued_twice():
     assert len(queue) == 2
 
 
-def test_a_key_added_while_worked_on_comes_again_after_done():
+def test_a_key_added_during_processing_is_requeued_after_done():
     async def run():
         queue = WorkQueue(ManualClock())
         queue.add("a")
@@ -84,7 +84,7 @@ async def take(queue):
     return key
 
 
-def test_the_earliest_of_several_delays_counts():
+def test_the_shortest_of_several_delays_applies():
     clock = ManualClock()
     queue = WorkQueue(clock)
     queue.add_after("a", 10)
@@ -96,7 +96,7 @@ def test_the_earliest_of_several_delays_counts():
     assert len(queue) == 1
 
 
-def test_a_full_queue_refuses_and_says_so():
+def test_a_full_queue_reports_the_rejection():
     queue = WorkQueue(ManualClock(), limit=2)
     for key in ("a", "b", "c"):
         queue.add(key)
@@ -130,7 +130,7 @@ def test_a_cancelled_worker_does_not_swallow_a_wake_up():
     asyncio.run(run())
 
 
-def test_workers_end_when_cancelled_though_the_last_work_fails_on_its_way_out():
+def test_cancelled_workers_stop_even_if_their_cleanup_fails():
     async def run():
         begun, queue = asyncio.Event(), WorkQueue(ManualClock())
 

@@ -25,7 +25,7 @@ def test_nodes_on_several_machines_make_an_overlay_unless_the_cloud_has_routes(
     assert ("Overlay" in kinds) != routes
 
 
-def test_a_setting_of_routes_that_is_no_truth_value_is_refused() -> None:
+def test_a_non_boolean_routes_setting_is_rejected() -> None:
     aws.check({"routes": True})
     with pytest.raises(ValueError, match="routes: expected true or false"):
         aws.check({"routes": "no"})

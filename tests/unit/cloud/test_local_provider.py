@@ -20,7 +20,7 @@ from cluster.machinery.address_pools import Pool
         ({"loadBalancerIP": "2001:db8::1"}, "2001:db8::1 is none of IPv4"),
     ],
 )
-def test_a_service_is_told_why_it_has_no_load_balancer(spec: dict[str, Any], said: str) -> None:
+def test_a_service_reports_why_it_has_no_load_balancer(spec: dict[str, Any], said: str) -> None:
     addresses = Addresses(cast(Client, None), Pool("192.0.2.8/29"))
     service: dict[str, Any] = {"metadata": {"uid": "u"}, "spec": spec}
     with pytest.raises(CloudError, match=said):

@@ -17,14 +17,14 @@ def node(*addresses: dict[str, str], **annotations: str) -> dict[str, Any]:
     return {"metadata": {"annotations": annotations}, "status": {"addresses": [*addresses]}}
 
 
-def test_a_cloud_leaves_a_node_the_ipv6_address_that_it_knows_nothing_of() -> None:
+def test_a_node_keeps_an_ipv6_address_unknown_to_the_cloud() -> None:
     assert instances.addresses(node(IPV4, IPV6, NAME), [IPV4, OUTER]) == [IPV4, OUTER, IPV6, NAME]
     own = node(IPV4, IPV6, NAME, **{instances.PROVIDED_IP: IPV4["address"]})
     assert instances.addresses(own, [OUTER, IPV4]) == [IPV4, IPV6, OUTER, NAME]
     assert instances.addresses(node(IPV4, NAME), [IPV4, OUTER]) == [IPV4, OUTER, NAME]
 
 
-def test_a_kubelet_with_two_addresses_leaves_a_node_those_of_its_cloud() -> None:
+def test_a_dual_stack_kubelet_keeps_the_addresses_from_the_cloud() -> None:
     *told, directive = node_object.all_addresses([IPV4, IPV6, NAME], node(IPV4, OUTER, NAME))
     assert told == [IPV4, IPV6, NAME, OUTER]
     assert directive == {"$patch": "replace"}

@@ -32,7 +32,7 @@ def node(name: str, provider_id: str = "", ip: str = "") -> dict[str, Any]:
     return {"metadata": metadata, "spec": {"providerID": provider_id}}
 
 
-def test_a_node_is_told_what_ray_knows_of_its_machine() -> None:
+def test_a_node_gets_the_metadata_of_its_ray_host() -> None:
     found = run(RayInstances(lambda: [A, B], {"n1": A}).metadata(node("n1", ip="10.0.0.1")))
     assert found is not None
     assert found.provider_id == "ray://id1"
@@ -44,30 +44,30 @@ def test_a_node_is_told_what_ray_knows_of_its_machine() -> None:
     ]
 
 
-def test_a_machine_is_known_again_after_a_restart_of_ray() -> None:
+def test_a_host_is_recognized_after_a_ray_restart() -> None:
     returned = Machine("192.0.2.1", "a", "id9", {})
     instances = RayInstances(lambda: [returned], {"n1": A})
     assert run(instances.of(node("n1", "ray://id1"))) == returned
 
 
-def test_a_machine_with_a_label_comes_back_and_another_one_is_gone() -> None:
+def test_a_lost_labelled_host_is_expected_back_and_others_are_gone() -> None:
     instances = RayInstances(list, {"n1": A, "n2": B})
     assert run(instances.exists(node("n1", "ray://id1")))
     assert run(instances.is_shut_down(node("n1", "ray://id1")))
     assert not run(instances.exists(node("n2", "ray://id2")))
 
 
-def test_where_each_machine_is_a_node_one_that_ray_has_lost_is_gone_whatever_its_labels() -> None:
+def test_with_one_node_per_host_a_lost_host_is_gone_regardless_of_labels() -> None:
     instances = RayInstances(list, {"n1": A}, come_back=False)
     assert not run(instances.exists(node("n1", "ray://id1")))
 
 
-def test_a_machine_gets_a_node_if_it_has_none_also_when_it_returns_with_another_id() -> None:
+def test_a_host_without_a_node_gets_one_even_with_a_new_id() -> None:
     again = Machine(A.address, "", "id9", {})
     assert joining.without_node([again, B], [A.pin]) == [B]
 
 
-def test_a_node_keeps_its_name_for_a_day_while_its_machine_is_away() -> None:
+def test_a_node_keeps_its_name_for_a_day_while_its_host_is_down() -> None:
     entry = {"phase": "away", "kind": "node"}
     picture = {"node-1": entry, "store-1": entry | {"kind": "store"}, "node-2": entry}
     known = joining.Away()
@@ -78,7 +78,7 @@ def test_a_node_keeps_its_name_for_a_day_while_its_machine_is_away() -> None:
     assert known.lost(joining.away(picture), joining.RETURN_S + 1) == ["node-1"]
 
 
-def test_nodes_that_no_machine_of_ray_has_are_left_alone() -> None:
+def test_nodes_without_a_ray_host_are_ignored() -> None:
     instances = RayInstances(list, {})
     assert run(instances.exists(node("sim-1")))
     assert not run(instances.is_shut_down(node("sim-1")))
@@ -93,14 +93,14 @@ def service(uid: str, port: int, address: str = "") -> dict[str, Any]:
     }
 
 
-def test_services_answer_at_the_addresses_of_all_machines_with_nodes() -> None:
+def test_services_are_exposed_on_all_hosts_with_nodes() -> None:
     hosts = Hosts(RayInstances(lambda: [A, B], {"n1": A, "n2": B, "n3": B}), list)
     nodes = [node("n1"), node("n2"), node("n3")]
     ingress = run(hosts.ensure(service("a", 80), nodes))
     assert [entry["ip"] for entry in ingress] == ["192.0.2.1", "192.0.2.2"]
 
 
-def test_a_port_of_the_machines_is_one_services_at_a_time() -> None:
+def test_a_host_port_belongs_to_one_service_at_a_time() -> None:
     old, new, other = service("old", 80, "192.0.2.1"), service("new", 80), service("other", 443)
     listed = [old, new, other]
     hosts = Hosts(RayInstances(lambda: [A], {"n1": A}), lambda: listed)

@@ -23,12 +23,12 @@ def pod(*, owner: str = "ReplicaSet", reason: str = "", **requests: str) -> dict
     }
 
 
-def test_pods_without_room_wait_for_a_node() -> None:
+def test_pods_that_lack_capacity_wait_for_a_node() -> None:
     stuck, gated = pod(reason="Unschedulable"), pod(reason="SchedulingGated")
     assert scaling.waiting([stuck, gated, pod()]) == [stuck]
 
 
-def test_requests_are_told_by_rays_names() -> None:
+def test_requests_are_translated_to_ray_resource_names() -> None:
     assert scaling.bundle(pod(cpu="1500m", memory="1Gi")) == {"CPU": 1.5, "memory": float(1 << 30)}
     assert scaling.bundle(pod(**{"ray.io_GPU": "2"})) == {"GPU": 2.0}
     assert scaling.bundle(pod()) == {"CPU": 0.001}
@@ -58,7 +58,7 @@ def test_demand_is_limited_by_the_nodes_that_may_be_added_but_has_every_shape() 
     assert scaling.demand([], 4) == []
 
 
-def test_a_new_node_helps_only_pods_that_lack_nothing_but_room() -> None:
+def test_a_new_node_helps_only_pods_that_lack_capacity() -> None:
     picky = pod()
     picky["spec"]["nodeSelector"] = {"ray.io/accelerator-type": "L4"}
     assert scaling.helps({"ray.io/accelerator-type": "L4"}, picky, [])
@@ -70,7 +70,7 @@ def test_a_new_node_helps_only_pods_that_lack_nothing_but_room() -> None:
     assert not scaling.helps({}, pod(), [volume]), "its volume is on another node"
 
 
-def test_a_node_is_idle_with_only_what_runs_everywhere() -> None:
+def test_a_node_with_only_daemon_pods_is_idle() -> None:
     assert scaling.is_idle([pod(owner="DaemonSet")])
     assert not scaling.is_idle([pod(owner="DaemonSet"), pod()])
 
@@ -79,7 +79,7 @@ def test_a_node_is_idle_with_only_what_runs_everywhere() -> None:
     ("ready", "since_s", "is_new"),
     [("False", 0, True), ("False", 1000, False), ("True", 5, True), ("True", 20, False)],
 )
-def test_no_further_node_comes_while_one_is_new(ready: str, since_s: float, is_new: bool) -> None:
+def test_no_node_is_added_while_another_is_new(ready: str, since_s: float, is_new: bool) -> None:
     then = meta.format_time(1e9)
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": then}
     node = {"metadata": {"creationTimestamp": then}, "status": {"conditions": [condition]}}

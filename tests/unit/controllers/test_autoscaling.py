@@ -45,23 +45,23 @@ def test_replicas_follow_utilisation_outside_a_tenth_of_tolerance(samples, expec
     assert advise(samples, len(samples)) == expected
 
 
-def test_pods_that_start_are_idle_when_scaling_up():
+def test_starting_pods_count_as_idle_when_scaling_up():
     assert advise([1000, 1000], 4, unready=2) == 4
     assert advise([2000, 2000], 4, unready=2) == 8
 
 
-def test_pods_without_metrics_are_against_the_change():
+def test_pods_without_metrics_dampen_the_change():
     assert advise([100, 100], 4, missing=2) == 4
     assert advise([900, 900], 4, missing=2) == 4
     assert advise([1500, 1500], 4, missing=2) == 6
 
 
-def test_without_any_ready_pod_there_is_no_advice():
+def test_no_recommendation_is_made_without_a_ready_pod():
     with pytest.raises(ValueError, match="any ready pods"):
         advise([], 2, unready=2)
 
 
-def test_one_value_for_all_pods():
+def test_value_and_average_value_targets():
     assert decision.by_value(3, 3, 20_000, 10_000) == 6
     assert decision.by_average_value(3, 45_000, 10_000) == 5
     assert decision.by_average_value(3, 31_000, 10_000) == 3
@@ -72,7 +72,7 @@ def scale(current, wanted, memory=None, now_s=NOW_S, low=1, high=100, **behavior
     return decision.limit(spec, current, wanted, memory or decision.Memory(), now_s)
 
 
-def test_by_default_going_up_doubles_or_adds_four_and_going_down_waits_five_minutes():
+def test_default_scale_up_doubles_or_adds_four_and_scale_down_waits_five_minutes():
     assert scale(2, 50) == decision.LimitedReplicas(6, "ScaleUpLimit")
     assert scale(10, 50) == decision.LimitedReplicas(20, "ScaleUpLimit")
     memory = decision.Memory()
@@ -81,13 +81,13 @@ def test_by_default_going_up_doubles_or_adds_four_and_going_down_waits_five_minu
     assert scale(10, 2, memory, NOW_S + 301).replicas == 2
 
 
-def test_without_a_behavior_going_up_doubles_or_goes_to_four():
+def test_without_a_behavior_scale_up_doubles_or_reaches_four():
     spec = {"minReplicas": 1, "maxReplicas": 100}
     assert decision.limit(spec, 1, 50, decision.Memory(), NOW_S).replicas == 4
     assert decision.limit(spec, 5, 50, decision.Memory(), NOW_S).replicas == 10
 
 
-def test_the_tolerance_can_be_set_for_each_way():
+def test_the_tolerance_can_be_set_for_each_direction():
     behavior = {"scaleUp": {"tolerance": "0"}, "scaleDown": {"tolerance": "500m"}}
     tolerance = decision.tolerance_of({"behavior": behavior})
     assert [tolerance.holds(ratio) for ratio in (0.5, 0.49, 1.0, 1.01)] == [
@@ -104,7 +104,7 @@ def test_changes_within_the_period_count_against_the_policy():
     assert scale(6, 50, memory, NOW_S + 20).replicas == 12
 
 
-def test_policies_choose_and_disable():
+def test_select_policy_chooses_a_policy_or_disables_scaling():
     policies = [
         {"type": "Pods", "value": 1, "periodSeconds": 60},
         {"type": "Percent", "value": 50, "periodSeconds": 60},
@@ -162,7 +162,7 @@ def test_a_quota_is_not_written_from_caches_that_lag_behind_it():
     assert written == [{"pods": "0"}]
 
 
-def test_a_quota_is_counted_from_what_is_there():
+def test_quota_usage_is_computed_from_existing_objects():
     hard = {"pods": "5", "requests.memory": "1Gi", "count/deployments.apps": "2"}
     hard["count/things.example.org"] = "1"
     container = {"name": "c", "resources": {"requests": {"memory": "256Mi"}}}

@@ -12,7 +12,7 @@ from cluster.controllers.nodes.cidr_set import CidrSet
 net = ipaddress.ip_network
 
 
-def test_parts_are_given_out_in_turn_and_rest_after_they_were_let_go_of():
+def test_cidrs_are_allocated_round_robin_and_not_reused_at_once():
     found = CidrSet(net("10.0.0.0/22"), 24)
     first, second = found.allocate(), found.allocate()
     assert (str(first), str(second)) == ("10.0.0.0/24", "10.0.1.0/24")
@@ -23,7 +23,7 @@ def test_parts_are_given_out_in_turn_and_rest_after_they_were_let_go_of():
     assert found.allocate() == second
 
 
-def test_networks_that_are_larger_or_smaller_or_elsewhere_are_respected():
+def test_larger_smaller_and_unrelated_cidrs_are_handled():
     found = CidrSet(net("10.0.0.0/22"), 24)
     found.occupy(net("10.0.1.128/25"))
     found.occupy(net("10.0.2.0/23"))
@@ -44,7 +44,7 @@ def test_masks_that_do_not_fit_are_refused():
 
 
 @given(st.lists(st.booleans(), max_size=60))
-def test_no_part_is_given_out_twice(steps):
+def test_no_cidr_is_allocated_twice(steps):
     found, held = CidrSet(net("fd00::/60"), 64), []
     for take in steps:
         if take:

@@ -44,7 +44,7 @@ def cheapest(*candidates, related=()):
     return chosen[0]["metadata"]["name"]
 
 
-def test_what_is_not_available_yet_goes_before_what_is():
+def test_unavailable_pods_are_deleted_before_available_ones():
     new, old = pod("new", ready_for_s=10), pod("old", metadata=COST)
     [chosen] = pods.to_delete([new, old], [new, old], 1, NOW_S, min_ready_s=30.0)
     assert chosen == new
@@ -71,12 +71,12 @@ def test_the_cheapest_pod_is_deleted_first(victim, other):
     assert cheapest(other, victim) == cheapest(victim, other) == "a"
 
 
-def test_a_pod_on_a_crowded_node_is_deleted_before_a_lonely_one():
+def test_a_pod_on_a_crowded_node_is_deleted_first():
     crowd = [pod("a", node="n1"), pod("b", node="n1"), pod("c", node="n2")]
     assert cheapest(pod("c", node="n2"), pod("a", node="n1"), related=crowd) == "a"
 
 
-def test_availability_needs_time():
+def test_availability_requires_min_ready_seconds():
     young = pod("a", ready_for_s=5)
     assert pods.is_available(young, 0, NOW_S)
     assert not pods.is_available(young, 10, NOW_S)
@@ -116,7 +116,7 @@ class Clock:
         return self.time_s
 
 
-def test_what_is_let_go_before_it_is_seen_is_expected_no_more():
+def test_an_object_released_before_it_is_observed_is_no_longer_expected():
     """A pod shows its name and uid even when it has no controller any more, or another one."""
     expected = Expectations(SystemClock())
     expected.expect_creations("ns/web", {"web-0"})
@@ -157,7 +157,7 @@ def service(**spec):
     }
 
 
-def test_endpoints_part_ready_from_not_ready_and_resolve_named_ports():
+def test_endpoints_separate_ready_from_unready_and_resolve_named_ports():
     members = [pod("a"), pod("bb", ready=False)]
     subset = endpoints.wanted(service(), members)["subsets"]
     assert [a["targetRef"]["name"] for a in subset[0]["addresses"]] == ["a"]
@@ -171,7 +171,7 @@ def test_not_ready_pods_are_published_where_the_service_asks_for_them():
     assert [a["targetRef"]["name"] for a in subset[0]["addresses"]] == ["bb"]
 
 
-def test_a_pod_without_the_named_port_is_behind_no_port():
+def test_a_pod_without_the_named_port_is_not_an_endpoint():
     other = pod("a", spec={"containers": [{"name": "c"}]})
     assert endpoints.wanted(service(), [other])["subsets"] == []
     slices = endpointslice.wanted(service(), [other], {})
@@ -222,7 +222,7 @@ def test_slices_hold_a_hundred_and_endpoints_stay_where_they_are():
         ("PreferSameNode", {"forZones": [{"name": "z"}], "forNodes": [{"name": "n1"}]}),
     ],
 )
-def test_endpoints_name_their_zone_and_for_whose_clients_they_are(near, hints):
+def test_endpoints_have_their_zone_and_hints(near, hints):
     members = [pod("a"), pod("b", ready=False)]
     made = endpointslice.wanted(service(trafficDistribution=near), members, {}, {"n1": "z"})
     ready, waiting = made[0]["endpoints"]
@@ -301,19 +301,19 @@ def node_of(uid, owners=(), finalizers=(), deleting=False, blocking=True):
     return Node.of(resources.find("configmaps"), {"metadata": metadata})
 
 
-def test_removing_an_owner_leads_to_its_dependents():
+def test_removing_an_owner_queues_its_dependents():
     graph = OwnershipGraph()
     assert graph.put(node_of("owner")) == set()
     assert graph.put(node_of("child", ["owner"])) == set()
     assert graph.remove("owner") == {"child"}
 
 
-def test_a_child_whose_owner_is_not_known_is_looked_at():
+def test_a_dependent_with_an_unknown_owner_is_checked():
     graph = OwnershipGraph()
     assert graph.put(node_of("child", ["ghost"])) == {"child"}
 
 
-def test_foreground_deletion_leads_to_the_dependents_and_back():
+def test_foreground_deletion_queues_the_dependents_and_then_the_owner():
     graph = OwnershipGraph()
     graph.put(node_of("owner"))
     graph.put(node_of("child", ["owner"]))
@@ -341,7 +341,7 @@ def test_namespace_conditions_say_what_remains():
     assert found["NamespaceDeletionDiscoveryFailure"]["status"] == "False"
 
 
-def test_older_names_that_programs_of_users_have_still_work():
+def test_legacy_public_names_still_work():
     assert program.Result(after_s=60) == program.Result(requeue_after_s=60) == program.Result(60)
     assert program.Result(60).after_s == 60
     assert issubclass(program.Program, program.Manager)

@@ -27,7 +27,7 @@ def test_a_class_names_secrets_by_the_claim_and_its_volume() -> None:
     assert named("${nobody}") == "${nobody}"
 
 
-def test_a_volume_for_no_node_may_be_where_its_class_allows_it() -> None:
+def test_a_volume_without_a_selected_node_uses_the_allowed_topologies() -> None:
     zones = {"key": "zone", "values": ["a", "b"]}
     racks = {"key": "rack", "values": ["1"]}
     found = csi_topology.allowed({"allowedTopologies": [{"matchLabelExpressions": [zones, racks]}]})
@@ -39,7 +39,7 @@ def test_a_volume_for_no_node_may_be_where_its_class_allows_it() -> None:
     assert csi_topology.allowed({}) == set()
 
 
-def test_a_driver_that_starts_again_has_another_socket_under_the_same_name(tmp_path: Path) -> None:
+def test_a_restarted_driver_has_a_new_socket_at_the_same_path(tmp_path: Path) -> None:
     socket = tmp_path / "d.sock"
     socket.touch()
     os.utime(socket, (1, 1))

@@ -88,7 +88,7 @@ def test_a_surging_update_removes_an_old_pod_only_when_the_new_one_is_available(
     assert names(daemons.update(owner, nodes, here, "new", NOW_S).delete) == ["p0"]
 
 
-def test_a_daemon_pod_is_meant_for_one_node():
+def test_a_daemon_pod_targets_one_node():
     template = daemons.template_for(make_daemonset(), "n7", "h")
     assert daemons.node_of(template) == "n7"
 
@@ -112,7 +112,7 @@ def test_ordered_pods_wait_for_the_one_before():
     assert parallel.create == [0, 1, 2]
 
 
-def test_the_highest_pod_goes_first_and_the_next_when_it_is_gone():
+def test_scale_down_removes_one_pod_at_a_time_from_the_highest_ordinal():
     healthy = some(*(make_pod(f"db-{n}", label="new") for n in range(3)))
     assert names(stateful.step(make_stateful(1), healthy, "new", NOW_S).delete) == ["db-2"]
     healthy[1] = make_pod("db-1", ready=False, label="new")
@@ -144,7 +144,7 @@ def test_broken_pods_of_a_parallel_set_do_not_stop_their_own_update():
     assert names(stateful.step(two, pods, "new", NOW_S).delete) == ["db-2", "db-1", "db-0"]
 
 
-def test_an_ended_pod_is_removed_to_be_made_again():
+def test_a_terminated_pod_is_deleted_and_recreated():
     pods = some(make_pod("db-0", phase="Failed"))
     assert names(stateful.step(make_stateful(1), pods, "new", NOW_S).delete) == ["db-0"]
 
@@ -158,7 +158,7 @@ def test_an_ended_pod_is_removed_to_be_made_again():
         ("Delete", "Delete", "set", "pod"),
     ],
 )
-def test_claims_go_with_the_set_or_with_a_pod_scaled_away(deleted, scaled, inside, outside):
+def test_claims_are_deleted_with_the_set_or_on_scale_down(deleted, scaled, inside, outside):
     policy = {"whenDeleted": deleted, "whenScaled": scaled}
     owner = make_stateful(2, persistentVolumeClaimRetentionPolicy=policy)
     pod = make_pod("db-2")
@@ -167,7 +167,7 @@ def test_claims_go_with_the_set_or_with_a_pod_scaled_away(deleted, scaled, insid
     assert stateful.claim_owner(owner, 2, pod) is by_name[outside]
 
 
-def test_old_revisions_beyond_the_limit_go_but_none_that_pods_have():
+def test_old_revisions_beyond_the_limit_are_deleted_unless_in_use():
     owner = {"spec": {"revisionHistoryLimit": 1}}
     every = [{"metadata": {"name": f"r{n}"}, "revision": n} for n in range(5)]
     assert names(revisions.surplus(owner, every, {"r0", "r4"})) == ["r1", "r2"]

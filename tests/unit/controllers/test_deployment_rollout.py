@@ -58,7 +58,7 @@ def name(item):
     [("25%", "25%", 10, (3, 2)), (0, 0, 5, (0, 1)), (0, "1%", 5, (0, 1)), (1, 0, 1, (1, 0)),
      (5, 9, 3, (5, 3))],
 )  # fmt: skip
-def test_surge_rounds_up_and_unavailable_down_but_not_both_to_nothing(
+def test_surge_rounds_up_and_unavailable_down_but_not_both_to_zero(
     surge, unavailable, replicas, expected
 ):
     assert facts.surge_and_unavailable(deployment(replicas, surge, unavailable)) == expected
@@ -70,7 +70,7 @@ def test_the_new_set_grows_into_the_surge_only():
     assert rollout.new_set_size(new, None, [old]) == 3
 
 
-def test_old_pods_that_are_not_available_go_first():
+def test_unavailable_old_pods_are_removed_first():
     goal = deployment(10, image="v3")
     broken = replica_set(deployment(10, image="v2"), 4, 0, age=2)
     sound = replica_set(deployment(10, image="v1"), 8, 8, age=1)
@@ -162,7 +162,7 @@ def test_a_rollout_stays_within_its_bounds_and_ends(replicas, surge, unavailable
         pytest.fail("the rollout did not end")
 
 
-def test_status_counts_and_tells_of_availability():
+def test_status_has_counts_and_the_available_condition():
     goal = deployment(4, unavailable=1)
     new = replica_set(goal, 4, 2)
     status = statuses.rollout_status(goal, [new], new, 1_800_000_000.0)

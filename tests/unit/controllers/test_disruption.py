@@ -36,7 +36,7 @@ def find(reference, namespace):
         ({}, 1, 9),
     ],
 )
-def test_how_many_must_be_healthy_of_how_many(spec, needed, expected):
+def test_expected_and_desired_healthy_counts(spec, needed, expected):
     pods = [make_pod(str(n)) for n in range(9)]
     status, _ = disruption.status_of(make_budget(**spec), pods, find, NOW_S)
     assert (status["desiredHealthy"], status["expectedPods"]) == (needed, expected)
@@ -55,7 +55,7 @@ def test_an_evicted_pod_is_not_healthy_until_it_is_gone_or_two_minutes_are_over(
     assert "disruptedPods" not in later
 
 
-def test_while_the_numbers_are_not_known_nothing_may_go():
+def test_no_disruption_is_allowed_while_counts_are_unknown():
     status = disruption.failed_status(make_budget(minAvailable=1), "why", NOW_S)
     assert status["disruptionsAllowed"] == 0
     assert status["conditions"][0]["reason"] == "SyncFailed"

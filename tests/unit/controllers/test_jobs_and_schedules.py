@@ -38,7 +38,7 @@ def test_indexes_beyond_the_completions_are_left_out():
     assert job_indexes.parse("1-5,9", 4) == {1, 2, 3}
 
 
-def test_the_wait_doubles_up_to_ten_minutes():
+def test_the_back_off_doubles_up_to_ten_minutes():
     assert [backoff_s(n) for n in (0, 1, 2, 3, 7, 50)] == [0, 10, 20, 40, 600, 600]
 
 
@@ -91,14 +91,14 @@ def test_a_pod_is_counted_once_wherever_the_controller_stops():
     assert released.succeeded == 1
 
 
-def test_pods_to_run_are_what_is_left_of_the_completions():
+def test_pods_to_run_are_limited_by_the_remaining_completions():
     done = View(make_job({"succeeded": 3}), [], set())
     assert (done.wanted, done.missing) == (1, 1)
     queue = View(make_job({"succeeded": 1}, completions=None), [make_pod("a")], set())
     assert (queue.wanted, queue.is_complete(1), queue.is_complete(0)) == (1, False, True)
 
 
-def test_a_second_pod_of_an_index_goes():
+def test_a_duplicate_pod_of_an_index_is_deleted():
     pods = [make_pod("a", index=0), make_pod("b", index=0), make_pod("c", index=1)]
     view = View(make_job(completionMode="Indexed"), pods, set())
     assert [p["metadata"]["uid"] for p in view.surplus(NOW_S)] == ["b"]
@@ -139,7 +139,7 @@ def test_an_index_keeps_its_last_failed_pod_until_it_is_replaced():
     assert view.failed_indexes == {0}
 
 
-def test_a_pod_of_an_earlier_job_of_the_same_name_is_not_the_jobs():
+def test_a_pod_of_an_earlier_job_with_the_same_name_is_ignored():
     reference = {"apiVersion": "batch/v1", "kind": "Job", "name": "j", "controller": True}
     assert may_have(make_job(), make_pod("a", ownerReferences=[{**reference, "uid": "j"}]))
     assert not may_have(make_job(), make_pod("a", ownerReferences=[{**reference, "uid": "i"}]))
@@ -171,7 +171,7 @@ def test_the_next_time_of_a_schedule(schedule, after, expected):
     assert last_between(cron.parse(schedule), at(after), found - 1) is None
 
 
-def test_a_day_that_never_comes_has_no_time():
+def test_an_impossible_date_has_no_next_time():
     assert next_after(cron.parse("0 0 30 2 *"), NOW_S) is None
 
 
@@ -203,13 +203,13 @@ def make_cronjob(last=None, **spec):
     }
 
 
-def test_more_than_a_hundred_missed_times_are_many():
+def test_more_than_a_hundred_missed_schedules_are_too_many():
     minutely, cronjob = cron.parse("* * * * *"), make_cronjob("2026-01-01T00:00:00Z")
     assert not has_missed_many(cronjob, minutely, UTC, at("2026-01-01T01:40:59+00:00"))
     assert has_missed_many(cronjob, minutely, UTC, at("2026-01-01T01:41:00+00:00"))
 
 
-def test_of_many_missed_times_only_the_last_is_due_and_not_beyond_the_deadline():
+def test_only_the_last_missed_schedule_within_the_deadline_is_due():
     now_s = at("2026-01-01T02:00:40+00:00")
     minutely = cron.parse("* * * * *")
     assert when(due_at_s(make_cronjob(), minutely, UTC, now_s)) == "2026-01-01T02:00:00+00:00"
@@ -219,7 +219,7 @@ def test_of_many_missed_times_only_the_last_is_due_and_not_beyond_the_deadline()
     assert due_at_s(strict, minutely, UTC, now_s) is None
 
 
-def test_the_job_of_a_time_is_named_after_it():
+def test_a_job_is_named_after_its_scheduled_time():
     job = job_of(make_cronjob(), at("2026-01-01T02:00:00+00:00"), BERLIN)
     assert job["metadata"]["name"] == "c-29453880"
     annotations = job["metadata"]["annotations"]
@@ -228,7 +228,7 @@ def test_the_job_of_a_time_is_named_after_it():
     )
 
 
-def test_the_oldest_ended_jobs_beyond_the_limits_go():
+def test_the_oldest_finished_jobs_beyond_the_limits_are_deleted():
     def ended(name, kind):
         status = {"conditions": [{"type": kind, "status": "True"}], "startTime": name}
         return {"metadata": {"name": name}, "status": status}

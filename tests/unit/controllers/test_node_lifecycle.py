@@ -55,7 +55,7 @@ class World:
 
 
 @pytest.mark.parametrize(("answer_s", "status"), [(0.01, "Unknown"), (20.0, "True")])
-def test_a_silent_node_is_given_up_unless_the_api_was_away_too(
+def test_a_silent_node_is_marked_unknown_unless_the_api_was_down_too(
     answer_s: float, status: str
 ) -> None:
     world = World(answer_s)

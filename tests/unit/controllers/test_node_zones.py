@@ -32,13 +32,13 @@ def counted(*nodes: dict[str, Any], now_s: float = 0.0) -> Evictions:
         (0, 4, 0.1),
     ],
 )
-def test_a_zone_evicts_at_the_rate_of_its_health(
+def test_the_eviction_rate_of_a_zone_depends_on_its_health(
     ready: int, not_ready: int, expected: float
 ) -> None:
     assert nodes_per_s(ready, not_ready) == expected
 
 
-def test_one_node_in_ten_seconds_loses_its_pods() -> None:
+def test_one_node_is_evicted_every_ten_seconds() -> None:
     down = [node(f"down-{number}", "Unknown") for number in range(2)]
     evictions = counted(*down, *(node(f"up-{number}", "True") for number in range(8)))
     assert evictions.grant(down[0], 100.0)

@@ -23,22 +23,22 @@ def node(zone: str, cpu: str = "2", ready: str = "True", **labels: str) -> dict[
     }
 
 
-def test_zones_count_by_the_processors_of_their_ready_nodes() -> None:
+def test_zones_are_weighted_by_the_cpus_of_their_ready_nodes() -> None:
     nodes = [node("a", "3"), node("b", "500m"), node("b", "500m"), node("c", ready="False")]
     assert topology_hints.shares(nodes) == {"a": 0.75, "b": 0.25}
 
 
-def test_an_endpoint_is_for_its_own_zone_if_all_have_their_share() -> None:
+def test_endpoints_are_hinted_for_their_own_zone_when_balanced() -> None:
     assert topology_hints.given(["a", "b", "a", "b"], EVEN) == ["a", "b", "a", "b"]
     assert topology_hints.given(["a", "a", "b"], {"a": 2 / 3, "b": 1 / 3}) == ["a", "a", "b"]
 
 
-def test_a_zone_with_too_few_gets_endpoints_of_others() -> None:
+def test_an_underserved_zone_gets_endpoints_from_other_zones() -> None:
     assert topology_hints.given(["a"] * 4, EVEN) == ["b", "b", "a", "a"]
     assert Counter(topology_hints.given(["a"] * 9 + ["b"], EVEN)) == {"a": 5, "b": 5}
 
 
-def test_without_zones_or_endpoints_enough_there_are_no_hints() -> None:
+def test_no_hints_are_set_with_too_few_zones_or_endpoints() -> None:
     with pytest.raises(NoHints, match="in one zone"):
         topology_hints.shares([node("a"), node("a")])
     with pytest.raises(NoHints, match="no zone"):

@@ -187,7 +187,7 @@ def test_an_action_with_unknown_names_or_durations_is_rejected(
         actions.plan(request | changed, state.components, ["quiet"])
 
 
-def test_the_feed_tells_running_finished_and_abandoned_runs_apart(tmp_path: Path) -> None:
+def test_the_feed_distinguishes_running_finished_and_abandoned_runs(tmp_path: Path) -> None:
     (tmp_path / "pki").mkdir()
     for name in feed.ACCESS_FILES:
         (tmp_path / name).write_text("{}")

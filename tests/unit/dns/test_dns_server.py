@@ -95,7 +95,7 @@ def test_chosen_names_fail_while_a_fault_lasts() -> None:
     run(test())
 
 
-def test_each_address_comes_first_as_often_though_every_client_asks_for_aaaa_too() -> None:
+def test_rotation_is_even_when_clients_also_query_aaaa() -> None:
     async def test() -> None:
         server = await served(many(3), [])
         first = Counter[str]()
@@ -110,7 +110,7 @@ def test_each_address_comes_first_as_often_though_every_client_asks_for_aaaa_too
     run(test())
 
 
-def test_an_answer_that_was_sent_before_is_forgotten_with_its_zone() -> None:
+def test_cached_responses_are_dropped_with_their_zone() -> None:
     zones = [many(1), many(2)]
     responder = Responder(lambda: zones[0], Upstream(system_seams(), []))
     query = bytes(dnslib.DNSRecord.question("db.ns.svc.cluster.local").pack())
@@ -125,7 +125,7 @@ def test_an_answer_that_was_sent_before_is_forgotten_with_its_zone() -> None:
     run(test())
 
 
-def test_missing_names_and_missing_types_are_told_apart() -> None:
+def test_nxdomain_and_nodata_are_distinguished() -> None:
     async def test() -> None:
         server = await served(many(1), [])
         missing = await ask(server, "no.ns.svc.cluster.local")
@@ -139,7 +139,7 @@ def test_missing_names_and_missing_types_are_told_apart() -> None:
     run(test())
 
 
-def test_a_large_answer_is_truncated_by_udp_and_whole_by_tcp() -> None:
+def test_a_large_response_is_truncated_over_udp_and_complete_over_tcp() -> None:
     async def test() -> None:
         server = await served(many(100), [])
         cut = await ask(server, "db.ns.svc.cluster.local")
@@ -151,7 +151,7 @@ def test_a_large_answer_is_truncated_by_udp_and_whole_by_tcp() -> None:
     run(test())
 
 
-def test_other_names_go_to_the_next_upstream_that_answers() -> None:
+def test_other_names_are_forwarded_to_the_first_responding_upstream() -> None:
     async def test() -> None:
         other = await served(many(3), [])
         dead = f"127.0.0.1:{free_port()}"
@@ -173,7 +173,7 @@ def free_port() -> int:
         return port
 
 
-def test_without_upstreams_or_before_the_first_list_the_answer_is_a_failure() -> None:
+def test_servfail_without_upstreams_or_before_the_first_list() -> None:
     async def test() -> None:
         for known, name in ((many(1), "example.org"), (None, "db.ns.svc.cluster.local")):
             server = await served(known, [])
@@ -183,7 +183,7 @@ def test_without_upstreams_or_before_the_first_list_the_answer_is_a_failure() ->
     run(test())
 
 
-def test_what_an_external_name_stands_for_is_in_the_answer() -> None:
+def test_the_target_of_an_external_name_is_resolved() -> None:
     async def test() -> None:
         other = await served(many(2), [])
         alias = {"type": "ExternalName", "externalName": "db.ns.svc.cluster.local"}
@@ -199,7 +199,7 @@ def test_what_an_external_name_stands_for_is_in_the_answer() -> None:
     run(test())
 
 
-def test_noise_gets_no_answer() -> None:
+def test_malformed_packets_get_no_response() -> None:
     async def test() -> None:
         responder = Responder(lambda: many(1), Upstream(system_seams(), []))
         reply = dnslib.DNSRecord.question("a.b").reply().pack()

@@ -66,11 +66,11 @@ def made() -> zone.Zone:
         ("dns-version", "TXT", ["1.1.0"]),
     ],
 )
-def test_names_have_their_values(name: str, type_: str, values: list[str]) -> None:
+def test_names_resolve_to_their_records(name: str, type_: str, values: list[str]) -> None:
     assert list(made().answer(f"{name}.{DOMAIN}", type_).values) == values
 
 
-def test_an_external_name_is_an_alias_whatever_is_asked() -> None:
+def test_an_external_name_is_a_cname_for_every_query_type() -> None:
     answer = made().answer(f"out.ns.svc.{DOMAIN}", "A")
     assert (answer.type_, answer.values) == ("CNAME", ("example.org",))
 
@@ -86,7 +86,7 @@ def test_other_names_do_not_exist(name: str) -> None:
     assert not made().answer(f"{name}.{DOMAIN}", "A").exists
 
 
-def test_addresses_lead_back_to_their_names() -> None:
+def test_reverse_lookups_return_the_names() -> None:
     known = made()
     found = known.reverse(zone.reverse_name("127.9.0.5"))
     assert found is not None

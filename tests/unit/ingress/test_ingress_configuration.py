@@ -51,7 +51,7 @@ def words(text: str) -> list[list[str]]:
 
 
 @pytest.mark.parametrize("text", ODD)
-def test_a_text_of_a_user_is_one_word_wherever_it_stands(text: str) -> None:
+def test_user_text_is_always_a_single_token(text: str) -> None:
     plain = words("a")
     assert [len(line) for line in words(text)] == [len(line) for line in plain]
     assert ["acl", "is-2", "method", "-m", "str", "--", text] in words(text)
@@ -69,12 +69,12 @@ def test_every_text_is_quoted_or_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a,b", "a)", "a\nb", "é"])
-def test_a_name_that_could_end_its_place_is_refused(name: str) -> None:
+def test_a_name_that_could_break_the_syntax_is_rejected(name: str) -> None:
     with pytest.raises(UnusableText):
         token(name)
 
 
-def test_endpoints_keep_their_places_and_others_take_the_free_ones() -> None:
+def test_endpoints_keep_their_slots_and_new_ones_take_free_slots() -> None:
     places = servers.placed((), [ONE, TWO])
     assert places == (ONE, TWO, None, None)
     later = servers.placed(places, [TWO, THREE])
@@ -90,7 +90,7 @@ def test_endpoints_keep_their_places_and_others_take_the_free_ones() -> None:
     assert len(servers.placed(later, many)) == 8
 
 
-def test_what_haproxy_refuses_is_left_out() -> None:
+def test_objects_that_haproxy_rejects_are_omitted() -> None:
     def certificate(name: str, made: str) -> Certificate:
         return Certificate(HTTPS, f"default/{name}", ("a.example",), b"", age=(made,))
 
@@ -115,7 +115,7 @@ def test_a_port_that_is_taken_in_one_ip_family_is_served_in_the_other() -> None:
     assert (less.answered("10.0.0.1"), less.answered("fd00::1")) == ({HTTP: 20080}, {})
 
 
-def test_a_machine_serves_what_comes_to_it_by_its_own_haproxy() -> None:
+def test_each_host_serves_its_traffic_with_its_own_haproxy() -> None:
     front = registration.service("ingress", "ingresses", [80])
     front["metadata"]["uid"] = "u"
     machines = (["a", "b"], ["c"])
@@ -129,14 +129,14 @@ def test_a_machine_serves_what_comes_to_it_by_its_own_haproxy() -> None:
     assert len(rules.by_topology_hints(found, "without-haproxy", "")) == 2
 
 
-def test_names_in_a_certificate_are_those_of_hosts_or_left_out() -> None:
+def test_certificate_names_that_are_not_host_names_are_omitted() -> None:
     names = ("a.example", "*.b.example", "x\n/etc/other.pem c.example", "d e", "[alpn h2]", "")
     made = Plan.of(ENTRIES, [], [Certificate(HTTPS, "default/web", names, b"")])
     listed = configuration.certificate_list(made.certificates, HTTPS)
     assert listed == f"{configuration.file_of('default/web')} a.example *.b.example\n"
 
 
-def test_ports_in_front_have_ports_behind_that_stay() -> None:
+def test_frontend_ports_have_stable_backend_ports() -> None:
     assert inner_ports([HTTPS, HTTP], {}) == {HTTP: 20080, HTTPS: 20443}
     other = Entry("another", 80)
     assert inner_ports([other, HTTP], {HTTP: 20080}) == {HTTP: 20080, other: 20081}

@@ -66,7 +66,7 @@ def test_shares_quota_and_weight_are_upstreams() -> None:
         },
     ],
 )
-def test_a_node_in_a_container_has_what_that_may_use(tmp_path: Path, files: Any) -> None:
+def test_a_node_in_a_container_has_the_limits_of_that_container(tmp_path: Path, files: Any) -> None:
     mount = str(tmp_path)
     assert (allowance.memory(mount), allowance.cpu_milli(mount)) == (None, None)
     for name, text in files.items():
@@ -76,7 +76,7 @@ def test_a_node_in_a_container_has_what_that_may_use(tmp_path: Path, files: Any)
     assert allowance.cpu_milli(mount) == 1500
 
 
-def test_without_a_limit_a_node_has_the_machine(tmp_path: Path) -> None:
+def test_without_a_limit_a_node_has_the_capacity_of_the_host(tmp_path: Path) -> None:
     (tmp_path / "memory").mkdir()
     (tmp_path / "memory/memory.limit_in_bytes").write_text("9223372036854771712\n")
     (tmp_path / "cpu.max").write_text("max 100000\n")
@@ -100,13 +100,13 @@ def test_burstable_containers_have_a_share_of_the_swap_where_the_node_allows_it(
     assert {s.file: s.text for s in v2_settings(limits)}["memory.swap.max"] == "5"
 
 
-def test_the_groups_of_pods_leave_swap_to_their_containers(tmp_path: Path) -> None:
+def test_pod_cgroups_leave_swap_limits_to_their_containers(tmp_path: Path) -> None:
     for may_swap, text in ((False, "0"), (True, "max")):
         PodGroups(Tree(2, {"memory": str(tmp_path)}), {}, may_swap=may_swap)
         assert (tmp_path / "kubepods" / "memory.swap.max").read_text() == text
 
 
-def test_the_files_of_both_versions() -> None:
+def test_limit_files_of_cgroup_v1_and_v2() -> None:
     limits = Limits(1024, 50_000, 64 * MIB, 100, kill_together=True)
     assert {(s.controller, s.file): s.text for s in v1_settings(limits)} == {
         ("cpu", "cpu.shares"): "1024",
@@ -128,7 +128,7 @@ def test_the_files_of_both_versions() -> None:
     assert [s.text for s in v1_settings(free)] == ["100000", "-1", "-1", "max"]
 
 
-def test_limits_of_a_pod_follow_its_class() -> None:
+def test_limits_of_a_pod_follow_its_qos_class() -> None:
     best_effort = pod({}, {})
     assert resources.pod_path(best_effort) == "kubepods/besteffort/podu1"
     assert resources.pod_limits(best_effort, 10) == Limits(2, UNLIMITED, UNLIMITED, 10)
@@ -194,7 +194,7 @@ def _v2(tmp_path: Path, own: str = "0::/\n") -> Tree | None:
     return detection.detect("x", mounts, _own(tmp_path, own))
 
 
-def test_v2_hands_its_controllers_down_to_every_group_but_the_last(tmp_path: Path) -> None:
+def test_v2_enables_controllers_in_every_group_except_leaves(tmp_path: Path) -> None:
     (tmp_path / "v2").mkdir()
     (tmp_path / "v2" / "cgroup.controllers").write_text("cpu io memory pids")
     tree = _v2(tmp_path)
@@ -210,13 +210,13 @@ def test_v2_hands_its_controllers_down_to_every_group_but_the_last(tmp_path: Pat
     assert tree.kills_file("a/b") == str(root / "a" / "b" / "memory.events")
 
 
-def test_v2_without_memory_or_pids_is_no_use(tmp_path: Path) -> None:
+def test_v2_without_memory_or_pids_controllers_is_unusable(tmp_path: Path) -> None:
     (tmp_path / "v2").mkdir()
     (tmp_path / "v2" / "cgroup.controllers").write_text("hugetlb")
     assert _v2(tmp_path) is None
 
 
-def test_what_a_v2_group_uses(tmp_path: Path) -> None:
+def test_v2_group_usage_is_read(tmp_path: Path) -> None:
     texts = {
         "memory.current": "1000",
         "memory.stat": "anon 600\nfile 400\ninactive_file 300\npgfault 7\npgmajfault 2\n",
@@ -253,7 +253,7 @@ def test_the_next_kubelet_finds_the_groups_of_the_last_one(real: Tree, tmp_path:
     assert PodGroups(again, {"cpu": 2000}).path("u1") == path
 
 
-def test_a_pod_that_goes_takes_its_processes_along(real: Tree) -> None:
+def test_removing_a_pod_kills_its_processes(real: Tree) -> None:
     groups = PodGroups(real, {"cpu": 2000, "memory": 1 << 33}, 50)
     path = groups.set_up(pod({"requests": {"cpu": "100m"}}))
     groups.balance([pod({"requests": {"cpu": "100m"}})])
@@ -269,7 +269,7 @@ def test_a_pod_that_goes_takes_its_processes_along(real: Tree) -> None:
     assert groups.uids() == []
 
 
-def test_a_group_may_be_promised_more_processors_than_the_one_above_it_has(real: Tree) -> None:
+def test_a_group_may_have_a_larger_cpu_quota_than_its_parent(real: Tree) -> None:
     """This happens to a pod when raykube itself runs in a container with few CPUs."""
     real.create("few", Limits(cpu_quota_us=50_000))
     real.create("few/pod", Limits(cpu_quota_us=200_000))
@@ -325,9 +325,7 @@ def unit() -> list[str]:
     return ["systemd-run", *whose, "--scope", "--quiet", "--property=Delegate=yes"]
 
 
-def test_groups_are_inside_the_unit_that_may_divide_its_own(
-    unit: list[str], tmp_path: Path
-) -> None:
+def test_groups_are_created_inside_a_delegated_unit(unit: list[str], tmp_path: Path) -> None:
     own, root = _opened(tmp_path, *unit)
     if os.geteuid() == 0:
         assert own.endswith(f"/{detection.PROCESSES}")
@@ -349,7 +347,7 @@ def test_groups_are_inside_the_container_that_a_cluster_runs_in(
     assert os.path.dirname(root) == V2
 
 
-def test_groups_of_a_login_do_not_end_with_it(unit: list[str], tmp_path: Path) -> None:
+def test_groups_outlive_the_login_session(unit: list[str], tmp_path: Path) -> None:
     if os.geteuid() != 0:
         pytest.skip("needs root")
     own, root = _opened(tmp_path, "systemd-run", "--scope", "--quiet", "--slice=user-0.slice")

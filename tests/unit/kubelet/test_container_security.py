@@ -99,7 +99,7 @@ def mask(names: Any) -> str:
     return f"{sum(1 << capabilities.NAMES.index(name) for name in names):016x}"
 
 
-def test_what_is_added_and_dropped_of_the_usual_capabilities() -> None:
+def test_capabilities_are_added_to_and_dropped_from_the_defaults() -> None:
     def kept(add: Any = (), drop: Any = (), privileged: bool = False) -> frozenset[str]:
         return capabilities.kept(add, drop, privileged=privileged)
 
@@ -111,7 +111,7 @@ def test_what_is_added_and_dropped_of_the_usual_capabilities() -> None:
 
 
 @needs_root
-def test_a_container_has_the_usual_capabilities_and_what_it_asks_for(boxed: Any) -> None:
+def test_a_container_has_the_default_and_requested_capabilities(boxed: Any) -> None:
     async def test(box: Box) -> None:
         assert await box.output(CAPABILITIES) == [mask(capabilities.DEFAULT)] * 2
         few = await box.output(CAPABILITIES, add_capabilities=["KILL"], drop_capabilities=["ALL"])
@@ -123,7 +123,7 @@ def test_a_container_has_the_usual_capabilities_and_what_it_asks_for(boxed: Any)
 
 
 @needs_root
-def test_a_command_in_a_container_may_do_no_more_than_the_container(boxed: Any) -> None:
+def test_exec_has_no_more_privileges_than_the_container(boxed: Any) -> None:
     async def test(box: Box) -> None:
         wanted = await box.start("main", "sleep 1000", drop_capabilities=["ALL"])
         command = ["bash", "-c", CAPABILITIES]
@@ -136,7 +136,7 @@ def test_a_command_in_a_container_may_do_no_more_than_the_container(boxed: Any) 
 
 
 @needs_root
-def test_the_default_seccomp_profile_refuses_what_reaches_beyond_a_container(boxed: Any) -> None:
+def test_the_default_seccomp_profile_blocks_calls_that_escape_the_container(boxed: Any) -> None:
     script = """
 unshare -m true 2>/dev/null && echo unshared
 unshare -m true 2>&1 | grep -o 'not permitted'
@@ -158,7 +158,7 @@ python3 -c 'import threading; threading.Thread(target=print, args=("thread",)).s
 
 
 @needs_root
-def test_what_is_mounted_below_a_read_only_volume_may_be_so_too(boxed: Any, tmp_path: Path) -> None:
+def test_read_only_mounts_can_be_recursive(boxed: Any, tmp_path: Path) -> None:
     below = tmp_path / "volume/below"
     below.mkdir(parents=True)
     mounting.tmpfs(str(below), 65536)
@@ -227,7 +227,7 @@ NO_FOLDERS = {
 
 
 @needs_root
-def test_a_profile_of_the_node_says_which_calls_a_container_may_make(boxed: Any) -> None:
+def test_a_localhost_profile_selects_the_allowed_system_calls(boxed: Any) -> None:
     script = """
 mkdir /tmp/new 2>&1 | grep -o 'No space left'
 setarch -R true 2>/dev/null && echo other personality
@@ -252,7 +252,7 @@ touch /tmp/file; chmod 600 /tmp/file 2>/dev/null && echo changed
 
 
 @needs_root
-def test_what_a_profile_does_not_allow_is_refused_and_what_it_cannot_know_is_not_there(
+def test_disallowed_calls_are_denied_and_unknown_calls_appear_unimplemented(
     boxed: Any,
 ) -> None:
     script = """python3 -c '
@@ -280,7 +280,7 @@ for call in (LEFT_OUT, 999):
     boxed(test)
 
 
-def test_profiles_that_are_none_say_why(boxed: Any) -> None:
+def test_invalid_profiles_are_rejected_with_the_cause(boxed: Any) -> None:
     async def test(box: Box) -> None:
         folder = box.folder / "seccomp"
         folder.mkdir()
@@ -308,7 +308,7 @@ def test_profiles_that_are_none_say_why(boxed: Any) -> None:
 
 
 @needs_root
-def test_what_cannot_be_given_is_refused(boxed: Any) -> None:
+def test_a_sysctl_that_cannot_be_set_is_rejected(boxed: Any) -> None:
     async def test(box: Box) -> None:
         net = PodSandbox("uid-1", sysctls={"net.ipv4.tcp_syncookies": "1"})
         with pytest.raises(RuntimeFailure, match="cannot be set for a pod"):
@@ -318,7 +318,7 @@ def test_what_cannot_be_given_is_refused(boxed: Any) -> None:
 
 
 @needs_root
-def test_groups_are_given_to_root_too_and_the_memory_killer_is_told(boxed: Any) -> None:
+def test_groups_apply_to_root_and_the_oom_score_is_set(boxed: Any) -> None:
     async def test(box: Box) -> None:
         script = "id -G; cat /proc/self/oom_score_adj"
         found = await box.output(script, groups=[1234, 77], resources=Resources(oom_score_adj=900))
@@ -331,7 +331,7 @@ IPC = "readlink /proc/self/ns/ipc; sleep 1000"
 
 
 @needs_root
-def test_containers_of_a_pod_share_what_they_communicate_by_and_its_sysctls(boxed: Any) -> None:
+def test_containers_of_a_pod_share_ipc_and_sysctls(boxed: Any) -> None:
     async def test(box: Box) -> None:
         sandbox = PodSandbox("uid-1", sysctls={"kernel.shm_rmid_forced": "1"})
         one = await box.start("one", IPC, sandbox=sandbox)
@@ -394,7 +394,7 @@ LATER = "until test -e /shared/later/file; do sleep 0.02; done; echo seen; sleep
 
 
 @needs_root
-def test_a_container_sees_mounts_that_are_made_later_if_it_is_to(
+def test_later_host_mounts_propagate_to_a_container_on_request(
     boxed: Any, shared_folder: Path
 ) -> None:
     async def test(box: Box) -> None:
@@ -434,7 +434,7 @@ def test_the_node_sees_what_a_privileged_container_mounts_and_keeps_it(
 
 
 @needs_root
-def test_a_volume_that_nothing_can_spread_from_is_refused(boxed: Any, shared_folder: Path) -> None:
+def test_propagation_from_an_unshared_mount_is_rejected(boxed: Any, shared_folder: Path) -> None:
     async def test(box: Box) -> None:
         linux.mount("", str(shared_folder), flags=linux.MS_PRIVATE)
         for kind, wanted in {
@@ -448,7 +448,7 @@ def test_a_volume_that_nothing_can_spread_from_is_refused(boxed: Any, shared_fol
 
 
 @needs_root
-def test_a_pod_with_the_hosts_processes_sees_them(boxed: Any) -> None:
+def test_a_host_pid_pod_sees_host_processes(boxed: Any) -> None:
     async def test(box: Box) -> None:
         host = PodSandbox("uid-1", host_pid=True)
         assert await box.output(f"test -d /proc/{os.getpid()} && echo seen", sandbox=host) == [

@@ -47,12 +47,12 @@ def test_whole_cores_of_few_sockets_are_taken_first(
     assert (None if found is None else allocation.write(found)) == chosen
 
 
-def test_lists_are_written_as_the_kernel_does() -> None:
+def test_cpu_lists_use_the_kernel_format() -> None:
     for text in ("", "0", "0-3", "0-1,4,6-8"):
         assert allocation.write(allocation.parse(text + "\n")) == text
 
 
-def test_guaranteed_containers_have_whole_processors_alone_and_all_others_share(
+def test_guaranteed_containers_get_exclusive_cpus_and_others_share(
     tmp_path: Path,
 ) -> None:
     cpus = manager(tmp_path)
@@ -69,7 +69,7 @@ def test_guaranteed_containers_have_whole_processors_alone_and_all_others_share(
     assert allocation.write(cpus.shared) == "0-7"
 
 
-def test_steps_of_the_initialisation_use_what_the_containers_get(tmp_path: Path) -> None:
+def test_init_containers_reuse_the_cpus_of_app_containers(tmp_path: Path) -> None:
     cpus = manager(tmp_path)
     steps = [container("step", "3"), container("sidecar", "1", restartPolicy="Always")]
     assert cpus.refusal(pod("a", "2", initContainers=steps)) is None
@@ -77,7 +77,7 @@ def test_steps_of_the_initialisation_use_what_the_containers_get(tmp_path: Path)
     assert len(cpus.of("a", "step")) == 3
 
 
-def test_a_pod_that_cannot_have_its_processors_is_refused_with_upstreams_words(
+def test_a_pod_without_enough_cpus_is_rejected_with_the_upstream_message(
     tmp_path: Path,
 ) -> None:
     cpus = manager(tmp_path, full_pcpus_only="true", strict_cpu_reservation=True)
@@ -96,7 +96,7 @@ def test_a_pod_that_cannot_have_its_processors_is_refused_with_upstreams_words(
     "wrong",
     [{"policy": "fast"}, {"options": {"distribute-cpus-across-numa": "true"}}, {"reserved": "a"}],
 )
-def test_settings_that_are_none_are_refused(wrong: dict[str, Any]) -> None:
+def test_invalid_settings_are_rejected(wrong: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=r"cpuManager|invalid literal"):
         CpuSettings(**wrong)
 
@@ -111,7 +111,7 @@ def test_pods_can_be_aligned_where_there_is_one_numa_node(tmp_path: Path) -> Non
         numa.check("restricted", str(tmp_path))
 
 
-def test_containers_that_run_make_room(tmp_path: Path) -> None:
+def test_running_containers_give_up_newly_reserved_cpus(tmp_path: Path) -> None:
     class Runtime:
         changed: list[tuple[str, str]] = []  # noqa: RUF012 - of the one test
 
@@ -134,7 +134,7 @@ def test_containers_that_run_make_room(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="control groups need root")
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="one processor cannot be shared out")
-def test_the_kernel_keeps_a_pod_on_its_processors(rig: Rig) -> None:
+def test_the_kernel_pins_a_pod_to_its_cpus(rig: Rig) -> None:
     places = sorted(topology())
     static = {"policy": "static", "reserved": str(places[0])}
 

@@ -98,7 +98,7 @@ def test_only_drivers_that_ask_for_it_publish_a_volume_again(tmp_path: Path, aga
     assert asyncio.run(test()) == (3 if again else 1)
 
 
-def test_a_driver_that_can_gives_the_volume_to_the_pods_group(tmp_path: Path) -> None:
+def test_a_capable_driver_applies_the_fs_group(tmp_path: Path) -> None:
     driver = Driver(pb.NodeServiceCapability.RPC.VOLUME_MOUNT_GROUP)
     grouped = pod(securityContext={"fsGroup": 4321})
     asyncio.run(manager(tmp_path, driver, fsGroupPolicy="File").set_up(grouped, {}))
@@ -106,14 +106,14 @@ def test_a_driver_that_can_gives_the_volume_to_the_pods_group(tmp_path: Path) ->
     assert request.volume_capability.mount.volume_mount_group == "4321"
 
 
-def test_a_driver_in_a_pod_is_told_paths_as_it_sees_them(tmp_path: Path) -> None:
+def test_a_driver_in_a_pod_gets_paths_in_its_own_mount_namespace(tmp_path: Path) -> None:
     driver = Driver(seen=NodePaths(str(tmp_path)).in_pods)
     asyncio.run(manager(tmp_path, driver).set_up(pod(), {}))
     (request,) = driver.published()
     assert request.target_path.startswith("/var/lib/kubelet/pods/u/volumes/")
 
 
-def test_a_driver_for_claims_only_gives_no_pod_a_volume_of_its_own(tmp_path: Path) -> None:
+def test_a_persistent_only_driver_rejects_inline_volumes(tmp_path: Path) -> None:
     volumes = manager(tmp_path, Driver(), volumeLifecycleModes=["Persistent"])
     with pytest.raises(NotMounted, match="not supported by driver"):
         asyncio.run(volumes.set_up(pod(), {}))

@@ -37,13 +37,13 @@ def given(pod: Object, healthy: str, used: str = "") -> dict[str, str]:
     return {name: "".join(listed[0].devices) for name, listed in found.items()}
 
 
-def test_containers_take_over_what_init_containers_had_but_not_what_sidecars_have() -> None:
+def test_containers_reuse_devices_of_init_containers_but_not_of_sidecars() -> None:
     first = [container("step", 2), container("sidecar", 1, restartPolicy="Always")]
     pod = {"spec": {"initContainers": first, "containers": [container("main", 2)]}}
     assert given(pod, "abc") == {"step": "ab", "sidecar": "a", "main": "bc"}
 
 
-def test_too_few_devices_are_counted_for_the_user() -> None:
+def test_a_device_shortage_is_reported_with_counts() -> None:
     pod = {"spec": {"containers": [container("main", 3)]}}
     with pytest.raises(ValueError, match="Requested: 3, Available: 2"):
         given(pod, "abc", used="b")
@@ -51,19 +51,19 @@ def test_too_few_devices_are_counted_for_the_user() -> None:
         given(pod, "")
 
 
-def test_what_the_scheduler_took_from_a_claim_is_not_asked_of_a_plugin() -> None:
+def test_resources_allocated_from_a_claim_are_not_requested_from_a_plugin() -> None:
     mapping = {"containerName": "main", "resourceName": GPU, "requestName": "r"}
     status = {"extendedResourceClaimStatus": {"requestMappings": [mapping]}}
     containers = [container("main", 1), container("other", 1)]
     assert given({"spec": {"containers": containers}, "status": status}, "ab") == {"other": "a"}
 
 
-def test_a_plugin_has_its_say_among_the_devices_that_are_there() -> None:
+def test_a_plugin_can_prefer_among_the_available_devices() -> None:
     step = Step("main", GPU, 2, frozenset("a"))
     assert allocations.choose(step, ["a", "b", "c"], ["x", "c", "b"]) == ["a", "c"]
 
 
-def test_the_node_has_the_devices_of_a_plugin_that_left_for_a_while() -> None:
+def test_devices_of_a_departed_plugin_are_kept_for_a_grace_period() -> None:
     node = Inventory(["example.com/old"])
     assert node.update(GPU, {"a": True, "b": False}) == {"a", "b"}
     assert node.capacity(0) == {"example.com/old": "0", GPU: "2"}
@@ -84,7 +84,7 @@ def device(name: str, **edits: Any) -> Object:
     return {"name": name, "containerEdits": edits}
 
 
-def test_a_container_gets_what_the_specs_say_of_its_devices() -> None:
+def test_a_container_gets_the_cdi_edits_of_its_devices() -> None:
     node = {"path": "/dev/gpu0", "hostPath": "/dev/nvidia0", "permissions": "r"}
     mount = {"hostPath": "/lib/x", "containerPath": "/usr/lib/x", "options": ["ro", "bind"]}
     one = device("0", env=["A=device"], deviceNodes=[node], additionalGids=[44])
@@ -101,14 +101,14 @@ def test_a_container_gets_what_the_specs_say_of_its_devices() -> None:
     assert not found.left_out
 
 
-def test_paths_that_a_driver_in_a_pod_names_are_those_of_the_node() -> None:
+def test_paths_from_a_driver_in_a_pod_are_mapped_to_the_node() -> None:
     mount = {"hostPath": "/var/lib/kubelet/plugins/d/x", "containerPath": "/x"}
     before = ContainerSpec("u", "main", 0, "id", [], {}, "")
     after = cdi.apply(before, [{"mounts": [mount]}], NodePaths("/data").on_machine)
     assert after.mounts == [Mount("/data/plugins/d/x", "/x")]
 
 
-def test_a_device_that_two_specs_of_a_folder_have_is_in_neither() -> None:
+def test_a_device_defined_by_two_specs_in_one_directory_is_ignored() -> None:
     twice = [spec(device("0", env=["A=1"])), spec(device("0", env=["A=2"]))]
     with pytest.raises(cdi.UnknownDevices, match=r"v\.com/gpu=0"):
         cdi.find([twice], ["v.com/gpu=0"])
@@ -116,7 +116,7 @@ def test_a_device_that_two_specs_of_a_folder_have_is_in_neither() -> None:
     assert cdi.find([twice, later], ["v.com/gpu=0"]).edits == [{"env": ["A=3"]}]
 
 
-def test_what_cannot_be_done_is_named() -> None:
+def test_unsupported_edits_are_named() -> None:
     mount = {"hostPath": "tmpfs", "containerPath": "/t", "type": "tmpfs"}
     one = device("0", hooks=[{"hookName": "poststop", "path": "/h"}], mounts=[mount])
     found = cdi.find([[spec(one)]], ["v.com/gpu=0"])
@@ -144,7 +144,7 @@ class Clock:
         await self.go_on.wait()
 
 
-def test_slices_go_if_their_driver_does_not_come_back_in_time() -> None:
+def test_slices_are_removed_if_their_driver_does_not_return_in_time() -> None:
     async def check() -> None:
         clock, removed = Clock(), asyncio.Queue[str]()
 

@@ -26,7 +26,7 @@ def pod(name: str, requests: Any = None, limits: Any = None, **spec: Any) -> dic
     return {"metadata": metadata, "spec": {"containers": [container]} | spec}
 
 
-def test_thresholds_are_amounts_or_parts_and_zero_is_none() -> None:
+def test_thresholds_are_quantities_or_percentages_and_zero_disables() -> None:
     hard = {"memory.available": "100Mi", "nodefs.available": "10%", "pid.available": "0"}
     soft = {"memory.available": "1Gi"}
     found = thresholds.parse(
@@ -54,12 +54,12 @@ def test_thresholds_are_amounts_or_parts_and_zero_is_none() -> None:
         ({"eviction_soft": {"memory.available": "1Gi"}}, "needs a grace period"),
     ],
 )
-def test_wrong_thresholds_are_told(config: dict[str, Any], why: str) -> None:
+def test_invalid_thresholds_are_reported(config: dict[str, Any], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         thresholds.parse(config)
 
 
-def test_a_threshold_is_over_only_once_the_minimum_was_reclaimed() -> None:
+def test_a_threshold_clears_only_after_the_minimum_reclaim() -> None:
     limit = Threshold("nodefs.available", "100", 0, "50")
     assert limit.is_met(SignalValue(99, 1000), before=False)
     assert limit.is_met(SignalValue(149, 1000), before=True)
@@ -80,7 +80,7 @@ def test_soft_thresholds_wait_and_conditions_stay_for_a_while() -> None:
     assert pressure.conditions(330, 300) == frozenset()
 
 
-def test_memory_comes_first_and_what_is_not_seen_is_not_met() -> None:
+def test_memory_takes_precedence_and_unobserved_signals_are_not_met() -> None:
     hard = [Threshold("pid.available", "10"), Threshold("memory.available", "10")]
     low = SignalValue(1, 100)
     both = Pressure().after({"memory.available": low, "pid.available": low}, hard, 0)
@@ -94,7 +94,7 @@ def candidate(of: dict[str, Any], memory: int = 0, pids: int = 0) -> ranking.Can
     return measurements.candidate(of, usage, DiskFootprint(), {})
 
 
-def test_who_uses_more_than_was_asked_for_goes_first_then_low_priority() -> None:
+def test_pods_over_their_requests_are_evicted_first_then_low_priority() -> None:
     within = candidate(pod("within", {"memory": "100Mi"}, priority=-5), 90 * MIB)
     little = candidate(pod("little", {"memory": "100Mi"}), 101 * MIB)
     much = candidate(pod("much"), 50 * MIB)
@@ -106,7 +106,7 @@ def test_who_uses_more_than_was_asked_for_goes_first_then_low_priority() -> None
     assert by_pids[0].pod["metadata"]["name"] == "many"
 
 
-def test_pods_of_the_node_itself_and_of_the_system_are_not_ended() -> None:
+def test_static_and_system_critical_pods_are_not_evicted() -> None:
     assert not ranking.is_critical(pod("a", priority=1000))
     assert ranking.is_critical(pod("a", priority=ranking.CRITICAL_PRIORITY))
     static = pod("a")
@@ -114,7 +114,7 @@ def test_pods_of_the_node_itself_and_of_the_system_are_not_ended() -> None:
     assert ranking.is_critical(static)
 
 
-def test_an_evicted_pod_is_told_why() -> None:
+def test_an_evicted_pod_has_the_reason_in_its_status() -> None:
     found = SignalValue(50 * MIB, 1024 * MIB)
     text = ranking.message(
         candidate(pod("a", {"memory": "1Mi"}), 10 * MIB),
@@ -127,7 +127,7 @@ def test_an_evicted_pod_is_told_why() -> None:
     )
 
 
-def test_limits_of_the_disk_are_those_of_volumes_pods_and_containers() -> None:
+def test_disk_limits_apply_to_volumes_pods_and_containers() -> None:
     scratch = {"volumes": [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}]}
     used = DiskUsage({"v": 2 * MIB}, {"main": 0})
     assert local_storage.violation(pod("a", **scratch), used) == (
@@ -149,7 +149,7 @@ def test_limits_of_the_disk_are_those_of_volumes_pods_and_containers() -> None:
     assert local_storage.violation(pod("a"), used) == ("", "")
 
 
-def test_folders_are_measured_by_their_blocks_and_each_file_once(tmp_path: Path) -> None:
+def test_directory_usage_counts_blocks_and_each_file_once(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
     (tmp_path / "sub" / "a").write_bytes(b"x" * MIB)
     os.link(tmp_path / "sub" / "a", tmp_path / "b")
@@ -161,13 +161,13 @@ def test_folders_are_measured_by_their_blocks_and_each_file_once(tmp_path: Path)
     assert disk.of_folder(str(tmp_path / "none")) == DiskFootprint()
 
 
-def test_signals_of_this_machine(tmp_path: Path) -> None:
+def test_signals_are_read_from_the_host(tmp_path: Path) -> None:
     found = measurements.signals(str(tmp_path))
     assert {"memory.available", "pid.available", "nodefs.available"} <= found.keys()
     assert all(0 < each.available <= each.capacity for each in found.values())
 
 
-def test_what_is_reserved_and_kept_free_is_not_offered_to_pods() -> None:
+def test_allocatable_excludes_reservations_and_eviction_thresholds() -> None:
     capacity = {"cpu": "2", "memory": "1Gi", "pods": "110", "ephemeral-storage": "100Gi"}
     hard = thresholds.parse({})
     kept = thresholds.kept_free(hard, capacity)
@@ -178,7 +178,7 @@ def test_what_is_reserved_and_kept_free_is_not_offered_to_pods() -> None:
     assert found["pods"] == "110"
 
 
-def test_the_node_tells_its_pressure_and_since_when() -> None:
+def test_the_node_reports_pressure_with_its_transition_time() -> None:
     def status(old: Any, now_s: float, pressure: Any) -> Any:
         values = {"name": "n", "ips": ["1.2.3.4"], "port": 1, "capacity": {}, "runtime": "r"}
         found = node_object.status(old, **values, info={}, now_s=now_s, pressure=pressure)

@@ -43,7 +43,7 @@ def with_server(test: Callable[[int], Awaitable[None]], *handlers: Any) -> None:
     asyncio.run(whole())
 
 
-def test_only_a_service_that_serves_passes() -> None:
+def test_only_status_serving_passes() -> None:
     async def test(port: int) -> None:
         await grpc_probe.check("127.0.0.1", port, timeout_s=seconds())
         for service, why in (("bad", "NOT_SERVING"), ("new", "UNKNOWN"), ("no", "NOT_FOUND")):

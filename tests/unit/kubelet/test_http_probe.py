@@ -44,10 +44,10 @@ def status(port: int, path: str) -> int:
     return asyncio.run(http_probe.get(system_seams().network, "127.0.0.1", port, path))[0]
 
 
-def test_a_redirect_to_the_same_host_is_followed_and_one_elsewhere_is_the_answer(port: int) -> None:
+def test_same_host_redirects_are_followed_and_others_are_returned(port: int) -> None:
     assert [status(port, path) for path in ("/well", "/near", "/far")] == [200, 500, 302]
 
 
-def test_a_probe_does_not_go_round_for_ever(port: int) -> None:
+def test_a_redirect_loop_ends(port: int) -> None:
     with pytest.raises(OSError, match="stopped after 10 redirects"):
         status(port, "/round")

@@ -45,7 +45,7 @@ def may(monkeypatch: pytest.MonkeyPatch, path: str, *rights: tuple[str, str]) ->
         ("/runningpods/", "pods"),
     ],
 )
-def test_pages_open_by_their_own_right_or_by_that_to_everything(
+def test_endpoints_accept_their_own_permission_or_the_general_one(
     monkeypatch: pytest.MonkeyPatch, path: str, right: str
 ) -> None:
     assert may(monkeypatch, path, ("get", right))
@@ -53,6 +53,6 @@ def test_pages_open_by_their_own_right_or_by_that_to_everything(
     assert not may(monkeypatch, path, ("get", "stats"))
 
 
-def test_who_may_read_cannot_run_commands(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_permission_does_not_allow_exec(monkeypatch: pytest.MonkeyPatch) -> None:
     assert not may(monkeypatch, "/exec/ns/pod/container", ("get", "proxy"))
     assert may(monkeypatch, "/exec/ns/pod/container", ("create", "proxy"))

@@ -269,7 +269,7 @@ def test_a_container_beyond_its_memory_limit_is_reported_as_oom_killed(rig: Rig)
     run(rig, test)
 
 
-def test_a_fork_bomb_stays_within_its_pod_and_the_node_goes_on(rig: Rig) -> None:
+def test_a_fork_bomb_is_confined_to_its_pod(rig: Rig) -> None:
     bomb = "while :; do sleep 1000 & done 2>/dev/null; echo survived; sleep 1000"
 
     async def test() -> None:
@@ -305,7 +305,7 @@ def pressed(rig: Rig, type_: str) -> str:
     return next((c["status"] for c in conditions or () if c["type"] == type_), "")
 
 
-def test_under_memory_pressure_the_greediest_pod_is_evicted_and_no_other_taken(rig: Rig) -> None:
+def test_memory_pressure_evicts_only_the_pod_with_the_highest_usage(rig: Rig) -> None:
     signals = Signals()
     hold = "x = bytearray(60 << 20); import time; time.sleep(1000)"
 
@@ -354,7 +354,7 @@ def test_a_container_that_fills_its_volume_is_evicted_and_the_node_stays_ready(r
     run(rig, test, eviction_hard={}, eviction_period_s=0.05)
 
 
-def test_a_container_that_floods_its_log_keeps_only_so_much_of_it(rig: Rig) -> None:
+def test_the_log_of_a_flooding_container_is_bounded(rig: Rig) -> None:
     async def test() -> None:
         script = "head -c 200000000 /dev/zero | tr '\\0' x; echo; echo last"
         rig.create("flood", "sh", "-c", script, restartPolicy="Never")
@@ -384,7 +384,7 @@ def cpu_of(rig: Rig, name: str) -> str:
     return str(((status.get("resources") or {}).get("limits") or {}).get("cpu", ""))
 
 
-def test_a_running_container_gets_other_limits_without_a_restart(rig: Rig) -> None:
+def test_a_running_container_is_resized_without_a_restart(rig: Rig) -> None:
     async def test() -> None:
         tree = groups_of(rig)
         rig.create("a", "sleep", "1000", container=sized("200m"))
@@ -415,7 +415,7 @@ def limits_in(tree: Any, group: str) -> tuple[int, int]:
     return int(text("cpu", "cpu.max")), int(text("memory", "memory.max"))
 
 
-def test_a_pod_that_a_finalizer_keeps_still_tells_how_its_container_ended(rig: Rig) -> None:
+def test_a_pod_held_by_a_finalizer_reports_its_container_exit(rig: Rig) -> None:
     def state() -> Any:
         (status,) = rig.pod("a")["status"]["containerStatuses"]
         return status["state"]
@@ -438,7 +438,7 @@ def test_a_pod_that_a_finalizer_keeps_still_tells_how_its_container_ended(rig: R
     run(rig, test)
 
 
-def test_a_resize_waits_for_room_and_one_too_large_is_told(rig: Rig) -> None:
+def test_a_resize_is_deferred_for_capacity_or_reported_infeasible(rig: Rig) -> None:
     def pending() -> str:
         conditions = (rig.pod("a")["status"]).get("conditions") or ()
         return next((c["reason"] for c in conditions if c["type"] == "PodResizePending"), "")
@@ -460,7 +460,7 @@ def test_a_resize_waits_for_room_and_one_too_large_is_told(rig: Rig) -> None:
     run(rig, test)
 
 
-def test_a_resize_may_ask_for_a_new_start_of_the_container(rig: Rig) -> None:
+def test_a_resize_policy_can_restart_the_container(rig: Rig) -> None:
     async def test() -> None:
         policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
         container = sized("500m", resizePolicy=policy)
@@ -535,7 +535,7 @@ def test_a_static_pod_follows_its_file_and_the_api_shows_a_mirror(rig: Rig) -> N
     run(rig, test, **config)
 
 
-def test_a_node_that_shuts_down_ends_its_pods_and_takes_no_others_until_it_is_back(
+def test_a_node_that_shuts_down_stops_its_pods_and_rejects_new_ones(
     rig: Rig,
 ) -> None:
     script = "trap 'echo bye; exit 0' TERM; echo up; while :; do sleep 0.1; done"
@@ -561,7 +561,7 @@ def test_a_node_that_shuts_down_ends_its_pods_and_takes_no_others_until_it_is_ba
     run(rig, test)
 
 
-def test_a_pod_can_be_deleted_while_its_post_start_hook_goes_on(rig: Rig) -> None:
+def test_a_pod_can_be_deleted_during_its_post_start_hook(rig: Rig) -> None:
     async def test() -> None:
         hook = {"lifecycle": {"postStart": {"exec": {"command": ["sleep", "1000"]}}}}
         rig.create("a", "sleep", "1000", container=hook)

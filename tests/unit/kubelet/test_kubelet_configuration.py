@@ -13,7 +13,7 @@ from cluster.kubelet import configuration
 HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 
 
-def test_upstreams_names_become_ours() -> None:
+def test_upstream_field_names_map_to_our_settings() -> None:
     given = HEAD | {
         "evictionHard": {"memory.available": "200Mi"},
         "evictionSoft": {"memory.available": "1Gi"},
@@ -54,7 +54,7 @@ def test_upstreams_names_become_ours() -> None:
     }
 
 
-def test_what_is_so_here_anyway_may_be_said() -> None:
+def test_settings_that_match_our_fixed_behaviour_are_accepted() -> None:
     same = {"topologyManagerScope": "pod", "memoryManagerPolicy": "None", "failSwapOn": False}
     assert configuration.parse(HEAD | same) == {}
 
@@ -103,6 +103,6 @@ def test_the_configuration_can_be_read_from_the_node_as_it_was_given() -> None:
         ({"shipMetrics": {"url": "http://a", "format": "jsonl"}}, "ship_metrics: unknown format"),
     ],
 )
-def test_what_is_not_there_or_wrong_is_told(more: dict[str, Any], why: str) -> None:
+def test_unsupported_and_invalid_settings_are_reported(more: dict[str, Any], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         configuration.parse(HEAD | more)

@@ -42,12 +42,12 @@ def from_(**source: Any) -> dict[str, Any]:
     return {"name": "X", "valueFrom": source}
 
 
-def test_variables_expand_what_is_known_and_leave_the_rest() -> None:
+def test_known_variables_are_expanded_and_others_are_kept() -> None:
     values = env({"name": "A", "value": "1"}, {"name": "B", "value": "$(A)-$(NO)-$$(A)-$"})
     assert values["B"] == "1-$(NO)-$(A)-$"
 
 
-def test_sources_fill_the_environment_and_entries_win() -> None:
+def test_env_entries_override_env_from_sources() -> None:
     found = env(
         {"name": "x_a", "value": "own"}, source=[{"prefix": "x_", "configMapRef": {"name": "cm"}}]
     )
@@ -65,7 +65,7 @@ def test_sources_fill_the_environment_and_entries_win() -> None:
         ({"secretKeyRef": {"name": "no", "key": "p", "optional": True}}, None),
     ],
 )
-def test_values_come_from_elsewhere(source: dict[str, Any], value: str | None) -> None:
+def test_values_are_resolved_from_references(source: dict[str, Any], value: str | None) -> None:
     assert env(from_(**source)).get("X") == value
 
 
@@ -76,7 +76,7 @@ def test_values_come_from_elsewhere(source: dict[str, Any], value: str | None) -
         ({"secretKeyRef": {"name": "s", "key": "q"}}, "couldn't find key q in Secret ns/s"),
     ],
 )
-def test_what_is_missing_is_named(source: dict[str, Any], message: str) -> None:
+def test_missing_references_are_named(source: dict[str, Any], message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         env(from_(**source))
 
@@ -96,7 +96,7 @@ def test_variables_are_read_from_files_as_shells_read_them(text: str, value: str
 
 
 @pytest.mark.parametrize("text", ["A=1", 'A="1"', "A", "A ='1'", "='1'", "A='1''2'", "A='1"])
-def test_what_is_no_assignment_is_named_by_its_line(text: str) -> None:
+def test_an_invalid_assignment_is_reported_with_its_line(text: str) -> None:
     with pytest.raises(ValueError, match="line 2 is no"):
         environment.value_in_file(f"\n{text}\n", "X")
 
@@ -127,7 +127,7 @@ def test_resources_are_counted_in_their_divisor() -> None:
     assert resource("requests.cpu") == "0"
 
 
-def test_service_variables_are_of_the_own_namespace_and_the_api() -> None:
+def test_service_variables_cover_the_namespace_and_the_api() -> None:
     def service(namespace: str, name: str) -> dict[str, Any]:
         port = {"name": "http", "port": 80, "protocol": "TCP"}
         spec = {"clusterIP": "127.9.0.5", "ports": [port]}
@@ -169,7 +169,7 @@ def test_a_projected_volume_joins_its_sources() -> None:
     assert sorted(files({"projected": {"sources": sources}})) == ["a", "b", "c", "labels", "p"]
 
 
-def test_a_volume_is_replaced_in_one_step(tmp_path: Path) -> None:
+def test_a_volume_is_updated_atomically(tmp_path: Path) -> None:
     folder = str(tmp_path)
     assert atomic_writer.write(folder, {"a": File(b"1"), "d/b": File(b"2", 0o600)})
     first = os.readlink(tmp_path / "..data")
@@ -219,7 +219,7 @@ def test_addresses_are_kept_over_restarts_and_not_reused_at_once(tmp_path: Path)
         again.set_up(named("g"))
 
 
-def test_a_pod_has_the_same_place_in_the_ranges_of_both_families(tmp_path: Path) -> None:
+def test_a_pod_has_the_same_offset_in_both_ip_families(tmp_path: Path) -> None:
     def make() -> sandbox.Sandboxes:
         ranges, node = "10.1.1.0/24,fd00:1::100/120", ["10.1.1.1", "fd00:1::101"]
         made = sandbox.Sandboxes(
@@ -281,13 +281,13 @@ def test_a_pod_gets_name_servers_that_it_can_reach() -> None:
     assert sandbox.usable_resolver([]) == ""
 
 
-def test_a_name_that_a_pod_gives_itself_goes_before_all_others() -> None:
+def test_a_host_name_override_takes_precedence() -> None:
     given = pod(hostname="h", subdomain="s", hostnameOverride="a.example.com")
     assert sandbox.hostname(given) == "a.example.com"
     assert "127.9.1.2\ta.example.com\n" in sandbox.hosts_file(given, ["127.9.1.2"], "cluster.local")
 
 
-def test_users_and_groups_come_from_the_container_before_the_pod() -> None:
+def test_container_users_and_groups_override_those_of_the_pod() -> None:
     obj = pod(securityContext={"runAsUser": 1000, "runAsGroup": 5, "fsGroup": 7})
     own = {"name": "main", "securityContext": {"runAsUser": 2000}}
     assert container_config.identity(obj, own) == (2000, 5, [7])
@@ -333,7 +333,7 @@ def test_logs_are_cut_by_tail_time_and_size(tmp_path: Path) -> None:
     assert read(path, timestamps=True, tail_lines=1) == "2026-01-01T00:00:04.500000000Z end"
 
 
-def test_following_reads_on_over_a_rotation_until_the_container_ends(tmp_path: Path) -> None:
+def test_log_following_continues_across_rotation_until_the_container_exits(tmp_path: Path) -> None:
     path = log_file(tmp_path, (1, "F", "one"))
     running = [True]
 
@@ -354,7 +354,7 @@ def test_following_reads_on_over_a_rotation_until_the_container_ends(tmp_path: P
     assert asyncio.run(asyncio.wait_for(test(), seconds())) == b"one\ntwo\nthree\n"
 
 
-def test_following_misses_nothing_when_the_log_is_rotated_twice_between_two_looks(
+def test_log_following_misses_nothing_after_two_rotations_between_polls(
     tmp_path: Path,
 ) -> None:
     path = log_file(tmp_path, (1, "F", "one"))
@@ -379,7 +379,7 @@ def test_following_misses_nothing_when_the_log_is_rotated_twice_between_two_look
     assert asyncio.run(asyncio.wait_for(test(), seconds())) == b"one\nlate\ntwo\nthree\n"
 
 
-def test_a_line_in_parts_shows_its_time_once_and_streams_are_told_apart(tmp_path: Path) -> None:
+def test_a_partial_line_has_one_timestamp_and_streams_stay_separate(tmp_path: Path) -> None:
     path = log_file(tmp_path, (1, "P", "a"), (2, "F", "b"), (3, "F", "c"))
     assert read(path, timestamps=True) == (
         "2026-01-01T00:00:01.500000000Z ab\n2026-01-01T00:00:03.500000000Z c\n"
@@ -390,7 +390,7 @@ def test_a_line_in_parts_shows_its_time_once_and_streams_are_told_apart(tmp_path
     assert read(path, stream="stdout") == "ab\nc\n"
 
 
-def test_a_pod_that_is_over_keeps_its_address_from_nobody(tmp_path: Path) -> None:
+def test_a_finished_pod_releases_its_address(tmp_path: Path) -> None:
     def make() -> sandbox.Sandboxes:
         made = sandbox.Sandboxes(
             str(tmp_path), pod_cidr="10.1.1.0/30", node_ips=["10.1.1.1"], cluster_dns="", domain="x"
@@ -416,7 +416,7 @@ def test_names_of_sysctls_may_have_slashes() -> None:
     assert sysctls.with_dots("net.ipv4.conf.eth0/1.x") == "net.ipv4.conf.eth0/1.x"
 
 
-def test_unsafe_sysctls_can_be_left_to_those_that_are_named() -> None:
+def test_unsafe_sysctls_can_be_limited_to_an_allow_list() -> None:
     def reason(name: str, allowed: list[str] | None) -> str:
         pod = {"spec": {"securityContext": {"sysctls": [{"name": name, "value": "1"}]}}}
         return sysctls.forbidden(pod, allowed)

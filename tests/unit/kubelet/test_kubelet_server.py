@@ -115,7 +115,7 @@ def test_fixed_paths_and_errors(rig: Rig) -> None:
     run(rig, test())
 
 
-def test_a_certificate_of_another_authority_is_turned_away(rig: Rig) -> None:
+def test_a_certificate_from_another_ca_is_rejected(rig: Rig) -> None:
     async def asked_by_stranger() -> bytes:
         reader = await rig.open("/pods", rig.stranger)
         return await reader.read()
@@ -147,7 +147,7 @@ def test_following_a_log_streams_lines_until_the_container_ends(rig: Rig) -> Non
     run(rig, test())
 
 
-def test_log_files_of_the_node_are_served_and_nothing_beside_them(rig: Rig, tmp_path: Path) -> None:
+def test_only_the_log_files_of_the_node_are_served(rig: Rig, tmp_path: Path) -> None:
     pods = tmp_path / "logs" / "pods"
     pods.mkdir(parents=True)
     (pods / "a&b.log").write_text("a line\n" * 20_000)
@@ -164,7 +164,7 @@ def test_log_files_of_the_node_are_served_and_nothing_beside_them(rig: Rig, tmp_
     run(rig, test())
 
 
-def test_logs_of_services_are_told_where_the_node_allows_it(rig: Rig, tmp_path: Path) -> None:
+def test_service_logs_are_served_when_enabled(rig: Rig, tmp_path: Path) -> None:
     rig.server.log_folder = str(tmp_path / "logs")
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "driver.log").write_text("ready\n")

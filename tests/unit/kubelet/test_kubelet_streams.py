@@ -167,7 +167,7 @@ async def execute(rig: Rig, version: str, *command: str) -> tuple[bytes, bytes]:
         ("channel.k8s.io", "channel.k8s.io"),
     ],
 )
-def test_each_version_of_remote_commands_is_spoken(run: Any, offered: str, chosen: str) -> None:
+def test_each_remote_command_protocol_version_works(run: Any, offered: str, chosen: str) -> None:
     async def test(rig: Rig) -> None:
         answer = await rig.spdy("/exec/ns/p/c?output=1&command=true", offered)
         assert f"X-Stream-Protocol-Version: {chosen}" in answer.head
@@ -200,7 +200,7 @@ def test_each_version_of_remote_commands_is_spoken(run: Any, offered: str, chose
         ("/portForward/ns/q", {"Upgrade": "SPDY/3.1"}, 404),
     ],
 )
-def test_what_cannot_be_done_is_refused_before_the_upgrade(
+def test_invalid_requests_are_rejected_before_the_upgrade(
     run: Any, path: str, headers: dict[str, str], status: int
 ) -> None:
     async def test(rig: Rig) -> None:
@@ -209,7 +209,7 @@ def test_what_cannot_be_done_is_refused_before_the_upgrade(
     run(test)
 
 
-def test_streams_that_never_come_end_the_connection(
+def test_the_connection_closes_if_streams_are_never_opened(
     run: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_command, "STREAMS_TIMEOUT_S", 0.2)
@@ -228,7 +228,7 @@ async def until_closed(answer: Answered) -> bytes:
     return data
 
 
-def test_garbage_a_bomb_and_a_giant_frame_end_their_connection_alone(run: Any) -> None:
+def test_garbage_a_bomb_or_a_giant_frame_closes_only_its_connection(run: Any) -> None:
     packer = zlib.compressobj(zdict=DICTIONARY)
     bomb = packer.compress(struct.pack("!II", 1, 1 << 30) + bytes(12 << 20)) + packer.flush()
     hostile = [
@@ -248,7 +248,7 @@ def test_garbage_a_bomb_and_a_giant_frame_end_their_connection_alone(run: Any) -
     run(test)
 
 
-def test_more_streams_than_a_connection_may_have_are_refused_and_go_when_it_goes(
+def test_streams_over_the_limit_are_rejected_and_freed_on_disconnect(
     run: Any,
 ) -> None:
     async def test(rig: Rig) -> None:
@@ -284,7 +284,7 @@ def test_endless_pings_are_answered_no_faster_than_they_are_read(run: Any) -> No
     run(test)
 
 
-def test_forwarded_connections_carry_data_and_tell_errors(run: Any) -> None:
+def test_port_forwards_relay_data_and_report_errors(run: Any) -> None:
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         data = await reader.read()  # to the end: the client has closed its half
         writer.write(data.upper())
@@ -362,7 +362,7 @@ def test_a_message_that_is_too_large_for_its_channel_ends_the_websocket(run: Any
     run(test)
 
 
-def test_run_answers_with_the_output(run: Any) -> None:
+def test_run_returns_the_output(run: Any) -> None:
     async def test(rig: Rig) -> None:
         async def post(path: str) -> tuple[int, bytes]:
             reader, writer = await asyncio.open_connection(HOST, rig.server.port)
@@ -390,7 +390,7 @@ def test_a_request_with_a_giant_head_is_dropped(run: Any) -> None:
     run(test)
 
 
-def test_a_node_has_only_so_many_streams_at_once(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_streams_per_node_are_limited(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(routes, "CONNECTIONS_MAX", 2)
 
     async def test(rig: Rig) -> None:

@@ -49,7 +49,7 @@ class Client:
         return {**obj, "status": status}
 
 
-def test_a_token_is_bound_to_its_pod_and_replaced_before_it_ends() -> None:
+def test_a_token_is_bound_to_its_pod_and_renewed_before_expiry() -> None:
     seams: Any = Seams()
     client: Any = Client(seams.clock)
     held = Tokens(client, seams)

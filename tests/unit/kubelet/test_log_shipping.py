@@ -54,7 +54,7 @@ class Rig:
             pass
 
 
-def test_lines_are_sent_once_with_whose_they_are(tmp_path: Path, collector: PostCollector) -> None:
+def test_lines_are_sent_once_with_their_source(tmp_path: Path, collector: PostCollector) -> None:
     async def test() -> None:
         rig = Rig(tmp_path, collector)
         rig.write("one", "two")
@@ -74,7 +74,7 @@ def test_lines_are_sent_once_with_whose_they_are(tmp_path: Path, collector: Post
     asyncio.run(test())
 
 
-def test_what_was_refused_is_sent_again_and_rotation_loses_nothing_that_is_there(
+def test_rejected_batches_are_resent_and_rotation_loses_no_lines(
     tmp_path: Path, collector: PostCollector
 ) -> None:
     async def test() -> None:
@@ -93,7 +93,7 @@ def test_what_was_refused_is_sent_again_and_rotation_loses_nothing_that_is_there
     asyncio.run(test())
 
 
-def test_a_flood_is_sent_in_bounded_batches_and_half_a_line_waits(
+def test_a_flood_is_sent_in_bounded_batches_and_partial_lines_wait(
     tmp_path: Path, collector: PostCollector
 ) -> None:
     async def test() -> None:
@@ -125,6 +125,6 @@ def test_otlp_has_a_resource_for_each_container_and_nanoseconds() -> None:
 
 
 @pytest.mark.parametrize("config", [{"url": "ftp://a"}, {"url": "http://a", "format": "xml"}, {}])
-def test_a_wrong_target_is_told(config: dict[str, Any]) -> None:
+def test_an_invalid_target_is_reported(config: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match="ship_logs"):
         target(config)

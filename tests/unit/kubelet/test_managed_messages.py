@@ -43,7 +43,7 @@ def spec(**changes: Any) -> ContainerSpec:
     )
 
 
-def test_processor_and_memory_become_what_the_kernel_counts_in() -> None:
+def test_cpu_and_memory_are_converted_to_kernel_units() -> None:
     asked = Resources(
         cpu_request_milli=250, cpu_limit_milli=500, memory_limit_bytes=64, oom_score_adj=900
     )
@@ -54,7 +54,7 @@ def test_processor_and_memory_become_what_the_kernel_counts_in() -> None:
     assert (nothing.cpu_shares, nothing.cpu_quota, nothing.memory_limit_in_bytes) == (2, 0, 0)
 
 
-def test_containers_do_not_swap_where_the_kernel_can_keep_them_from_it(tmp_path: Path) -> None:
+def test_swap_is_disabled_when_the_kernel_supports_it(tmp_path: Path) -> None:
     def asked() -> Any:
         limited_by = swap.file_of_machine(str(tmp_path))
         return messages.with_swap(
@@ -71,7 +71,7 @@ def test_containers_do_not_swap_where_the_kernel_can_keep_them_from_it(tmp_path:
     assert (dict(asked().unified), asked().memory_swap_limit_in_bytes) == ({}, 64)
 
 
-def test_groups_are_paths_only_where_the_manager_says_so() -> None:
+def test_cgroup_parents_are_paths_only_if_the_runtime_uses_paths() -> None:
     def told(**options: Any) -> bool:
         return messages.takes_groups({"containerd": {"runtimes": {"runc": {"options": options}}}})
 
@@ -80,7 +80,7 @@ def test_groups_are_paths_only_where_the_manager_says_so() -> None:
     assert not messages.takes_groups({})
 
 
-def test_names_of_devices_go_to_managers_that_know_cdi() -> None:
+def test_device_names_are_passed_to_runtimes_with_cdi_support() -> None:
     assert messages.reads_cdi({})  # CRI-O
     version_2 = {"containerd": {}, "cdiSpecDirs": ["/etc/cdi"]}
     assert messages.reads_cdi(version_2)
@@ -89,7 +89,7 @@ def test_names_of_devices_go_to_managers_that_know_cdi() -> None:
     assert not messages.reads_cdi({"containerd": {}})
 
 
-def test_namespaces_are_those_that_the_pod_wants() -> None:
+def test_namespaces_follow_the_pod_spec() -> None:
     own = messages.namespaces(POD, on_host=False)
     assert (own.network, own.pid, own.ipc) == (pb.POD, pb.CONTAINER, pb.POD)
     host = PodSandbox("u", host_network=True, host_pid=True, host_ipc=True)
@@ -100,12 +100,12 @@ def test_namespaces_are_those_that_the_pod_wants() -> None:
     assert (target.pid, target.target_id) == (pb.TARGET, "other")
 
 
-def test_a_host_name_goes_only_with_a_network_of_its_own() -> None:
+def test_a_host_name_is_set_only_with_a_pod_network() -> None:
     assert messages.sandbox_config(POD, "/node", 0, on_host=False).hostname == "web"
     assert messages.sandbox_config(POD, "/node", 0, on_host=True).hostname == ""
 
 
-def test_the_user_of_the_image_stands_where_only_a_group_is_asked_for() -> None:
+def test_the_image_user_is_kept_when_only_a_group_is_set() -> None:
     def security(image: Image, **changes: Any) -> Any:
         config = messages.container_config(spec(**changes), image, "/node", on_host=True)
         return config.linux.security_context
@@ -138,7 +138,7 @@ def test_profiles_of_apparmor_and_strict_groups_are_passed_on() -> None:
     assert security(strict_groups=True).supplemental_groups_policy == pb.Strict
 
 
-def test_a_pod_with_users_of_its_own_has_them_in_its_mounts_too() -> None:
+def test_a_user_namespace_pod_has_id_mapped_mounts() -> None:
     own = replace(POD, first_user=131072)
     wanted = spec(sandbox=own, mounts=[Mount("/a", "/b")])
     config = messages.container_config(wanted, IMAGE, "/node", on_host=False)
@@ -153,7 +153,7 @@ def test_a_pod_with_users_of_its_own_has_them_in_its_mounts_too() -> None:
     assert not shared.linux.security_context.namespace_options.HasField("userns_options")
 
 
-def test_pods_have_users_of_the_machine_for_themselves(tmp_path: Path) -> None:
+def test_pods_get_distinct_host_id_ranges(tmp_path: Path) -> None:
     def first(uid: str, node: int = 0) -> int:
         return user_ranges.first_of(str(tmp_path), uid, node) // user_ranges.LENGTH
 
@@ -163,7 +163,7 @@ def test_pods_have_users_of_the_machine_for_themselves(tmp_path: Path) -> None:
     assert first("b", node=255) * user_ranges.LENGTH < 2**32
 
 
-def test_docker_runs_a_container_with_a_group_of_its_own_as_the_images_user() -> None:
+def test_docker_uses_the_image_user_when_only_a_group_is_set() -> None:
     def user(image: Image, **changes: Any) -> Any:
         return docker.container_config(spec(**changes), image, "/node", "holder")["User"]
 
@@ -174,14 +174,14 @@ def test_docker_runs_a_container_with_a_group_of_its_own_as_the_images_user() ->
     assert user(Image("i", uid=1000)) == ""
 
 
-def test_labels_of_a_pod_cannot_pretend_to_be_another_nodes() -> None:
+def test_pod_labels_cannot_spoof_another_node() -> None:
     sly = PodSandbox("uid-1", labels={messages.NODE_FOLDER: "/other", "app": "web"})
     labels = messages.sandbox_config(sly, "/node", 0, on_host=True).labels
     assert labels[messages.NODE_FOLDER] == "/node"
     assert labels["app"] == "web"
 
 
-def test_states_of_containers_are_told_as_the_kubelet_knows_them() -> None:
+def test_container_states_map_to_kubelet_states() -> None:
     def found(**values: Any) -> Any:
         status = pb.ContainerStatus(id="c", created_at=10**9, started_at=2 * 10**9, **values)
         return messages.container(status, "uid-1")
@@ -199,7 +199,7 @@ def test_states_of_containers_are_told_as_the_kubelet_knows_them() -> None:
     assert found().user is None
 
 
-def test_the_status_at_the_end_of_a_command_is_its_exit_code() -> None:
+def test_the_final_exec_status_gives_the_exit_code() -> None:
     cause = {"reason": "ExitCode", "message": "42"}
     failed = {"status": "Failure", "reason": "NonZeroExitCode", "details": {"causes": [cause]}}
     assert exit_code(b'{"status": "Success"}') == 0
@@ -244,7 +244,7 @@ class Leaving:
         """Nothing is held."""
 
 
-def test_what_a_command_said_last_is_read_after_the_server_has_gone() -> None:
+def test_remaining_exec_output_is_read_after_the_server_closes() -> None:
     async def read_all() -> tuple[int, int]:
         link: Any = Leaving()
         connection = Spdy(link)
@@ -272,7 +272,7 @@ def test_an_image_without_a_tag_is_the_latest() -> None:
     assert tagged("a@sha256:0") == "a@sha256:0"
 
 
-def test_dockers_containers_join_what_holds_the_pods_namespaces() -> None:
+def test_docker_containers_join_the_namespaces_of_the_sandbox() -> None:
     host = docker.container_config(spec(), IMAGE, "/node", "holder")["HostConfig"]
     assert (host["IpcMode"], host["PidMode"], host["NetworkMode"]) == (
         "container:holder",
@@ -310,7 +310,7 @@ def test_dockers_output_is_cut_into_lines_wherever_it_is_split() -> None:
     assert asyncio.run(lines(tty=False)) == expected
 
 
-def test_the_copy_of_a_log_goes_on_after_its_last_line(tmp_path: Path) -> None:
+def test_log_copying_resumes_after_the_last_line(tmp_path: Path) -> None:
     path = tmp_path / "0.log"
     assert log_copy._last_stamp(str(path)) == ""
     path.write_text("2026-01-01T00:00:00.1Z stdout F a\n2026-01-01T00:00:01.5Z stdout F b\n")
@@ -320,7 +320,7 @@ def test_the_copy_of_a_log_goes_on_after_its_last_line(tmp_path: Path) -> None:
     assert docker.time_of("1970-01-01T00:00:01.500000000Z") == 1.5
 
 
-def test_a_runtime_that_cannot_be_is_refused(tmp_path: Path) -> None:
+def test_an_invalid_runtime_is_rejected(tmp_path: Path) -> None:
     def made(**config: str) -> Any:
         usual: dict[str, Any] = {"pod_network": "host", "runtime_endpoint": "", "sandbox_image": ""}
         usual |= {"log_size_bytes_max": 1, "log_files_max": 1}

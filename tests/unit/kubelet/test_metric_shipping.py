@@ -89,7 +89,7 @@ def test_otlp_has_upstreams_names_and_labels(collector: PostCollector) -> None:
     assert found["container_network_receive_bytes_total"].sum.data_points[0].as_double == 1
 
 
-def test_what_was_not_taken_is_sent_again_in_order(collector: PostCollector) -> None:
+def test_unaccepted_batches_are_resent_in_order(collector: PostCollector) -> None:
     async def test() -> None:
         rig = Rig(collector)
         collector.status = 503
@@ -105,7 +105,7 @@ def test_what_was_not_taken_is_sent_again_in_order(collector: PostCollector) -> 
     assert [seconds(body) for body in collector.bodies] == [1, 2, 3]
 
 
-def test_what_would_be_refused_again_is_not_sent_again(collector: PostCollector) -> None:
+def test_permanently_rejected_batches_are_not_resent(collector: PostCollector) -> None:
     async def test() -> None:
         rig = Rig(collector)
         await rig.shipper.measure()
@@ -119,7 +119,7 @@ def test_what_would_be_refused_again_is_not_sent_again(collector: PostCollector)
     assert [seconds(body) for body in collector.bodies] == [2]
 
 
-def test_only_the_newest_wait_when_nobody_takes_them(collector: PostCollector) -> None:
+def test_only_the_newest_batches_are_buffered_during_an_outage(collector: PostCollector) -> None:
     async def test() -> None:
         rig = Rig(collector, waiting_bytes_max=20_000)
         for _ in range(50):

@@ -68,7 +68,7 @@ def node(name: str, pods: str, address: str) -> dict[str, object]:
     }
 
 
-def test_the_far_ends_are_the_nodes_of_other_machines() -> None:
+def test_tunnel_peers_are_the_nodes_of_other_hosts() -> None:
     nodes = [
         node("here", "10.16.1.0/24", "192.0.2.1"),
         node("also-here", "10.16.2.0/24", "192.0.2.1"),
@@ -82,7 +82,7 @@ def test_the_far_ends_are_the_nodes_of_other_machines() -> None:
 
 
 @needs_namespaces
-def test_nodes_that_share_a_machine_come_and_go_one_by_one(tmp_path: Path) -> None:
+def test_nodes_on_one_host_are_added_and_removed_independently(tmp_path: Path) -> None:
     first, second = str(tmp_path / "1"), str(tmp_path / "2")
     os.mkdir(first)
     os.mkdir(second)
@@ -106,7 +106,9 @@ def test_nodes_that_share_a_machine_come_and_go_one_by_one(tmp_path: Path) -> No
 
 @needs_namespaces
 @pytest.mark.skipif(not command.has_nft(), reason="needs nftables")
-def test_rules_of_other_parts_go_with_their_node_and_with_its_power(tmp_path: Path) -> None:
+def test_rules_of_other_components_are_removed_on_node_removal_and_power_off(
+    tmp_path: Path,
+) -> None:
     def tables() -> list[str]:
         listed = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True)
         return [line for line in listed.stdout.splitlines() if "for-services" in line]
@@ -140,7 +142,7 @@ def test_a_proxy_mode_cleans_up_after_its_node(
 
 @needs_namespaces
 @pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
-def test_chains_of_a_node_go_with_it_and_those_of_others_stay(tmp_path: Path) -> None:
+def test_removing_a_node_removes_only_its_own_chains(tmp_path: Path) -> None:
     """This includes chains that are no longer recorded anywhere."""
 
     def saved() -> list[str]:
@@ -165,7 +167,7 @@ def test_chains_of_a_node_go_with_it_and_those_of_others_stay(tmp_path: Path) ->
 
 
 @needs_namespaces
-def test_addresses_that_a_node_holds_go_with_it_and_others_stay(tmp_path: Path) -> None:
+def test_removing_a_node_removes_only_its_own_addresses(tmp_path: Path) -> None:
     def held() -> set[str]:
         return {address for _, address in interfaces.addresses()} - {"127.0.0.1", "10.16.1.1"}
 
@@ -192,7 +194,7 @@ def accepted() -> set[str]:
 
 @needs_namespaces
 @pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
-def test_a_firewall_lets_pods_pass_and_reach_services_until_their_node_ends(tmp_path: Path) -> None:
+def test_the_firewall_allows_pod_traffic_until_the_node_is_removed(tmp_path: Path) -> None:
     def work() -> None:
         for _ in range(2):
             node_network.set_up(str(tmp_path), FIRST)
@@ -225,7 +227,7 @@ def test_firewalld_trusts_the_pods_of_a_node_as_long_as_it_is_there(
 
 
 @needs_namespaces
-def test_what_is_gone_already_can_be_removed_and_what_cannot_be_is_told() -> None:
+def test_removal_is_idempotent_and_failures_are_reported() -> None:
     def work() -> None:
         with Netlink() as own:
             own.remove_link("nobody0")
@@ -241,7 +243,7 @@ def test_what_is_gone_already_can_be_removed_and_what_cannot_be_is_told() -> Non
 
 @needs_namespaces
 @pytest.mark.parametrize("isolation", ["root", "plain"])
-def test_containers_enter_the_network_of_their_pod_however_apart_they_are(
+def test_containers_join_the_pod_network_at_every_isolation_level(
     tmp_path: Path, isolation: str
 ) -> None:
     async def links_of_a_container() -> list[str]:
@@ -317,7 +319,7 @@ def test_pods_of_two_nodes_reach_each_other_by_ipv6_at_once(tmp_path: Path) -> N
 
 @needs_namespaces
 @pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
-def test_a_machine_goes_on_listening_to_the_router_that_gives_it_its_way_out(
+def test_a_host_keeps_accepting_router_advertisements(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By default the kernel ignores router advertisements once forwarding is enabled."""
@@ -341,7 +343,7 @@ def test_a_machine_goes_on_listening_to_the_router_that_gives_it_its_way_out(
 
 @needs_namespaces
 @pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
-def test_what_the_nodes_of_a_machine_have_together_goes_with_the_last(tmp_path: Path) -> None:
+def test_shared_host_state_is_removed_with_the_last_node(tmp_path: Path) -> None:
     pool, balanced, name_server = "fd00:52::8/125", "fd00:52::9", "fd00:17::a"
 
     def shared() -> set[str]:
@@ -439,7 +441,7 @@ def test_pods_of_two_machines_reach_each_other_over_both_families(tmp_path: Path
     apart(work)
 
 
-def test_a_machine_answers_at_the_addresses_of_load_balancers() -> None:
+def test_a_host_responds_at_load_balancer_addresses() -> None:
     pool = replace(FIRST, load_balancers=["192.0.2.8/29"])
     answered = [route.to for route in pool.routes if route.kind == "local"]
     assert answered == ["10.17.0.0/16", "192.0.2.8/29"]

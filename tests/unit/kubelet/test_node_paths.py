@@ -10,7 +10,7 @@ from cluster.kubelet.host.node_paths import NodePaths
 POD = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}}
 
 
-def test_a_path_of_the_kubelet_is_in_the_nodes_folder_and_others_are_the_machines() -> None:
+def test_kubelet_paths_map_to_the_node_directory_and_others_to_the_host() -> None:
     paths = NodePaths("/data/n")
     for path, real in (
         ("/var/lib/kubelet", "/data/n"),
@@ -23,19 +23,19 @@ def test_a_path_of_the_kubelet_is_in_the_nodes_folder_and_others_are_the_machine
         assert paths.on_machine(path) == real
 
 
-def test_drivers_in_pods_know_volumes_by_the_names_that_they_have_there() -> None:
+def test_drivers_in_pods_see_volumes_at_their_own_paths() -> None:
     paths = NodePaths("/data/n")
     assert paths.in_pods("/data/n/pods/u/volumes/v") == "/var/lib/kubelet/pods/u/volumes/v"
     assert paths.in_pods("") == ""
 
 
-def test_the_machines_log_folder_has_the_logs_of_the_nodes_containers_in_it() -> None:
+def test_the_host_log_directory_includes_the_container_logs() -> None:
     expected = {"pods": "/data/n/logs/pods", "containers": "/data/n/logs/containers"}
     assert NodePaths("/data/n").below("/var/log/") == expected
     assert NodePaths("/data/n").below("/var") == {}
 
 
-def test_the_links_to_a_pods_logs_go_with_the_logs(tmp_path: Path) -> None:
+def test_log_symlinks_are_removed_with_the_logs(tmp_path: Path) -> None:
     log = tmp_path / "logs/pods/ns_p_u/main/0.log"
     log.parent.mkdir(parents=True)
     log.write_text("line")

@@ -30,19 +30,19 @@ def reason(asking: Object, *others: Object, taints: Any = (), ports: Any = ()) -
     return refusal[0] if refusal else ""
 
 
-def test_a_pod_is_refused_for_what_is_short_and_counted_with_its_largest_init_step() -> None:
+def test_admission_reports_shortages_and_counts_the_largest_init_container() -> None:
     assert reason(pod("1"), pod("1")) == ""
     assert reason(pod("100m", init="1500m"), pod("1")) == "OutOfcpu"
     assert reason(pod(), pod(), pod(), pod()) == "OutOfpods"
 
 
-def test_of_extended_resources_only_those_of_the_node_itself_can_be_short() -> None:
+def test_only_extended_resources_that_the_node_has_can_be_insufficient() -> None:
     assert reason(pod(asks={"example.com/dongle": "1"})) == ""
     assert reason(pod(asks={"example.com/dongle": "2"})) == "OutOfexample.com/dongle"
     assert reason(pod(asks={"example.com/of-a-claim": "1"})) == ""
 
 
-def test_a_pod_has_to_be_meant_for_the_node() -> None:
+def test_a_pod_must_match_the_node() -> None:
     def affinity(*values: str) -> Object:
         term = {"matchExpressions": [{"key": "disk", "operator": "In", "values": list(values)}]}
         required = {"nodeSelectorTerms": [term]}
@@ -53,7 +53,7 @@ def test_a_pod_has_to_be_meant_for_the_node() -> None:
     assert reason(pod(affinity=affinity("tape"))) == "NodeAffinity"
 
 
-def test_only_taints_that_would_end_the_pod_keep_it_out() -> None:
+def test_only_no_execute_taints_reject_a_pod() -> None:
     taint = {"key": "k", "effect": "NoExecute"}
     assert reason(pod(), taints=[taint]) == "TaintToleration"
     assert reason(pod(tolerations=[{"operator": "Exists"}]), taints=[taint]) == ""
@@ -69,12 +69,12 @@ def test_only_taints_that_would_end_the_pod_keep_it_out() -> None:
         (Port("0.0.0.0", "UDP", 80), ""),
     ],
 )
-def test_a_host_port_is_one_pods_alone(taken: Port, refused: str) -> None:
+def test_a_host_port_belongs_to_one_pod(taken: Port, refused: str) -> None:
     ports = [{"containerPort": 80, "hostPort": 80, "hostIP": "10.0.0.1"}]
     assert reason(pod(containers=[{"name": "c", "ports": ports}]), ports=[taken]) == refused
 
 
-def test_what_others_say_that_a_node_has_is_for_its_pods() -> None:
+def test_externally_advertised_resources_are_allocatable() -> None:
     own = {"cpu": "2"}
     capacity, given = {**own, "example.com/dongle": "4"}, {**own, "example.com/old": "1"}
     seen = {"status": {"capacity": capacity, "allocatable": given}}
@@ -146,9 +146,7 @@ def test_a_pod_whose_host_port_is_taken_fails_at_once_and_its_successor_runs(rig
         ({"securityContext": {"appArmorProfile": {"type": "RuntimeDefault"}}}, ""),
     ],
 )
-def test_what_a_node_cannot_do_it_refuses_instead_of_leaving_it_out(
-    spec: Object, refused: str
-) -> None:
+def test_unsupported_features_are_rejected_and_not_ignored(spec: Object, refused: str) -> None:
     refusal = pod_admission.unsupported_feature(pod(**spec), strict_groups=False, app_armor=False)
     assert (refusal[0] if refusal else "") == refused
     able = pod_admission.unsupported_feature(pod(**spec), strict_groups=True, app_armor=True)

@@ -102,7 +102,7 @@ def test_a_sidecar_must_be_started_before_the_rest_and_is_restarted() -> None:
     assert start.name == "side"
 
 
-def test_a_sidecar_that_is_restarted_holds_up_nobody_after_the_next_one_has_begun() -> None:
+def test_a_restarted_sidecar_does_not_block_later_containers() -> None:
     side = {"name": "side", "restartPolicy": "Always"}
     obj = pod("main", init=[side, {"name": "step"}])
 
@@ -159,7 +159,7 @@ def test_the_first_restart_is_immediate_and_the_next_wait_ten_seconds_doubling()
     assert waits == [0, 10, 20, 40, 80, 160, 300, 300]
 
 
-def test_back_off_is_forgotten_after_ten_good_minutes() -> None:
+def test_back_off_resets_after_ten_healthy_minutes() -> None:
     entry, limits = Backoff(300, NOW_S), Limits()
     assert backoff.restart_at_s(entry, NOW_S + 600, limits) == NOW_S + 900
     assert backoff.restart_at_s(entry, NOW_S + 601, limits) == NOW_S + 601
@@ -167,7 +167,7 @@ def test_back_off_is_forgotten_after_ten_good_minutes() -> None:
     assert fresh == Backoff(10, NOW_S + 601)
 
 
-def test_a_crash_loop_shows_what_happened_before() -> None:
+def test_a_crash_loop_shows_the_last_termination_state() -> None:
     observed = replace(healthy(ended(code=3, attempt=2)), backoffs={"main": Backoff(20, NOW_S - 1)})
     (container,) = status(pod(), observed)["containerStatuses"]
     assert container["state"]["waiting"] == {
@@ -188,7 +188,7 @@ def test_a_container_that_cannot_be_created_waits_and_says_why() -> None:
     assert decide(pod(), observed, NOW_S + 5).actions == (Start("main", 0),)
 
 
-def test_failed_probes_end_the_container_with_the_grace_of_the_probe() -> None:
+def test_failed_probes_stop_the_container_with_the_probe_grace_period() -> None:
     obj = pod(terminationGracePeriodSeconds=7)
     for health, word in [(Health(live=False), "liveness"), (Health(False, False), "startup")]:
         observed = ObservedPod((running(),), {"main-0": health})
@@ -224,7 +224,7 @@ def test_transition_times_move_only_when_the_status_does() -> None:
     assert ready["lastTransitionTime"] == "2026-01-01T00:01:00Z"
 
 
-def test_a_deleted_pod_is_ended_within_its_grace_and_then_finished() -> None:
+def test_a_deleted_pod_is_stopped_within_its_grace_period_and_finalized() -> None:
     obj = pod(terminationGracePeriodSeconds=30)
     obj["metadata"] |= {"deletionTimestamp": "x", "deletionGracePeriodSeconds": 4}
     (kill,) = decide(obj, healthy(running())).actions
@@ -246,7 +246,7 @@ def test_a_pod_past_its_deadline_fails_and_is_ended() -> None:
     assert (found["phase"], found["reason"]) == ("Failed", "DeadlineExceeded")
 
 
-def test_a_phase_that_is_final_stays() -> None:
+def test_a_terminal_phase_does_not_change() -> None:
     obj = pod()
     obj["status"] = {"phase": "Failed", "reason": "Evicted"}
     assert decide(obj, healthy(ended())).actions == (Finished(),)
@@ -274,7 +274,7 @@ def rule(operator: str, *values: int) -> dict[str, Any]:
     return {"action": "Restart", "exitCodes": {"operator": operator, "values": list(values)}}
 
 
-def test_a_containers_own_rules_and_policy_come_before_the_pods() -> None:
+def test_container_restart_rules_and_policy_override_the_pod_policy() -> None:
     for obj, code, phase in [
         (with_rules(rule("In", 42)), 42, "Running"),
         (with_rules(rule("In", 42)), 1, "Failed"),
@@ -328,7 +328,7 @@ def test_a_rule_can_restart_all_containers_the_init_containers_too() -> None:
     assert condition(status(obj, observed), "AllContainersRestarting")[0] == "False"
 
 
-def test_conditions_say_which_generation_of_the_pod_they_are_about() -> None:
+def test_conditions_have_the_observed_generation() -> None:
     obj = pod()
     obj["metadata"]["generation"] = 3
     found = status(obj, healthy(running()))

@@ -34,7 +34,7 @@ def events(rig: Rig, reason: str) -> set[str]:
     return {event["message"] for event in found if event["reason"] == reason}
 
 
-def test_a_pod_whose_task_raises_has_an_event_and_goes_on(
+def test_a_pod_whose_task_raises_gets_an_event_and_continues(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test() -> None:

@@ -118,7 +118,7 @@ def test_an_unfinished_line_and_a_very_long_one_are_written_in_parts(data_dir: s
     in_test(test())
 
 
-def test_a_container_inherits_nothing_from_the_kubelet_whatever_loop_runs_it(
+def test_a_container_inherits_nothing_from_the_kubelet_on_any_event_loop(
     data_dir: str, isolation: str
 ) -> None:
     async def test() -> None:
@@ -148,7 +148,7 @@ def test_a_missing_program_is_an_error_that_names_it(data_dir: str, isolation: s
     in_test(test())
 
 
-def test_a_container_without_a_command_says_what_to_do(data_dir: str) -> None:
+def test_a_container_without_a_command_reports_a_remedy(data_dir: str) -> None:
     async def test() -> None:
         runtime = await runtime_at(data_dir, "plain")
         with pytest.raises(RuntimeFailure, match="give the container a `command`") as failure:
@@ -241,7 +241,7 @@ assert os.path.exists(f"/proc/{state['pid']}/status"), state
 
 @needs_root
 @pytest.mark.parametrize("own_users", [False, True])
-def test_hooks_of_drivers_change_the_files_and_mounts_of_the_container_alone(
+def test_driver_hooks_change_only_the_files_and_mounts_of_the_container(
     data_dir: str, own_users: bool
 ) -> None:
     """`own_users` emulates a rootless cluster."""

@@ -114,7 +114,9 @@ def on_host(test: Callable[[Host, Reservations], Awaitable[None]]) -> Callable[[
 
 
 @on_host
-async def test_what_tasks_hold_is_refused_and_a_refusal_keeps_nothing(host, node) -> None:
+async def test_resources_held_by_tasks_are_refused_without_a_partial_reservation(
+    host, node
+) -> None:
     host.take("task", {"GPU": 1})  # The node's last sample does not show this task yet.
     with pytest.raises(HostFull, match=GPU):
         await node.reserve("a", {"cpu": 1000, GPU: 3})

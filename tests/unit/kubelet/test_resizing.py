@@ -24,7 +24,7 @@ def test_another_spelling_of_the_same_amount_is_no_resize() -> None:
     assert resizing.is_asked(pod("2"), given(pod("1")))
 
 
-def test_what_is_asked_for_is_given_then_enforced() -> None:
+def test_requested_resources_are_allocated_and_then_enforced() -> None:
     old, new = pod("1"), pod("2")
     allocated = resizing.give(new, given(old), None)
     assert resizing.as_given(new, allocated) == new
@@ -40,7 +40,7 @@ def test_what_is_asked_for_is_given_then_enforced() -> None:
     assert AllocatedResources.of_record(done.record()) == done
 
 
-def test_what_cannot_be_given_is_pending_and_the_pod_keeps_what_it_has() -> None:
+def test_an_unallocatable_resize_is_pending_and_keeps_the_old_resources() -> None:
     old, new = pod("1"), pod("9")
     allocated = resizing.give(new, given(old), ("Deferred", "no room"))
     kept = resizing.as_given(new, allocated)
@@ -51,7 +51,7 @@ def test_what_cannot_be_given_is_pending_and_the_pod_keeps_what_it_has() -> None
     assert back.is_settled
 
 
-def test_the_policy_of_each_resource_says_whether_to_start_anew() -> None:
+def test_the_resize_policy_of_each_resource_decides_on_a_restart() -> None:
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     container = pod("1", resizePolicy=policy)["spec"]["containers"][0]
 
@@ -98,7 +98,7 @@ def test_the_limit_of_the_pod_holds_for_containers_without_their_own() -> None:
     assert allocated.unenforced() == [resizing.WHOLE]
 
 
-def test_a_pod_without_resources_as_a_whole_can_get_some() -> None:
+def test_pod_level_resources_can_be_added_by_a_resize() -> None:
     own = {"resources": {"limits": {"cpu": "500m"}}}
     new, old = whole("1", **own), whole("1", **own)
     del old["spec"]["resources"]
@@ -117,7 +117,7 @@ def test_the_status_of_a_pod_adds_up_what_its_containers_have() -> None:
     assert "limits" not in resource_status.of_pod(one, None)["resources"]
 
 
-def test_events_of_a_resize_tell_what_containers_are_to_have() -> None:
+def test_resize_events_report_the_desired_resources() -> None:
     text = resizing.message(whole("1"), "ResizeStarted", "")
     expected = '{"containers":[{"name":"main","resources":{}}],"generation":2}'
     assert text == f"Pod resize started: {expected}"

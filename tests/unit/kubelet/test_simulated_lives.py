@@ -78,7 +78,7 @@ class Lived:
         return self.status["phase"] + ready
 
 
-def test_without_a_word_a_pod_is_running_and_ready_at_once_and_stays_so() -> None:
+def test_by_default_a_pod_is_running_and_ready_at_once() -> None:
     lived = Lived(pod_of())
     assert lived.seen == [(0, "Running/ready")]
     assert lived.step.wake_at_s is None
@@ -103,7 +103,7 @@ def test_times_are_drawn_from_their_range_and_the_same_for_the_same_seed() -> No
     assert starts("b") != first
 
 
-def test_a_pod_of_a_job_ends_well_and_its_resources_with_it() -> None:
+def test_a_job_pod_succeeds_and_releases_its_resources() -> None:
     pod = pod_of(owner="Job", restartPolicy="Never")
     lived = Lived(pod, None)
     lived.behaviour = of_pod(pod, {}, ())
@@ -120,7 +120,7 @@ def test_a_container_that_crashes_is_restarted_with_back_off() -> None:
     assert container["state"]["waiting"]["reason"] == "CrashLoopBackOff"
 
 
-def test_a_crash_of_the_first_attempts_heals() -> None:
+def test_a_container_recovers_after_its_initial_crashes() -> None:
     lived = Lived(pod_of(), {"exit": {"after": "1s", "code": 3, "attempts": 2}}).until(100)
     assert lived.status["containerStatuses"][0]["restartCount"] == 2
     assert lived.summary == "Running/ready"
@@ -172,7 +172,7 @@ def test_a_deadline_ends_a_pod() -> None:
 
 
 @pytest.mark.parametrize("at_s", [0, 3, 9, 14, 40])
-def test_a_pod_that_another_process_goes_on_with_looks_the_same(at_s: float) -> None:
+def test_a_pod_resumed_by_another_process_has_the_same_status(at_s: float) -> None:
     lived = Lived(pod_of(), {"start": "2s", "ready": "5s", "exit": {"after": "8s", "code": 1}})
     lived.until(at_s)
     lived.pod["status"] |= lived.status
@@ -181,7 +181,7 @@ def test_a_pod_that_another_process_goes_on_with_looks_the_same(at_s: float) -> 
     assert adoption.is_told(lived.pod, step.life.status)
 
 
-def test_a_nearer_word_wins_key_by_key() -> None:
+def test_more_specific_settings_override_key_by_key() -> None:
     text = """
     - {match: {namespace: other}, start: 9s}
     - {match: {labels: {app: web}, node: sim-*}, start: 1s, ready: 1s, stop: 1s}
@@ -209,7 +209,7 @@ def test_a_nearer_word_wins_key_by_key() -> None:
         ("{", "the rules:2:1: "),
     ],
 )
-def test_what_says_nothing_is_refused_with_its_place(text: str, said: str) -> None:
+def test_invalid_settings_are_rejected_with_their_location(text: str, said: str) -> None:
     with pytest.raises(BehaviourError, match=said):
         rules(text)
 
@@ -229,7 +229,7 @@ def node_of(**annotation: Any) -> Object:
     return node
 
 
-def test_a_node_takes_what_fits_and_gives_addresses_again() -> None:
+def test_a_node_admits_pods_that_fit_and_reuses_addresses() -> None:
     account = Account(node_of())
     asking = {"name": "c", "resources": {"requests": {"cpu": "1500m"}}}
     large, other = pod_of("large", containers=[asking]), pod_of("other", containers=[asking])
@@ -245,7 +245,7 @@ def test_a_node_takes_what_fits_and_gives_addresses_again() -> None:
     assert account.address("uid-a") == "10.128.0.3"
 
 
-def test_new_nodes_have_names_and_ranges_of_their_own_and_zones_in_turn() -> None:
+def test_new_nodes_get_unique_names_and_ranges_and_round_robin_zones() -> None:
     model = Model(zones=("a", "b"))
     first = list(new_nodes(3, "sim", model, ["f0", "f1"], []))
     more = list(new_nodes(300, "sim", model, ["f0", "f1"], first))
@@ -258,7 +258,7 @@ def test_new_nodes_have_names_and_ranges_of_their_own_and_zones_in_turn() -> Non
     assert [node["spec"]["podCIDR"].split("/")[1] for node in large] == ["22", "22"]
 
 
-def test_a_node_says_what_its_annotation_says() -> None:
+def test_node_status_follows_its_annotation() -> None:
     node = node_of()
     annotation = "{power: on, boot: 5s, conditions: {MemoryPressure: True}, ready: 2s}"
     node["metadata"]["annotations"] = {"raykube.dev/simulate": annotation}
@@ -271,7 +271,7 @@ def test_a_node_says_what_its_annotation_says() -> None:
     assert "unknown key 'powr'" in understood(node).problem
 
 
-def test_leases_are_renewed_as_by_kubelets_and_less_often_where_there_are_thousands() -> None:
+def test_lease_renewal_matches_kubelets_and_slows_with_thousands_of_nodes() -> None:
     periods = Periods(lease_s=40)
     assert [periods.renew_s(nodes) for nodes in (1, 2000, 3000, 9000)] == [10, 10, 15, 20]
 
@@ -285,7 +285,7 @@ def test_leases_are_renewed_as_by_kubelets_and_less_often_where_there_are_thousa
         lambda pod: pod["status"]["conditions"].append({"type": "example.com/x", "status": "True"}),
     ],
 )
-def test_what_others_write_just_before_our_own_status_is_not_passed_over(change: Any) -> None:
+def test_a_write_just_before_our_status_update_is_not_skipped(change: Any) -> None:
     seen = pod_of()
     seen["metadata"] |= {"generation": 1, "resourceVersion": "7"}
     seen["status"] = {"conditions": [{"type": "Ready", "status": "False"}]}
@@ -308,7 +308,7 @@ def asking(cpu: str, memory: str) -> Object:
     return pod_of(containers=[{"name": "c", "image": "i", "resources": resources}])
 
 
-def test_containers_use_half_of_what_they_ask_for_unless_told_otherwise() -> None:
+def test_containers_use_half_of_their_requests_by_default() -> None:
     pod = asking("2", "1Gi")
     running = [container_of(pod, NOON_S)]
     _, (used,) = measure(pod, running, parse({}).usage, {}, NOON_S + 10)
@@ -318,7 +318,7 @@ def test_containers_use_half_of_what_they_ask_for_unless_told_otherwise() -> Non
     assert (used.cpu_s, used.memory_bytes) == (5.0, 1 << 20)
 
 
-def test_usage_follows_its_course_and_begins_again() -> None:
+def test_usage_follows_its_schedule_and_repeats() -> None:
     usage = parse({"usage": {"cpu": {"0s": 0, "10s": 1, "20s": 1}, "every": "30s"}}).usage
     assert [usage.cpu.at(age_s, 0) for age_s in (0, 5, 10, 29, 30, 35)] == [0, 0.5, 1, 1, 0, 0.5]
     assert usage.cpu.until(10, 0) == 5
@@ -326,7 +326,7 @@ def test_usage_follows_its_course_and_begins_again() -> None:
     assert usage.cpu.until(95, 0) == 3 * 25 + 1.25
 
 
-def test_processor_time_goes_on_from_where_it_was_when_a_pod_is_told_to_use_less() -> None:
+def test_cpu_time_stays_continuous_when_usage_is_lowered() -> None:
     pod = asking("1", "1Gi")
     running = [container_of(pod, NOON_S)]
     busy, idle = (parse({"usage": {"cpu": cpu}}).usage for cpu in (1, "100m"))
@@ -345,6 +345,6 @@ def test_processor_time_goes_on_from_where_it_was_when_a_pod_is_told_to_use_less
         ({"disk": 1}, "usage: unknown key 'disk'"),
     ],
 )
-def test_usage_that_says_nothing_is_told(usage: Object, why: str) -> None:
+def test_invalid_usage_is_reported(usage: Object, why: str) -> None:
     with pytest.raises(BehaviourError, match=why):
         parse({"usage": usage})

@@ -37,14 +37,14 @@ def at(at_s: float, cpu_ns: int) -> Snapshot:
     return Snapshot(at_s, "node-1", NODE, (pod,))
 
 
-def test_a_rate_needs_two_measurements_that_are_apart() -> None:
+def test_a_rate_needs_two_samples_with_enough_time_between_them() -> None:
     now = at(2010.0, 7 * 10**9)
     assert snapshot.rates(now, None) == {}
     assert snapshot.rates(now, at(2009.5, 0)) == {}
     assert snapshot.rates(now, at(2000.0, 2 * 10**9)) == {"id1": 500_000_000, "": 0}
 
 
-def test_the_summary_has_what_upstreams_has() -> None:
+def test_the_summary_has_the_upstream_fields() -> None:
     found = summary.document(at(2010.0, 7 * 10**9), {"id1": 500_000_000, "": 1})
     assert found["node"]["nodeName"] == "node-1"
     assert found["node"]["cpu"]["usageCoreNanoSeconds"] == 5 * 10**9
@@ -58,7 +58,7 @@ def test_the_summary_has_what_upstreams_has() -> None:
     assert pod["process_stats"] == {"process_count": 4}
 
 
-def test_a_pod_with_a_network_of_its_own_tells_of_it() -> None:
+def test_a_pod_with_its_own_network_reports_network_stats() -> None:
     now = at(2010.0, 0)
     own = Interface("rk1", Traffic(10, 1, 0, 0), Traffic(20, 2, 1, 3)).reversed("eth0")
     (pod,) = now.pods
@@ -80,7 +80,7 @@ def test_a_pod_with_a_network_of_its_own_tells_of_it() -> None:
     }  # fmt: skip
 
 
-def test_what_only_control_groups_know_is_told_where_there_are_any() -> None:
+def test_cgroup_only_stats_are_reported_when_available() -> None:
     now = at(2010.0, 0)
     (pod,) = now.pods
     (container,) = pod.containers
@@ -99,13 +99,13 @@ def test_what_only_control_groups_know_is_told_where_there_are_any() -> None:
     assert throttled["container_cpu_cfs_throttled_periods_total"] == "2"
 
 
-def test_without_a_rate_the_summary_says_none() -> None:
+def test_the_summary_omits_a_missing_rate() -> None:
     found = summary.document(at(2010.0, 7 * 10**9), {})
     assert "usageNanoCores" not in found["node"]["cpu"]
     assert "usageNanoCores" not in found["pods"][0]["cpu"]
 
 
-def test_metrics_are_told_with_labels_and_the_time_of_measuring() -> None:
+def test_metrics_have_labels_and_timestamps() -> None:
     now = at(2010.0, 7 * 10**9)
     text = exposition.text(exposition.resource(now), now.at_s).decode()
     labels = 'container="c",namespace="ns",pod="p\\"1"'
@@ -142,7 +142,7 @@ time.sleep(60)
 """
 
 
-def test_what_a_containers_processes_use_is_measured_even_once_they_have_ended(
+def test_container_usage_includes_exited_processes(
     tmp_path: Path,
 ) -> None:
     folder = str(tmp_path / "node")
@@ -182,7 +182,7 @@ def test_what_a_containers_processes_use_is_measured_even_once_they_have_ended(
         reap(folder)
 
 
-def test_a_pod_uses_what_its_containers_do() -> None:
+def test_pod_usage_is_the_sum_of_its_containers() -> None:
     one = at(0, 10).pods[0].containers[0]
     two = replace(one, usage=Usage(5, 1, 1, 1, 1, 1))
     total = PodUsage(POD, (one, two)).total
@@ -195,7 +195,7 @@ full avg10=0.00 avg60=0.00 avg300=0.00 total=7
 """
 
 
-def test_summary_and_metrics_tell_how_long_processes_waited() -> None:
+def test_summary_and_metrics_report_pressure_stall_information() -> None:
     found = {name: pressure.parse(PSI) for name in pressure.RESOURCES}
     now = at(2010.0, 0)
     (pod,) = now.pods
@@ -215,14 +215,14 @@ def test_summary_and_metrics_tell_how_long_processes_waited() -> None:
     assert 'container="c"' in waited[2]
 
 
-def test_where_the_kernel_tells_nothing_of_it_there_is_nothing() -> None:
+def test_stats_that_the_kernel_lacks_are_omitted() -> None:
     told = summary.document(at(2010.0, 0), {})
     assert "io" not in told["node"]
     assert "psi" not in told["node"]["cpu"]
     assert not [f for f in exposition.cadvisor(at(0, 0)) if "pressure" in f.name and f.samples]
 
 
-def test_a_node_with_swap_tells_who_uses_it() -> None:
+def test_a_node_with_swap_reports_swap_usage() -> None:
     now = at(2010.0, 0)
     assert "swap" not in summary.document(now, {})["node"]
     (pod,) = now.pods
@@ -240,7 +240,7 @@ def test_a_node_with_swap_tells_who_uses_it() -> None:
     assert "node_swap_usage_bytes 30" in text
 
 
-def test_groups_of_version_2_tell_of_a_pod_and_its_containers(tmp_path: Path) -> None:
+def test_cgroup_v2_reports_pod_and_container_stats(tmp_path: Path) -> None:
     group = tmp_path / "kubepods" / "podu"
     (group / "cri-id1.scope").mkdir(parents=True)
     (group / "cpu.pressure").write_text(PSI)

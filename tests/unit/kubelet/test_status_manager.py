@@ -34,7 +34,7 @@ def with_statuses(
     return [obj["status"]["phase"] for _, _, obj in api.changes if "status" in obj]
 
 
-def test_what_a_newer_status_replaces_in_time_is_not_sent(api: Any) -> None:
+def test_a_superseded_status_is_not_sent(api: Any) -> None:
     async def test(statuses: StatusManager, pod: dict[str, Any]) -> None:
         statuses.set(pod, CREATING, patience_s=LONG_S)
         statuses.set(pod, RUNNING)
@@ -43,7 +43,7 @@ def test_what_a_newer_status_replaces_in_time_is_not_sent(api: Any) -> None:
     assert with_statuses(api, test) == ["Running"]
 
 
-def test_what_nothing_replaces_is_sent_when_its_time_is_over(api: Any) -> None:
+def test_a_delayed_status_is_sent_when_its_delay_expires(api: Any) -> None:
     async def test(statuses: StatusManager, pod: dict[str, Any]) -> None:
         statuses.set(pod, CREATING, patience_s=0.01)
         await asyncio.to_thread(api.wait, lambda: "status" in (api.get("pods", "p", "ns") or {}))
@@ -51,7 +51,7 @@ def test_what_nothing_replaces_is_sent_when_its_time_is_over(api: Any) -> None:
     assert with_statuses(api, test) == ["Pending"]
 
 
-def test_whoever_waits_for_what_is_held_back_has_it_sent(api: Any) -> None:
+def test_waiting_for_a_delayed_status_flushes_it(api: Any) -> None:
     async def test(statuses: StatusManager, pod: dict[str, Any]) -> None:
         statuses.set(pod, CREATING, patience_s=LONG_S)
         await statuses.flush(pod["metadata"]["uid"])
@@ -59,7 +59,7 @@ def test_whoever_waits_for_what_is_held_back_has_it_sent(api: Any) -> None:
     assert with_statuses(api, test) == ["Pending"]
 
 
-def test_the_same_status_is_sent_once_though_it_is_set_meanwhile(api: Any) -> None:
+def test_an_unchanged_status_is_sent_only_once(api: Any) -> None:
     async def test(statuses: StatusManager, pod: dict[str, Any]) -> None:
         statuses.set(pod, RUNNING)
         await asyncio.sleep(0)  # The first update is now in flight.

@@ -63,7 +63,7 @@ def test_a_claim_has_its_new_size_once_the_node_has_grown_the_volume() -> None:
     assert api.steps == [growth.IN_PROGRESS, ""]
 
 
-def test_a_size_that_the_driver_can_never_have_is_given_back_to_the_resizer() -> None:
+def test_an_infeasible_size_is_reported_to_the_resizer() -> None:
     api = grow(NotExpanded("no", is_final=True, is_infeasible=True), None)
     assert api.steps == [growth.IN_PROGRESS, growth.INFEASIBLE]
     (condition,) = api.claim["status"]["conditions"]
@@ -73,15 +73,15 @@ def test_a_size_that_the_driver_can_never_have_is_given_back_to_the_resizer() ->
     )
 
 
-def test_a_failure_that_may_pass_is_tried_again() -> None:
+def test_a_transient_failure_is_retried() -> None:
     api = grow(NotExpanded("busy", is_final=True, is_infeasible=False), None)
     assert api.claim["status"]["capacity"] == {"storage": "4Gi"}
 
 
-def test_nothing_is_said_of_a_driver_that_may_still_be_at_work() -> None:
+def test_nothing_is_reported_while_the_driver_may_still_be_working() -> None:
     api = grow(NotExpanded("late", is_final=False, is_infeasible=False))
     assert api.steps == [growth.IN_PROGRESS]
 
 
-def test_resizers_that_do_not_recover_are_not_told_of_steps() -> None:
+def test_resizers_without_recovery_get_no_intermediate_status() -> None:
     assert grow(None, step="").steps == [""]

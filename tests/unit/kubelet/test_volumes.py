@@ -58,7 +58,7 @@ def set_up(manager: VolumeManager, obj: Any) -> None:
     asyncio.run(manager.set_up(obj, {}))
 
 
-def test_sub_paths_are_made_inside_their_volume_and_none_leads_out(
+def test_sub_paths_are_created_inside_their_volume_and_cannot_escape(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
     obj = pod({"name": "v", "emptyDir": {}})
@@ -106,7 +106,7 @@ def test_sub_paths_are_as_accessible_as_their_volume(
     assert {(root / part).stat().st_mode & 0o7777 for part in ("a", "a/b")} == {0o2770}
 
 
-def test_the_kubelets_folders_in_a_host_path_are_those_of_the_pods_own_node(
+def test_kubelet_directories_in_a_host_path_map_to_the_node_of_the_pod(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
     plugins = {"path": "/var/lib/kubelet/plugins/d", "type": "DirectoryOrCreate"}
@@ -142,7 +142,7 @@ def test_only_files_of_a_volume_are_read(manager: VolumeManager, tmp_path: Path)
         manager.read(obj, "v", "none")
 
 
-def test_a_link_that_is_put_there_after_the_check_is_refused(tmp_path: Path) -> None:
+def test_a_symlink_created_after_the_check_is_rejected(tmp_path: Path) -> None:
     volume, secret = tmp_path / "volume", tmp_path / "secret"
     (volume / "a/b").mkdir(parents=True)
     (secret / "b").mkdir(parents=True)
@@ -153,7 +153,7 @@ def test_a_link_that_is_put_there_after_the_check_is_refused(tmp_path: Path) -> 
         sub_paths.open_inside(str(volume), path)
 
 
-def test_an_open_part_stays_what_was_checked(tmp_path: Path) -> None:
+def test_an_opened_sub_path_stays_the_checked_one(tmp_path: Path) -> None:
     volume, secret = tmp_path / "volume", tmp_path / "secret"
     for folder in (volume / "a", secret):
         folder.mkdir(parents=True)
@@ -168,7 +168,7 @@ def test_an_open_part_stays_what_was_checked(tmp_path: Path) -> None:
 
 
 @needs_root
-def test_a_part_that_was_replaced_is_mounted_anew(tmp_path: Path) -> None:
+def test_a_replaced_sub_path_is_remounted(tmp_path: Path) -> None:
     place = str(tmp_path / "place")
 
     def bound(text: str) -> str:
@@ -186,9 +186,7 @@ def test_a_part_that_was_replaced_is_mounted_anew(tmp_path: Path) -> None:
 
 
 @needs_root
-def test_an_empty_dir_in_memory_has_the_least_of_its_limits(
-    manager: VolumeManager, tmp_path: Path
-) -> None:
+def test_a_memory_empty_dir_uses_the_smallest_limit(manager: VolumeManager, tmp_path: Path) -> None:
     limits = [{"name": "c", "resources": {"limits": {"memory": "4Mi"}}}]
     small = pod({"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}, uid="a")
     by_pod = pod({"name": "v", "emptyDir": {"medium": "Memory"}}, uid="b", containers=limits)
@@ -200,7 +198,7 @@ def test_an_empty_dir_in_memory_has_the_least_of_its_limits(
             Path(mount(manager, obj).source, "x").write_bytes(b"x" * (size + 1))
 
 
-def test_what_an_earlier_kubelet_has_set_up_is_known_and_taken_down(tmp_path: Path) -> None:
+def test_volumes_of_an_earlier_kubelet_are_found_and_torn_down(tmp_path: Path) -> None:
     obj = pod({"name": "v", "emptyDir": {"medium": "Memory"}})
     set_up(fresh(tmp_path), obj)
     source = Path(mount(fresh(tmp_path), obj).source)
@@ -222,7 +220,7 @@ def test_what_an_earlier_kubelet_has_set_up_is_known_and_taken_down(tmp_path: Pa
         (None, None, 0o644, (0, 0)),
     ],
 )
-def test_a_token_is_for_the_pods_own_user_and_group(
+def test_a_token_is_owned_by_the_user_and_group_of_the_pod(
     tmp_path: Path,
     user: int | None,
     group: int | None,
@@ -276,7 +274,7 @@ def test_on_root_mismatch_leaves_a_volume_that_is_owned_already(tmp_path: Path) 
     assert os.stat(root / "new").st_gid == 4321
 
 
-def test_host_paths_must_be_of_their_kind(manager: VolumeManager, tmp_path: Path) -> None:
+def test_host_paths_must_match_their_type(manager: VolumeManager, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for name, kind, problem in (
         ("file", "Directory", "not a directory"),
@@ -298,12 +296,12 @@ def test_a_volume_of_an_unknown_kind_says_so(manager: VolumeManager) -> None:
 
 
 @pytest.mark.parametrize("handle", ["../x", "a/b", "..", "", "a..b", "/etc"])
-def test_handles_of_volumes_cannot_name_other_folders(tmp_path: Path, handle: str) -> None:
+def test_volume_handles_cannot_name_other_directories(tmp_path: Path, handle: str) -> None:
     with pytest.raises(ConfigError, match="is not one of"):
         LocalStore(str(tmp_path)).remove(handle)
 
 
-def test_a_local_volume_without_loop_devices_is_a_folder(tmp_path: Path) -> None:
+def test_a_local_volume_without_loop_devices_is_a_directory(tmp_path: Path) -> None:
     store = LocalStore(str(tmp_path))
     store.make("pvc-1", 1 << 20, block=False, limited=False)
     (tmp_path / "local-volumes/pvc-1/mount/x").write_text("x")
@@ -341,7 +339,7 @@ def test_a_local_volume_is_a_file_system_of_its_size_that_grows(tmp_path: Path) 
 
 
 @needs_loop
-def test_a_block_device_shows_its_file_until_the_end_of_the_node(tmp_path: Path) -> None:
+def test_a_block_device_stays_attached_until_the_node_is_removed(tmp_path: Path) -> None:
     store = LocalStore(str(tmp_path))
     store.make("pvc-1", 8 << 20, block=True, limited=True)
     device = os.path.realpath(store.mount_point("pvc-1", block=True))
@@ -356,7 +354,7 @@ def test_a_block_device_shows_its_file_until_the_end_of_the_node(tmp_path: Path)
     store.remove("pvc-1")
 
 
-def test_no_mount_of_a_pod_is_walked_into_when_its_folder_is_removed(
+def test_removing_a_pod_directory_does_not_descend_into_mounts(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
     """To protect volume data, an unknown mount stops the removal."""

@@ -28,13 +28,13 @@ def test_lines_of_prometheus_text_are_read() -> None:
     assert (second.value, second.at_s) == (float("inf"), 0.0)
 
 
-def test_nodes_and_containers_are_found_in_what_a_kubelet_tells() -> None:
+def test_node_and_container_samples_are_parsed_from_kubelet_metrics() -> None:
     (found,) = measured(exposition.parse(TEXT), 7.0).values()
     assert found.node == Point(1000.0, 100.5, 2048000.0)
     assert found.containers == {("n", "p"): {"c": Point(1000.0, 1.5, 1048576.0, 400.0)}}
 
 
-def test_one_answer_may_be_of_several_nodes() -> None:
+def test_one_response_may_cover_several_nodes() -> None:
     text = """
 node_cpu_usage_seconds_total{node="a"} 1 1000
 node_memory_working_set_bytes{node="a"} 2 1000
@@ -50,7 +50,7 @@ container_memory_working_set_bytes{container="c",namespace="n",node="b",pod="p"}
     )
 
 
-def test_usage_is_processor_time_over_the_time_between_two_points() -> None:
+def test_usage_is_cpu_time_divided_by_the_sample_interval() -> None:
     found = used(Point(110.0, 8.0, 5.0, 1.0), Point(100.0, 3.0, 4.0, 1.0))
     assert found is not None
     assert (found.cores, found.memory_bytes, found.window_s) == (0.5, 5, 10.0)
@@ -64,7 +64,7 @@ def test_usage_is_processor_time_over_the_time_between_two_points() -> None:
         (Point(1000.0, 1.0, 1.0, 100.0), None),  # old, seen once
     ],
 )
-def test_too_little_is_no_usage(last: Point, before: Point | None) -> None:
+def test_insufficient_samples_give_no_usage(last: Point, before: Point | None) -> None:
     assert used(last, before) is None
 
 
@@ -92,14 +92,14 @@ def test_the_last_two_measurements_of_a_node_count() -> None:
     assert (key, found["c"].cores) == (("n", "p"), 0.1)
 
 
-def test_a_pod_of_which_a_container_is_not_known_is_left_out() -> None:
+def test_a_pod_with_an_unmeasured_container_is_omitted() -> None:
     samples = Samples()
     samples.put("a", at(1000.0, 10.0, c=1.0))
     samples.put("a", at(1010.0, 15.0, c=2.0, new=1.0))
     assert list(samples.pods(1011.0)) == []
 
 
-def test_what_is_old_or_of_a_node_that_is_gone_is_told_no_more() -> None:
+def test_stale_samples_and_those_of_deleted_nodes_are_dropped() -> None:
     samples = Samples()
     samples.put("a", at(1000.0, 10.0, c=1.0))
     samples.put("a", at(1010.0, 15.0, c=2.0))
@@ -109,7 +109,7 @@ def test_what_is_old_or_of_a_node_that_is_gone_is_told_no_more() -> None:
     assert samples.node("a", 1011.0) is None
 
 
-def test_objects_tell_usage_as_upstreams_do() -> None:
+def test_metrics_objects_use_the_upstream_format() -> None:
     one = used(Point(110.0, 5.25, 3 << 20, 1.0), Point(100.0, 0.0, 0, 1.0))
     assert one is not None
     about = {"name": "p", "namespace": "n", "labels": {"a": "b"}, "uid": "u"}

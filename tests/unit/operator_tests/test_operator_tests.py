@@ -36,7 +36,7 @@ def written(**spec: Any) -> OperatorTest:
         ({"operator": {}}, "give either command or deployment"),
     ],
 )
-def test_a_mistake_is_told_by_its_place(spec: dict[str, Any], told: str) -> None:
+def test_a_mistake_is_reported_with_its_location(spec: dict[str, Any], told: str) -> None:
     with pytest.raises(ValueError, match="spec") as caught:
         written(**spec)
     assert told in str(caught.value)
@@ -58,7 +58,7 @@ def record(*events: dict[str, Any]) -> Record:
     return found
 
 
-def test_an_operator_is_stopped_after_each_write_that_others_follow() -> None:
+def test_an_operator_is_stopped_after_each_non_final_write() -> None:
     seen = record(
         event("create", "configmaps", 1, 1), event("patch", "configmaps", 1, 1),
         event("patch", "services", 5, 1), event("patch", "services", 6, 9),
@@ -67,7 +67,7 @@ def test_an_operator_is_stopped_after_each_write_that_others_follow() -> None:
     assert stops == [Stop("create", "configmaps", 1), Stop("patch", "services", 1)]
 
 
-def test_only_who_takes_lists_of_the_past_is_shown_one() -> None:
+def test_only_clients_that_accept_stale_lists_get_one() -> None:
     steps = written().steps
     assert not any(isinstance(plan, Old) for plan in plans.plans(record(), steps))
     uri = "/api/v1/pods?limit=500&resourceVersion=0"
@@ -75,12 +75,12 @@ def test_only_who_takes_lists_of_the_past_is_shown_one() -> None:
     assert found[0] == Old("before", 1, 1)
 
 
-def test_deletions_and_changes_of_changes_are_missed_first() -> None:
+def test_deletions_and_overwritten_changes_are_dropped_first() -> None:
     missed = [plan for plan in plans.plans(record(), written().steps) if isinstance(plan, Miss)]
     assert missed[:3] == [Miss(5, 5), Miss(1, 3), Miss(3, 5)]
 
 
-def test_every_plan_is_repeated_by_its_name() -> None:
+def test_every_plan_can_be_replayed_by_name() -> None:
     steps = written().steps
     for plan in (Stop("patch", "shops.example.com/status", 2), Old("after", 1, 3), Miss(3, 5)):
         assert plans.parse(str(plan), steps) == plan
@@ -93,7 +93,7 @@ def a_map(name: str, text: str, **metadata: Any) -> dict[str, Any]:
     return {"kind": "ConfigMap", "metadata": own, "data": {"text": text, "at": text[-1:]}}
 
 
-def test_names_times_and_uids_of_a_run_do_not_count() -> None:
+def test_run_specific_names_times_and_uids_are_ignored() -> None:
     one, other = (
         comparison.state([
             a_map(name, time, generateName="x-"), a_map(f"worker-{unique}", "for worker"),
@@ -121,20 +121,20 @@ def test_pods_of_a_deployment_are_the_same_in_each_run() -> None:
     assert a_run("6dbc6785c9", "7wbb5", "zhpdv") == a_run("s96k4xgtsb", "rjpr2", "hwwx7")
 
 
-def test_what_differs_between_good_runs_or_may_differ_is_not_compared() -> None:
+def test_nondeterministic_and_ignored_fields_are_not_compared() -> None:
     good, again = comparison.state([a_map("a", "x1")]), comparison.state([a_map("a", "x2")])
     assert ExpectedState([good, again], ()).compare(comparison.state([a_map("a", "y3")])) == []
     found = ExpectedState([good], [IgnoreRule("ConfigMap", "a", "data.at")]).compare(again)
     assert [each.told for each in found] == ['ConfigMap default/a: data.text is "x2", not "x1"']
 
 
-def test_objects_that_are_missing_or_too_many_are_told() -> None:
+def test_missing_and_extra_objects_are_reported() -> None:
     found = ExpectedState([comparison.state([a_map("a", "x")])], ())
     told = [each.told for each in found.compare(comparison.state([a_map("b", "x")]))]
     assert told == ["ConfigMap default/a is missing", "ConfigMap default/b is there"]
 
 
-def test_what_does_not_show_twice_is_undecided_and_not_passed() -> None:
+def test_a_finding_that_does_not_reproduce_is_undecided() -> None:
     plan = Miss(1, 1)
     good = Outcome(record(), comparison.state([a_map("a", "x")]))
     runs = GoodRuns([good], ())
@@ -163,12 +163,12 @@ class Runs:
 
 
 @pytest.mark.parametrize(("good", "verdict"), [("xxxyxx", PASSED), ("xxxxxx", FOUND)])
-def test_a_finding_is_none_if_it_shows_without_a_disturbance_too(good: str, verdict: str) -> None:
+def test_a_finding_is_dropped_if_it_occurs_without_a_disturbance(good: str, verdict: str) -> None:
     search = Search(written(), cast(Any, Runs(good, "yy")), lambda _: None)
     assert search.run(1).verdict == verdict
 
 
-def test_what_the_cluster_makes_for_itself_is_not_missed() -> None:
+def test_cluster_generated_objects_are_not_reported_missing() -> None:
     def made(name: str) -> dict[str, Any]:
         about = {"resource": "configmaps", "name": name, "namespace": "default"}
         found = event("create", "configmaps", 1, 1, objectRef=about, responseStatus={"code": 201})

@@ -21,7 +21,7 @@ def endpoint(address: str, node: str, **conditions: bool) -> dict[str, Any]:
     return {"addresses": [address], "nodeName": node, "conditions": conditions}
 
 
-def test_a_node_counts_its_own_ready_endpoints_and_the_machine_those_of_all_its_nodes() -> None:
+def test_node_and_host_count_their_own_ready_endpoints() -> None:
     found = [
         endpoint("10.1.1.2", "n1"),
         endpoint("10.1.1.3", "n1", ready=False, serving=True, terminating=True),
@@ -45,7 +45,7 @@ async def ask(port: int) -> tuple[str, dict[str, Any]]:
     return head.split("\r\n")[0], json.loads(body)
 
 
-def test_a_node_without_endpoints_says_that_it_is_not_available() -> None:
+def test_a_node_without_endpoints_reports_unavailable() -> None:
     async def test() -> None:
         checks = HealthChecks(system_seams())
         at = ("127.0.0.1", 0)

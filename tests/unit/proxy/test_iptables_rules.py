@@ -41,7 +41,7 @@ def test_a_change_of_one_service_names_no_chain_of_another() -> None:
     assert changes(old, old, []) == ""
 
 
-def test_who_speaks_to_itself_or_to_what_is_no_pod_speaks_as_the_node() -> None:
+def test_hairpin_and_non_pod_traffic_is_masqueraded() -> None:
     marks = [line for line in lines(objects(ONE, OUTER)) if "MARK" in line]
     assert marks == [
         "-s 10.16.1.2/32 -j MARK --set-xmark 0x4000/0x4000",
@@ -49,7 +49,7 @@ def test_who_speaks_to_itself_or_to_what_is_no_pod_speaks_as_the_node() -> None:
     ]
 
 
-def test_clients_outside_the_source_ranges_are_dropped_after_all_others_have_left() -> None:
+def test_clients_outside_the_source_ranges_are_dropped_last() -> None:
     some = objects(ONE, sources=("192.0.2.0/24", "198.51.100.2/32"))
     (_, first), (_, second), refused = some.elements
     assert first.startswith("-s 192.0.2.0/24 -d 10.17.0.5/32 ")
@@ -58,7 +58,7 @@ def test_clients_outside_the_source_ranges_are_dropped_after_all_others_have_lef
     assert some.elements[refused] == "-j DROP"
 
 
-def test_a_first_node_comes_before_all_and_others_before_docker() -> None:
+def test_the_first_node_hooks_in_first_and_others_before_docker() -> None:
     def place(*, is_first: bool, saved: str) -> str:
         here = NodeRanges("t", RANGES.pods, RANGES.all_pods, is_first=is_first)
         made = creation(saved, OWN, chains.content(here), chains.hooks(here))
@@ -72,7 +72,7 @@ def test_a_first_node_comes_before_all_and_others_before_docker() -> None:
     assert "-D OUTPUT -j RK-IN-FIRST\n-I OUTPUT 1 -j RK-IN-FIRST\n" in again
 
 
-def test_what_an_earlier_process_left_is_replaced_or_goes() -> None:
+def test_leftover_chains_are_replaced_or_removed() -> None:
     hook = Hook("nat", "PREROUTING", f"{OWN}IN")
     saved = f"{DOCKER}:{OWN}IN - [0:0]\n:{OWN}OLD - [0:0]\n-A PREROUTING -j {OWN}IN\n"
     wanted = Objects(chains={f"nat/{OWN}IN": ()})

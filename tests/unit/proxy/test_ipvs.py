@@ -32,7 +32,7 @@ WEB, NAMES = Virtual("10.17.0.5", 80, "TCP"), Virtual("10.17.0.5", 53, "UDP")
 ONE, TWO = Real("10.16.1.2", 8080), Real("10.16.2.2", 8080)
 
 
-def test_what_the_kernel_lists_is_understood_but_for_ipv6_and_marks() -> None:
+def test_the_kernel_list_is_parsed_except_for_ipv6_and_marks() -> None:
     assert parse(LISTED) == {WEB: {ONE: Use(1, 3), TWO: Use(0, 1)}, NAMES: {}}
     assert parse("") == {}
 
@@ -42,14 +42,14 @@ def test_virtual_servers_of_others_are_left_alone() -> None:
     assert leading_to("10.16.0.0/16", table).keys() == {WEB}
 
 
-def test_only_what_differs_is_told() -> None:
+def test_only_differences_are_applied() -> None:
     there: Table = {WEB: {ONE: Use(1, 3)}}
     assert list(steps(there, {WEB: [ONE]})) == []
     assert list(steps(there, {WEB: [ONE, TWO]})) == [Step("add", WEB, TWO)]
     assert list(steps({}, {WEB: [ONE]})) == [Step("add", WEB), Step("add", WEB, ONE)]
 
 
-def test_an_endpoint_that_is_gone_keeps_its_open_connections_and_gets_no_others() -> None:
+def test_a_removed_endpoint_keeps_open_connections_and_gets_no_new_ones() -> None:
     busy: Table = {WEB: {ONE: Use(1, 1), TWO: Use(1, 0)}}
     assert list(steps(busy, {WEB: [TWO]})) == [Step("set", WEB, ONE, 0)]
     assert list(steps(busy, {})) == [Step("set", WEB, ONE, 0), Step("del", WEB, TWO)]
@@ -81,20 +81,20 @@ POD = (Backend("10.16.1.2", 8080),)
         Rule("ns/web", POD, kind="Pod"),
     ],
 )
-def test_what_depends_on_the_client_or_its_node_is_left_to_iptables(rule: Rule) -> None:
+def test_client_and_node_dependent_rules_are_left_to_iptables(rule: Rule) -> None:
     ranges = NodeRanges("t", "10.16.1.0/24", "10.16.0.0/16", is_first=True)
     assert not is_balanced(Frontend("10.17.0.5", 80, "TCP"), rule, ranges)
     assert is_balanced(Frontend("10.17.0.5", 80, "TCP"), Rule("ns/web", POD), ranges)
 
 
-def test_a_port_of_a_node_is_left_to_it_unless_it_is_the_first_on_its_machine() -> None:
+def test_ipvs_balances_a_node_port_only_for_the_first_node_of_a_host() -> None:
     port = Frontend("10.16.1.1", 30080, "TCP")
     for is_first in (True, False):
         ranges = NodeRanges("t", "10.16.1.0/24", "10.16.0.0/16", is_first=is_first)
         assert is_balanced(port, Rule("ns/web", POD, at_node=True), ranges) == is_first
 
 
-def test_the_kernel_is_asked_from_the_event_loop_of_components_too() -> None:
+def test_ipvs_calls_work_on_the_component_event_loop() -> None:
     async def ask() -> str:
         return await asyncio.to_thread(virtual_servers.why_not)
 

@@ -36,7 +36,7 @@ def test_a_service_is_one_element_and_one_more_for_each_endpoint() -> None:
     )
 
 
-def test_a_change_says_only_what_differs() -> None:
+def test_an_update_contains_only_the_differences() -> None:
     assert commands("t", objects(ONE, TWO), objects(TWO, ONE)).splitlines() == [
         "delete element ip t endpoints { 10.17.0.5 . tcp . 80 . 0, 10.17.0.5 . tcp . 80 . 1 }",
         "add element ip t endpoints { 10.17.0.5 . tcp . 80 . 0 : 10.16.2.2 . 8080, "
@@ -45,7 +45,7 @@ def test_a_change_says_only_what_differs() -> None:
     assert commands("t", objects(ONE), objects(ONE)) == ""
 
 
-def test_sets_come_before_the_rules_that_ask_them_and_go_after() -> None:
+def test_sets_are_added_before_their_rules_and_removed_after_them() -> None:
     sticky = objects(ONE, affinity_s=10.0)
     verbs = [" ".join(line.split()[:2]) for line in commands("t", Objects(), sticky).splitlines()]
     assert verbs == [
@@ -64,12 +64,12 @@ def test_each_of_very_many_endpoints_is_as_likely_as_any_other() -> None:
     assert lines[-1] == "numgen random mod 1 0 meta l4proto tcp dnat to 10.16.1.2:99"
 
 
-def test_another_time_of_affinity_is_another_set() -> None:
+def test_each_affinity_timeout_has_its_own_set() -> None:
     short, long = (objects(ONE, affinity_s=time_s) for time_s in (10.0, 20.0))
     assert short.sets.keys().isdisjoint(long.sets)
 
 
-def test_clients_are_refused_where_no_endpoint_is_for_them() -> None:
+def test_clients_without_an_eligible_endpoint_are_rejected() -> None:
     address = "10.17.0.5 . tcp . 80"
     assert objects() == Objects({("refused", address): ""})
     assert objects(at_node=True) == Objects()
@@ -78,12 +78,12 @@ def test_clients_are_refused_where_no_endpoint_is_for_them() -> None:
     assert objects(locality=others) == Objects({("refused-pods", address): ""})
 
 
-def test_pods_of_other_nodes_are_left_to_the_tables_of_those_but_at_ports_of_this_one() -> None:
+def test_pods_of_other_nodes_are_skipped_except_at_local_node_ports() -> None:
     assert "  ip saddr 10.16.0.0/16 ip saddr != 10.16.1.0/24 return\n" in table.content(RANGES)
     assert ("ports", "10.17.0.5 . tcp . 80") in objects(ONE, at_node=True).elements
 
 
-def test_ranges_of_clients_that_overlap_are_one() -> None:
+def test_overlapping_source_ranges_are_merged() -> None:
     (rules,) = objects(ONE, sources=("10.0.0.0/8", "10.1.0.0/16", "192.0.2.1/32")).chains.values()
     assert rules[0] == "ip saddr != { 10.0.0.0/8, 192.0.2.1/32 } drop"
 
@@ -96,14 +96,14 @@ def test_an_endpoint_that_is_no_pod_is_masqueraded_as_long_as_a_service_has_it()
     assert key not in services.without_shared(objects(outer), lambda: objects(outer)).elements
 
 
-def test_what_the_kernel_cannot_carry_gets_a_socket() -> None:
+def test_frontends_that_the_kernel_cannot_forward_get_a_socket() -> None:
     inner, pod = Rule("ns/web", (Backend("127.16.0.30", 6443),)), Rule("ns/web", (ONE,))
     assert needs_socket(WEB, inner)
     assert needs_socket(Frontend("127.0.0.1", 80, "TCP"), pod)
     assert not needs_socket(WEB, pod)
 
 
-def test_a_table_that_is_gone_is_made_anew_with_all_that_it_had() -> None:
+def test_a_deleted_table_is_recreated_with_all_its_content() -> None:
     said: list[str] = []
     failures = [OSError("No such file")]
 
@@ -122,6 +122,6 @@ def test_a_table_that_is_gone_is_made_anew_with_all_that_it_had() -> None:
     asyncio.run(test())
 
 
-def test_an_unknown_mode_is_refused_with_those_that_there_are() -> None:
+def test_an_unknown_mode_is_rejected_with_the_valid_names() -> None:
     with pytest.raises(ValueError, match=r"'pigeons': expected one of .*nftables.*userspace"):
         modes.create("pigeons", None, modes.Settings())  # type: ignore[arg-type]

@@ -21,7 +21,7 @@ def asked(at: tuple[str, int], path: str, problem: str = "", **node: Any) -> tup
     return int(answer.split()[1]), answer.partition("\r\n\r\n")[2]
 
 
-def test_a_load_balancer_hears_whether_the_node_takes_connections() -> None:
+def test_the_health_check_reports_whether_the_node_accepts_connections() -> None:
     code, body = asked(AT_NODE, "/healthz")
     assert (code, json.loads(body)["nodeEligible"]) == (200, True)
     assert asked(("192.0.2.7", 10256), "/healthz")[0] == 200
@@ -29,17 +29,17 @@ def test_a_load_balancer_hears_whether_the_node_takes_connections() -> None:
     assert (code, json.loads(body)["lastUpdated"]) == (503, "1970-01-01T00:01:00Z")
 
 
-def test_a_node_that_an_autoscaler_removes_gets_none_though_its_proxy_lives() -> None:
+def test_a_node_being_scaled_down_is_unhealthy_but_live() -> None:
     taints = [{"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}]
     assert asked(AT_NODE, "/healthz", taints=taints)[0] == 503
     assert asked(AT_NODE, "/livez", taints=taints)[0] == 200
 
 
-def test_the_machine_itself_learns_the_mode() -> None:
+def test_the_proxy_mode_is_served_to_the_local_host() -> None:
     assert asked(AT_LOCALHOST, "/proxyMode") == (200, "ipvs")
     assert asked(AT_LOCALHOST, "/other")[0] == 404
 
 
-def test_a_node_without_an_address_answers_nowhere() -> None:
+def test_a_node_without_an_address_does_not_listen() -> None:
     state = State(str, float, lambda: None, float)
     assert own_health.answers([LocalNode("n1", machine=("127.0.0.1",))], "ipvs", state) == {}

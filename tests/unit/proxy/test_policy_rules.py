@@ -44,7 +44,7 @@ def test_policies_of_pods_on_other_nodes_add_nothing() -> None:
     assert not rules.build([policy(app="c")], PODS, "n1").chains
 
 
-def test_a_pod_that_comes_or_goes_changes_a_set_and_no_rule() -> None:
+def test_adding_or_removing_a_pod_changes_a_set_and_no_rule() -> None:
     peers = [{"from": [{"podSelector": {}}]}]
     few, many = Pods([pod("a", "10.1.1.2")], []), PODS
     one, other = (rules.build([policy(ingress=peers)], each, "n1") for each in (few, many))
@@ -80,7 +80,7 @@ def test_blocks_leave_out_their_exceptions_and_ipv6() -> None:
     assert rules.build([policy(ingress=only_ipv6)], PODS, "n1").chains["ingress/ns/p"] == ()
 
 
-def test_a_named_port_is_that_of_the_pod_which_is_spoken_to() -> None:
+def test_a_named_port_resolves_on_the_destination_pod() -> None:
     ports = [{"port": "http", "protocol": "TCP"}]
     inward = rules.build([policy(ingress=[{"ports": ports}])], PODS, "n1")
     assert ("ingress/ns/p/0/tcp", "10.1.1.2 . 2") in inward.elements
@@ -92,12 +92,12 @@ def test_a_named_port_is_that_of_the_pod_which_is_spoken_to() -> None:
     ]
 
 
-def test_pods_without_an_address_of_their_own_are_not_seen() -> None:
+def test_pods_without_their_own_address_are_ignored() -> None:
     assert seen(pod("a", "10.1.1.2", hostNetwork=True)) is None
     assert seen(pod("a", "10.1.1.2") | {"status": {}}) is None
     assert seen(pod("a", "10.1.1.2") | {"status": {"podIP": "10.1.1.2", "phase": "Failed"}}) is None
 
 
-def test_a_long_name_is_a_name_that_nftables_takes() -> None:
+def test_a_long_name_becomes_a_valid_nftables_name() -> None:
     found = rules.build([policy("p" * 253)], PODS, "n1")
     assert max(map(len, found.chains)) < 128

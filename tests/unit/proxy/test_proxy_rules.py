@@ -57,13 +57,13 @@ def test_endpoints_that_terminate_but_serve_are_used_when_none_is_ready() -> Non
     assert backends(service(), piece(going, silent, endpoint(4, ready=True))) == ["127.8.1.4"]
 
 
-def test_a_local_policy_keeps_to_this_node() -> None:
+def test_a_local_policy_uses_only_local_endpoints() -> None:
     both = piece(endpoint(2, node="n1"), endpoint(3, node="n2"))
     assert backends(service(internalTrafficPolicy="Local"), both) == ["127.8.1.2"]
     assert backends(service(internalTrafficPolicy="Cluster"), both) == ["127.8.1.2", "127.8.1.3"]
 
 
-def test_a_client_of_another_node_that_comes_here_keeps_to_its_own() -> None:
+def test_a_client_from_another_node_uses_the_endpoints_of_its_node() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     here, there = endpoint(2), {"addresses": ["10.8.2.7"], "nodeName": "n2", "conditions": {}}
     local = service(internalTrafficPolicy="Local")
@@ -80,7 +80,7 @@ def hinted(last: int, node: str, zone: str, *nodes: str) -> dict[str, Any]:
     return {**where, "conditions": {"ready": True}, "hints": hints}
 
 
-def test_clients_reach_what_is_hinted_for_their_node_or_else_their_zone() -> None:
+def test_clients_use_node_hints_and_then_zone_hints() -> None:
     def reached(node: str, zone: str, *endpoints: dict[str, Any]) -> list[str]:
         found = rules.build([service()], [piece(*endpoints)], LocalNode(node, zone=zone))
         backends = found[Frontend("127.9.0.5", 80, "TCP")].backends
@@ -96,7 +96,7 @@ def test_clients_reach_what_is_hinted_for_their_node_or_else_their_zone() -> Non
     assert reached("n1", "a", *zones[:2], without) == ["1", "2", "3"]
 
 
-def test_clients_of_other_nodes_that_come_here_reach_what_is_near_to_them() -> None:
+def test_clients_from_other_nodes_use_the_hints_of_their_node() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     slices = [piece(hinted(1, "n1", "a"), hinted(2, "n2", "b"))]
     found = rules.build([service()], slices, LocalNode("n1", "10.8.1.1", ranges, "a"))
@@ -109,7 +109,7 @@ def test_clients_of_other_nodes_that_come_here_reach_what_is_near_to_them() -> N
 NODE_PORT = {"name": "http", "port": 80, "nodePort": 30080}
 
 
-def test_node_ports_are_at_the_machines_addresses_too_and_shared_with_no_other_cluster() -> None:
+def test_node_ports_bind_host_addresses_and_are_not_shared_between_clusters() -> None:
     here = LocalNode("n1", "127.8.1.1", machine=("127.0.0.1", "192.0.2.7"))
     found = rules.build([service(ports=[NODE_PORT])], [piece(endpoint(2))], here)
     at_machine = {f.host: rule for f, rule in found.items() if f.port == 30080}
@@ -119,7 +119,7 @@ def test_node_ports_are_at_the_machines_addresses_too_and_shared_with_no_other_c
         assert rule.shared == (host == "127.8.1.1")
 
 
-def test_at_the_machines_addresses_the_endpoints_of_all_its_nodes_are_local() -> None:
+def test_host_addresses_treat_endpoints_of_all_its_nodes_as_local() -> None:
     here = LocalNode("n1", "127.8.1.1", beside=("n1", "n2"), machine=("192.0.2.7",))
     local = service(ports=[NODE_PORT], externalTrafficPolicy="Local")
     found = rules.build([local], [piece(endpoint(2), endpoint(3, "n2"), endpoint(4, "n3"))], here)
@@ -127,7 +127,7 @@ def test_at_the_machines_addresses_the_endpoints_of_all_its_nodes_are_local() ->
     assert reached == {"127.8.1.1": ["127.8.1.2"], "192.0.2.7": ["127.8.1.2", "127.8.1.3"]}
 
 
-def test_external_addresses_and_those_of_load_balancers_lead_to_the_service() -> None:
+def test_external_and_load_balancer_ips_route_to_the_service() -> None:
     wanted = service(
         externalIPs=["192.0.2.9", "2001:db8::1"], loadBalancerSourceRanges=[" 10.2.3.4/8 "]
     )
@@ -139,9 +139,7 @@ def test_external_addresses_and_those_of_load_balancers_lead_to_the_service() ->
     assert [len(balanced.backends_of(client)) for client in ("10.1.1.1", "192.0.2.1")] == [1, 0]
 
 
-def test_a_node_among_the_sources_may_come_from_the_balanced_address_and_range_0_is_everybody() -> (
-    None
-):
+def test_source_ranges_with_a_node_allow_the_load_balancer_ip_and_zero_allows_all() -> None:
     def sources(*ranges: str) -> tuple[str, ...]:
         wanted = service(loadBalancerSourceRanges=ranges)
         wanted["status"] = {"loadBalancer": {"ingress": [{"ip": "192.0.2.10"}]}}
@@ -151,7 +149,7 @@ def test_a_node_among_the_sources_may_come_from_the_balanced_address_and_range_0
     assert sources("192.0.2.1/32", "0.0.0.0/0") == ()
 
 
-def test_a_local_external_policy_holds_for_clients_outside_only() -> None:
+def test_a_local_external_policy_applies_only_to_external_clients() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     local = service(externalIPs=["192.0.2.9"], externalTrafficPolicy="Local")
     here = LocalNode("n1", "10.8.1.1", ranges, machine=("192.0.2.7",))
@@ -164,7 +162,7 @@ def test_a_local_external_policy_holds_for_clients_outside_only() -> None:
     assert [client for client, count in reached.items() if count == 1] == ["192.0.2.1"]
 
 
-def test_to_the_port_of_another_node_a_pod_is_a_client_from_outside() -> None:
+def test_a_pod_is_an_external_client_at_the_port_of_another_node() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     local = service(ports=[NODE_PORT], externalTrafficPolicy="Local")
     found = rules.build([local], [piece(endpoint(3, "n2"))], LocalNode("n1", "10.8.1.1", ranges))
@@ -182,7 +180,7 @@ def test_services_of_other_proxies_are_left_alone(label: str) -> None:
     assert backends(service(), theirs) == []
 
 
-def test_of_the_loopback_interface_only_127_0_0_1_is_the_machines(
+def test_only_127_0_0_1_is_a_loopback_host_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     entries = [("lo", "127.0.0.1"), ("lo", "10.16.1.1"), ("eth0", "192.0.2.7")]
@@ -228,7 +226,7 @@ def test_a_client_stays_with_its_backend_until_the_affinity_times_out() -> None:
     assert [chosen.order("c", 10.1)[0].port for _ in range(3)] == [1, 1, 1]
 
 
-def test_a_client_without_affinity_to_any_gets_the_same_backend_from_each_proxy() -> None:
+def test_a_new_affinity_client_gets_the_same_backend_from_each_proxy() -> None:
     one, other = balancer(affinity_s=10), balancer(affinity_s=10)
     clients = [f"192.0.2.{number}" for number in range(20)]
     chosen = [one.order(client, 0.0)[0] for client in clients]
@@ -251,7 +249,7 @@ def pod(*ports: dict[str, Any], ip: str = "10.8.1.2", phase: str = "Running") ->
     }
 
 
-def test_a_host_port_of_a_pod_leads_to_its_container_port() -> None:
+def test_a_host_port_forwards_to_its_container_port() -> None:
     port = {"containerPort": 80, "hostPort": 8080}
     elsewhere = {"containerPort": 53, "hostPort": 53, "protocol": "UDP", "hostIP": "127.0.0.1"}
     found = rules.of_host_ports([pod(port, elsewhere, {"containerPort": 9})], "10.8.1.1")
@@ -261,7 +259,7 @@ def test_a_host_port_of_a_pod_leads_to_its_container_port() -> None:
     }
 
 
-def test_pods_that_are_over_or_on_the_nodes_network_need_no_host_port() -> None:
+def test_finished_and_host_network_pods_need_no_host_port_rule() -> None:
     port = {"containerPort": 80, "hostPort": 80}
     assert rules.of_host_ports([pod(port, phase="Failed")], "10.8.1.1") == {}
     assert rules.of_host_ports([pod(port, ip="10.8.1.1")], "10.8.1.1") == {}

@@ -68,7 +68,7 @@ def run(test: Awaitable[None]) -> None:
         runner.run(limited())
 
 
-def test_connections_go_round_and_half_close_is_passed_on() -> None:
+def test_connections_are_round_robin_and_half_close_is_forwarded() -> None:
     async def test() -> None:
         (one, first), (two, second) = await backend(named(b"a")), await backend(named(b"b"))
         frontend = Frontend(HOST, free_port(), "TCP")
@@ -83,7 +83,7 @@ def test_connections_go_round_and_half_close_is_passed_on() -> None:
     run(test())
 
 
-def test_a_backend_that_speaks_first_is_heard() -> None:
+def test_a_backend_may_send_first() -> None:
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"220 ready")
         writer.close()
@@ -103,7 +103,7 @@ def test_a_backend_that_speaks_first_is_heard() -> None:
     run(test())
 
 
-def test_a_backend_that_refuses_is_passed_over() -> None:
+def test_a_backend_that_refuses_connections_is_skipped() -> None:
     async def test() -> None:
         server, alive = await backend(named(b"a"))
         dead = Backend("127.0.0.1", free_port())
@@ -139,7 +139,7 @@ def test_a_removed_rule_refuses_new_connections_and_keeps_the_old() -> None:
     run(test())
 
 
-def test_much_data_passes_a_slow_reader_without_being_lost_or_hoarded() -> None:
+def test_a_slow_reader_gets_all_data_with_bounded_buffering() -> None:
     size = 30_000_000
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -210,7 +210,7 @@ class Echo(asyncio.DatagramProtocol):
         cast(asyncio.DatagramTransport, self.transport).sendto(b"echo " + data, addr)
 
 
-def test_a_client_stays_with_its_pod_whichever_proxy_of_the_machine_is_there() -> None:
+def test_affinity_holds_across_the_proxies_of_a_host() -> None:
     async def test() -> None:
         (one, first), (two, second) = await backend(named(b"a")), await backend(named(b"b"))
         frontend, proxies = Frontend(HOST, free_port(), "TCP"), []
@@ -235,7 +235,7 @@ def test_a_client_stays_with_its_pod_whichever_proxy_of_the_machine_is_there() -
     run(test())
 
 
-def test_udp_datagrams_get_their_answers_from_the_service_address() -> None:
+def test_udp_responses_come_from_the_service_address() -> None:
     async def test() -> None:
         loop = asyncio.get_running_loop()
         server, _ = await loop.create_datagram_endpoint(Echo, local_addr=("127.0.0.1", 0))

@@ -114,7 +114,7 @@ def test_a_restored_backup_is_the_same_state_without_sessions(tmp_path: pathlib.
     assert machine.leases.keys(1) == state.machine.leases.keys(1)
 
 
-def test_tokens_of_the_old_store_and_ids_of_its_leases_are_not_taken_up_again(
+def test_tokens_and_lease_ids_of_the_old_store_are_not_reused(
     tmp_path: pathlib.Path,
 ) -> None:
     state = filled()
@@ -137,7 +137,7 @@ def test_an_empty_store_has_a_backup_too(tmp_path: pathlib.Path) -> None:
     ]
 
 
-def test_a_bumped_revision_makes_all_before_it_compacted(tmp_path: pathlib.Path) -> None:
+def test_bumping_the_revision_compacts_all_earlier_ones(tmp_path: pathlib.Path) -> None:
     state = filled()
     path, _ = saved(tmp_path, state)
     machine, outcome = restored(tmp_path, path, bump_revision=1_000_000_000)
@@ -200,7 +200,7 @@ def test_a_backup_that_is_cut_off_or_changed_is_refused_and_leaves_nothing(
         assert not [*tmp_path.glob("new/*/*")]
 
 
-def test_what_is_no_database_of_etcd_is_refused(tmp_path: pathlib.Path) -> None:
+def test_a_file_that_is_not_an_etcd_database_is_rejected(tmp_path: pathlib.Path) -> None:
     revision = records._REVISION.pack(2, b"_", 0)
     for number, (buckets, said) in enumerate(
         [
@@ -219,7 +219,7 @@ def test_what_is_no_database_of_etcd_is_refused(tmp_path: pathlib.Path) -> None:
         assert not [*tmp_path.glob("new/*/*")]
 
 
-def test_a_folder_that_holds_data_is_not_restored_into(tmp_path: pathlib.Path) -> None:
+def test_restore_rejects_a_non_empty_directory(tmp_path: pathlib.Path) -> None:
     path, _ = saved(tmp_path, filled())
     (tmp_path / "new" / "b").mkdir(parents=True)
     (tmp_path / "new" / "b" / "data").write_bytes(b"mine")
@@ -228,7 +228,7 @@ def test_a_folder_that_holds_data_is_not_restored_into(tmp_path: pathlib.Path) -
     assert [p.name for p in tmp_path.glob("new/*/*")] == ["data"]
 
 
-def test_a_backup_that_fails_leaves_the_one_before(tmp_path: pathlib.Path) -> None:
+def test_a_failed_backup_keeps_the_previous_one(tmp_path: pathlib.Path) -> None:
     path, _ = saved(tmp_path, filled())
     before = pathlib.Path(path).read_bytes()
 
@@ -243,7 +243,7 @@ def test_a_backup_that_fails_leaves_the_one_before(tmp_path: pathlib.Path) -> No
     assert [p.name for p in tmp_path.iterdir()] == ["backup.db"]
 
 
-def test_a_backup_that_may_only_be_read_is_restored(tmp_path: pathlib.Path) -> None:
+def test_a_read_only_backup_is_restored(tmp_path: pathlib.Path) -> None:
     path, _ = saved(tmp_path, filled())
     pathlib.Path(path).chmod(0o400)
     assert Backup(SystemDisk().open(path)).revision == filled().machine.store.revision

@@ -50,7 +50,7 @@ ITEMS = st.dictionaries(st.binary(min_size=1, max_size=300), st.binary(max_size=
 
 @settings(max_examples=60, deadline=None)
 @given(st.dictionaries(st.binary(min_size=1, max_size=20), ITEMS, max_size=4))
-def test_what_is_written_is_read_again(
+def test_written_data_can_be_read_back(
     folder: pathlib.Path, buckets: dict[bytes, dict[bytes, bytes]]
 ) -> None:
     expected = {name: sorted(items.items()) for name, items in sorted(buckets.items())}
@@ -115,9 +115,7 @@ def test_a_file_that_is_cut_off_is_refused(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("seed", range(300))
-def test_damage_is_told_or_changes_data_and_never_does_more(
-    folder: pathlib.Path, seed: int
-) -> None:
+def test_corruption_is_reported_or_changes_only_data(folder: pathlib.Path, seed: int) -> None:
     """Pages have no checksums, so a changed value is not noticed here: a backup has one."""
     chance = random.Random(seed)
     file = write(folder / "damaged.db", {b"key": revision_keys(400, 90), b"meta": [(b"a", b"1")]})
@@ -131,7 +129,7 @@ def test_damage_is_told_or_changes_data_and_never_does_more(
     file.close()
 
 
-def test_pages_that_refer_in_a_circle_are_told(tmp_path: pathlib.Path) -> None:
+def test_page_cycles_are_reported(tmp_path: pathlib.Path) -> None:
     file = write(tmp_path / "a.db", {b"key": revision_keys(2000, 100)})
     bolt = BoltFile(file)
     branches = [

@@ -36,7 +36,7 @@ async def _search_s(loop: VirtualLoop, seed: int) -> float:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_members_that_do_not_answer_hold_up_the_search_for_the_leader_only_a_little(
+def test_unresponsive_members_barely_delay_leader_discovery(
     seed: int,
 ) -> None:
     loop = VirtualLoop()

@@ -34,7 +34,7 @@ async def _leases(store: MemoryStore, number: int) -> list[int]:
     return [(await store.lease_grant(60)).id for _ in range(number)]
 
 
-def test_a_lock_is_held_by_one_and_passes_in_the_order_of_asking() -> None:
+def test_a_lock_is_exclusive_and_granted_in_request_order() -> None:
     async def main() -> None:
         store = MemoryStore()
         holders: list[int] = []
@@ -51,7 +51,7 @@ def test_a_lock_is_held_by_one_and_passes_in_the_order_of_asking() -> None:
     asyncio.run(main())
 
 
-def test_who_holds_the_lock_and_asks_again_has_it() -> None:
+def test_the_holder_can_acquire_the_lock_again() -> None:
     async def main() -> None:
         store = MemoryStore()
         [lease] = await _leases(store, 1)
@@ -60,7 +60,7 @@ def test_who_holds_the_lock_and_asks_again_has_it() -> None:
     asyncio.run(main())
 
 
-def test_a_lease_that_ends_passes_the_lock_on() -> None:
+def test_lease_expiry_passes_the_lock_on() -> None:
     async def main() -> None:
         store = MemoryStore()
         first, second = await _leases(store, 2)
@@ -74,7 +74,7 @@ def test_a_lease_that_ends_passes_the_lock_on() -> None:
     asyncio.run(main())
 
 
-def test_a_contender_whose_lease_ends_while_it_waits_is_told() -> None:
+def test_a_waiter_whose_lease_expires_gets_an_error() -> None:
     async def main() -> None:
         store = MemoryStore()
         first, second = await _leases(store, 2)

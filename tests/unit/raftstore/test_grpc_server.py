@@ -163,7 +163,7 @@ def test_compressed_requests_count_by_what_they_hold() -> None:
     _run(scenario)
 
 
-def test_a_failure_is_told_with_its_code_and_text() -> None:
+def test_a_failure_has_its_code_and_message() -> None:
     async def scenario(channel: Any, server: Server, methods: Methods) -> None:
         with pytest.raises(grpc.aio.AioRpcError) as caught:
             await channel.unary_unary("/test/fail")(b"")
@@ -185,7 +185,7 @@ def test_a_call_that_the_client_gives_up_is_cancelled() -> None:
     _run(scenario)
 
 
-def test_a_server_that_stops_lets_calls_end_and_tells_the_others() -> None:
+def test_a_stopping_server_drains_calls_and_rejects_new_ones() -> None:
     async def scenario(channel: Any, server: Server, methods: Methods) -> None:
         call = asyncio.ensure_future(channel.unary_unary("/test/wait")(b""))
         await methods.begun.wait()
@@ -287,7 +287,7 @@ OPENED = frames.frame(frames.HEADERS, frames.END_HEADERS, 1, block(REQUEST))
         (GREETING + OPENED + frames.frame(frames.DATA, frames.PADDED, 1), frames.PROTOCOL_ERROR),
     ],
 )
-def test_who_breaks_the_protocol_is_told_and_cut_off(broken: bytes, code: int) -> None:
+def test_a_protocol_violation_is_reported_and_disconnected(broken: bytes, code: int) -> None:
     kind, _, payload = _talk(broken)[-1]
     assert (kind, int.from_bytes(payload[4:8])) == (frames.LEAVE, code)
 
@@ -316,7 +316,7 @@ def test_frames_may_come_in_any_pieces(seed: int) -> None:
     assert data == [(1, framed(b"a" * 500)), (3, framed(b"b")), (5, framed(b"c"))]
 
 
-def test_no_more_is_sent_than_the_client_takes() -> None:
+def test_sending_respects_flow_control() -> None:
     """The client keeps HTTP/2's default flow control windows and never updates them."""
 
     async def scenario() -> None:
@@ -334,7 +334,7 @@ def test_no_more_is_sent_than_the_client_takes() -> None:
     asyncio.run(scenario())
 
 
-def test_a_client_that_takes_no_answers_gets_no_more_of_them() -> None:
+def test_a_client_that_reads_no_responses_gets_no_more() -> None:
     most = MAX_UNSENT_BYTES // MEBIBYTE
 
     async def scenario() -> None:
@@ -364,14 +364,14 @@ def test_headers_may_need_several_frames() -> None:
     assert (frames.DATA, 1, framed(b"x")) in _talk(GREETING + opened + sent)
 
 
-def test_a_client_without_a_header_table_is_told_that_ours_is_empty() -> None:
+def test_a_client_without_a_header_table_gets_a_zero_table_size() -> None:
     greeting = frames.PREFACE + frames.settings({frames.HEADER_TABLE_BYTES: 0})
     answers = [p for kind, _, p in _talk(greeting + _request(1, b"")) if kind == frames.HEADERS]
     assert answers[0].startswith(b"\x20")
     assert not answers[1].startswith(b"\x20")
 
 
-def test_pages_are_shown_by_both_versions_of_http() -> None:
+def test_endpoints_are_served_over_http1_and_http2() -> None:
     head = block({":method": "GET", ":scheme": "http", ":path": "/health"})
     get = frames.frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 1, head)
     said = _talk(GREETING + get)
@@ -395,7 +395,7 @@ def test_pages_are_shown_by_both_versions_of_http() -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_headers_mean_what_the_table_says_at_that_moment(seed: int) -> None:
+def test_headers_are_decoded_with_the_current_table(seed: int) -> None:
     print(f"seed {seed}")
     rng, writer, reader = random.Random(seed), hpack.Encoder(), HeaderReader()
     for _ in range(300):

@@ -22,7 +22,7 @@ class _FailingDisk:
         return fail
 
 
-def test_a_disk_that_fails_when_the_member_is_told_who_it_is_stops_the_member() -> None:
+def test_a_disk_failure_while_saving_the_identity_stops_the_member() -> None:
     """Failing only the link that delivered the identity would go unnoticed."""
 
     async def scenario() -> None:

@@ -26,7 +26,7 @@ def test_the_target_leads_after_a_few_messages_and_with_all_entries(cluster: Any
     assert len(net["C"].applied) == 50
 
 
-def test_no_write_is_taken_meanwhile_and_again_after_a_transfer_that_failed(cluster: Any) -> None:
+def test_writes_pause_during_a_transfer_and_resume_if_it_fails(cluster: Any) -> None:
     net = cluster("ABC")
     a = net.elect("A")
     net.connect_only("AB")
@@ -55,7 +55,7 @@ def test_a_target_that_lags_is_caught_up_first(cluster: Any) -> None:
     assert len(net["C"].commands()) == 200
 
 
-def test_a_lost_question_is_asked_again(cluster: Any) -> None:
+def test_a_lost_transfer_request_is_resent(cluster: Any) -> None:
     net = cluster("ABC")
     a = net.elect("A")
     net.run()
@@ -92,7 +92,7 @@ def test_a_second_transfer_ends_the_first(cluster: Any) -> None:
     assert (first, second) == ([False], [True])
 
 
-def test_the_best_successor_answers_and_has_most(cluster: Any) -> None:
+def test_the_best_successor_is_responsive_and_has_the_longest_log(cluster: Any) -> None:
     net = cluster("ABC")
     a = net.elect("A")
     assert net["B"].raft.best_successor() is None

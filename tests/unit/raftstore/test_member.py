@@ -144,7 +144,7 @@ async def _use(store: Any) -> list[Any]:
     return seen
 
 
-def test_leadership_moves_to_the_member_that_is_asked_for(tmp_path: pathlib.Path) -> None:
+def test_leadership_moves_to_the_requested_member(tmp_path: pathlib.Path) -> None:
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         await client.put(b"a", b"1")
         target = next(name for name in store.names if name != store.leader())
@@ -195,7 +195,7 @@ def test_a_leader_that_stops_hands_over_and_no_write_fails(tmp_path: pathlib.Pat
     run(tmp_path, 3, scenario, election_timeout_s=[2.0, 4.0])
 
 
-def test_client_and_memory_store_answer_alike(tmp_path: pathlib.Path) -> None:
+def test_the_client_and_the_memory_store_respond_identically(tmp_path: pathlib.Path) -> None:
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         assert await _use(client) == await _use(MemoryStore())
 
@@ -277,7 +277,7 @@ def test_a_lease_is_never_expired_early_and_restarts_with_a_new_leader(
     run(tmp_path, 3, scenario)
 
 
-def test_a_write_repeated_after_its_answer_was_lost_is_executed_once(
+def test_a_write_retried_after_a_lost_response_is_executed_once(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: LocalStore, client: StoreClient) -> None:
@@ -468,7 +468,7 @@ def test_an_export_is_the_state_at_one_moment(tmp_path: pathlib.Path) -> None:
     run(tmp_path, 1, scenario)
 
 
-def test_a_watch_leaves_out_what_it_filters_and_tells_progress_when_asked(
+def test_a_watch_applies_filters_and_sends_progress_on_request(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: LocalStore, client: StoreClient) -> None:

@@ -142,7 +142,7 @@ async def _same(one: Callable[[], Any], other: Callable[[], Any]) -> bool:
     return bool(one() == other())
 
 
-def test_what_cannot_be_changed_is_refused_and_changes_nothing(tmp_path: pathlib.Path) -> None:
+def test_an_invalid_change_is_rejected_and_changes_nothing(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
         before = await until_named(client, *store.names)
         taken = before.members[0].peer_addresses[0]
@@ -231,7 +231,7 @@ def test_a_removed_leader_stops_and_says_so_and_no_write_is_lost(tmp_path: pathl
     run(tmp_path, 3, scenario)
 
 
-def test_a_member_that_was_down_when_it_was_removed_hears_of_it(tmp_path: pathlib.Path) -> None:
+def test_a_member_removed_while_down_learns_of_its_removal(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
         await until_named(client, *store.names)
         down = next(name for name in store.names if name != store.leader())
@@ -245,7 +245,7 @@ def test_a_member_that_was_down_when_it_was_removed_hears_of_it(tmp_path: pathli
     run(tmp_path, 3, scenario)
 
 
-def test_an_emptied_folder_is_refused_since_its_promises_are_forgotten(
+def test_a_wiped_directory_is_rejected_because_its_votes_are_lost(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
@@ -276,7 +276,7 @@ def test_an_emptied_folder_is_refused_since_its_promises_are_forgotten(
     run(tmp_path, 3, scenario)
 
 
-def test_a_member_that_was_away_follows_a_leader_that_it_does_not_know(
+def test_a_returning_member_follows_an_unknown_leader(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
@@ -305,7 +305,7 @@ def test_a_member_that_was_away_follows_a_leader_that_it_does_not_know(
     run(tmp_path, 3, scenario, election_timeout_s=patient)
 
 
-def test_a_change_whose_outcome_is_not_known_is_told_as_such(tmp_path: pathlib.Path) -> None:
+def test_a_change_with_an_unknown_outcome_is_reported_as_unknown(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
         members = (await until_named(client, *store.names)).members
         leader = store.leader()

@@ -28,21 +28,21 @@ def begin(
     return found
 
 
-def test_founders_make_the_same_store_and_different_ones_another() -> None:
+def test_the_store_id_depends_on_the_initial_members() -> None:
     first, second = begin(new_disk()), begin(new_disk(), BootstrapConfig("b", FOUNDERS, "token"))
     assert first.cluster == second.cluster
     assert first.member != second.member
     assert begin(new_disk(), BootstrapConfig("a", FOUNDERS, "other")).cluster != first.cluster
 
 
-def test_what_was_decided_stays_whatever_the_config_says_later() -> None:
+def test_the_saved_identity_overrides_later_config() -> None:
     disk = new_disk()
     founded = begin(disk)
     disk.crash()
     assert begin(disk, BootstrapConfig("a", {"a": ("elsewhere:1",)}), incarnation=8) == founded
 
 
-def test_a_folder_that_had_not_begun_when_the_power_went_begins_anew() -> None:
+def test_an_initialization_interrupted_by_power_loss_restarts() -> None:
     for seed in range(50):
         disk = MemoryDisk(random.Random(seed))
         disk.failing_syncs = seed % 4
@@ -66,7 +66,7 @@ def test_a_snapshot_that_a_killed_process_published_survives_a_power_loss_after_
     assert snapshot.newest_index(disk, "/data") == 9
 
 
-def test_one_that_joins_waits_to_be_told_who_it_is() -> None:
+def test_a_joining_member_waits_for_its_identity() -> None:
     disk = new_disk()
     assert folder.begin(disk, "/data", BootstrapConfig("new", joins=True), [], 7) is None
     told = Identity(1, 2, 7)
@@ -75,7 +75,7 @@ def test_one_that_joins_waits_to_be_told_who_it_is() -> None:
     assert begin(disk, BootstrapConfig("new", joins=True)) == told
 
 
-def test_a_folder_of_another_member_is_set_aside_whole() -> None:
+def test_the_directory_of_another_member_is_set_aside() -> None:
     disk = new_disk()
     before = begin(disk)
     disk.open("/data/wal/1.wal", create=True).sync()
@@ -118,6 +118,6 @@ def test_a_log_without_an_identity_is_refused() -> None:
         begin(disk)
 
 
-def test_who_is_not_of_the_founders_is_told_how_to_join() -> None:
+def test_a_member_that_is_not_an_initial_member_gets_join_instructions() -> None:
     with pytest.raises(ValueError, match="state: existing"):
         begin(new_disk(), BootstrapConfig("new", FOUNDERS))

@@ -103,7 +103,7 @@ def test_a_contradictory_transaction_is_refused_and_changes_nothing(operations: 
     assert machine.store.revision == 1
 
 
-def test_a_refused_operation_undoes_nothing_because_nothing_was_done() -> None:
+def test_a_rejected_operation_has_no_side_effects() -> None:
     machine = _machine()
     for bad, error in [
         (Put(b"b", b"", lease=9), LeaseNotFound),
@@ -127,7 +127,7 @@ def test_writes_without_effect_make_no_revision() -> None:
     assert machine.store.revision == 1
 
 
-def test_ranges_limit_count_and_look_back() -> None:
+def test_ranges_support_limit_count_and_past_revisions() -> None:
     machine = _machine()
     for number in range(10):
         _do(machine, Put(b"k%d" % number, b"v"))
@@ -178,7 +178,7 @@ def test_revoking_a_lease_deletes_its_keys_in_one_revision() -> None:
         _apply(machine, [Kind.LEASE_REVOKE, lease_id])
 
 
-def test_a_repeated_request_is_answered_again_and_not_executed_again() -> None:
+def test_a_retried_request_gets_the_same_response_and_is_not_executed_again() -> None:
     machine = _machine()
     with pytest.raises(SessionExpired):
         _apply(machine, [Kind.PUT, b"k", b"1"], (5, 1, 1))
@@ -278,7 +278,7 @@ TestModelledStore = ModelledStore.TestCase
 TestModelledStore.settings = settings(max_examples=40, stateful_step_count=30)
 
 
-def test_every_operation_of_a_transaction_tells_the_revision_that_it_saw() -> None:
+def test_every_operation_of_a_transaction_reports_its_revision() -> None:
     machine = _machine()
     _do(machine, Put(b"a", b""))
     nested = Txn([], [Range(b"a"), Put(b"c", b"")])
@@ -324,5 +324,5 @@ def test_a_key_that_would_change_twice_in_a_revision_is_refused(operations: list
         [Txn([], [Txn([], [K])], [Txn([], [DELETE], [K])])],
     ],
 )
-def test_what_cannot_happen_together_may_contradict(operations: list[Any]) -> None:
+def test_mutually_exclusive_branches_may_conflict(operations: list[Any]) -> None:
     txn.check(Txn([], operations))

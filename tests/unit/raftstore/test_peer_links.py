@@ -86,7 +86,7 @@ def run(scenario: Any, network: SystemNetwork | None = None) -> None:
     asyncio.run(main())
 
 
-def test_a_dial_that_gets_no_answer_is_given_up_and_tried_again(
+def test_a_dial_that_times_out_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(transport, "DIAL_TIMEOUT_S", 0.05)
@@ -100,7 +100,7 @@ def test_a_dial_that_gets_no_answer_is_given_up_and_tried_again(
     run(scenario, network)
 
 
-def test_a_stranger_of_the_same_store_is_heard_and_dialled_back() -> None:
+def test_an_unknown_member_of_the_same_store_is_accepted_and_dialled_back() -> None:
     async def scenario(one: Side, other: Side) -> None:
         one.transport.me = one.peer
         one.transport.follow({other.key: other.peer}, ())
@@ -112,7 +112,7 @@ def test_a_stranger_of_the_same_store_is_heard_and_dialled_back() -> None:
     run(scenario)
 
 
-def test_a_removed_member_is_refused_and_told_so() -> None:
+def test_a_removed_member_is_rejected_and_notified() -> None:
     async def scenario(one: Side, other: Side) -> None:
         other.transport.follow({}, [one.key])
         one.transport.follow({other.key: other.peer}, ())
@@ -138,7 +138,7 @@ def test_a_member_that_is_removed_while_linked_loses_its_link() -> None:
     run(scenario)
 
 
-def test_another_folder_under_a_known_id_is_refused() -> None:
+def test_a_different_data_directory_with_a_known_id_is_rejected() -> None:
     async def scenario(one: Side, other: Side) -> None:
         known = dataclasses.replace(one.peer, incarnation=99)
         other.transport.follow({one.key: known}, ())
@@ -149,7 +149,7 @@ def test_another_folder_under_a_known_id_is_refused() -> None:
     run(scenario)
 
 
-def test_a_member_of_another_store_is_not_heard() -> None:
+def test_a_member_of_another_store_is_rejected() -> None:
     async def scenario(one: Side, other: Side) -> None:
         one.transport.identity = one.identity._replace(cluster=CLUSTER + 1)
         one.transport.follow({other.key: other.peer}, ())

@@ -163,7 +163,7 @@ def test_5_1_a_leader_of_an_old_term_learns_the_new_one_from_the_refusal(
     assert a.raft.term == net["B"].raft.term
 
 
-def test_votes_of_one_member_count_once_and_strangers_not_at_all(cluster: MakeCluster) -> None:
+def test_each_vote_counts_once_and_unknown_voters_are_ignored(cluster: MakeCluster) -> None:
     net = cluster("ABCDE")
     a = net["A"]
     net.connect_only("A")

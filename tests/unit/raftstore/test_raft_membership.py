@@ -70,7 +70,7 @@ def grow(net: Any, leader: Any, name: str) -> None:
     assert promoted == [Outcome.APPLIED]
 
 
-def test_a_configuration_says_what_cannot_be_changed() -> None:
+def test_a_configuration_explains_invalid_changes() -> None:
     learning = ABC.adding("D", at("d:1"))
     assert learning.learners == {"D": at("d:1")}
     assert [*learning.promoting("D").voters] == ["A", "B", "C", "D"]
@@ -168,7 +168,7 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed(cluster: Any) ->
         change(b, adding("D"))
 
 
-def test_a_removed_follower_is_told_and_the_others_need_it_no_more(cluster: Any) -> None:
+def test_a_removed_follower_is_notified_and_leaves_the_quorum(cluster: Any) -> None:
     net = cluster("ABC")
     a = net.elect("A")
     net.run()
@@ -202,7 +202,7 @@ def test_a_leader_that_removes_itself_is_not_counted_and_another_leads(cluster: 
     assert proposed[0][0] is Outcome.APPLIED
 
 
-def test_a_change_that_leaves_too_few_alive_is_refused_and_one_that_helps_is_not(
+def test_a_change_is_rejected_only_if_it_would_lose_quorum(
     cluster: Any,
 ) -> None:
     net = cluster("ABC")
@@ -216,7 +216,7 @@ def test_a_change_that_leaves_too_few_alive_is_refused_and_one_that_helps_is_not
     assert removed == [Outcome.APPLIED]
 
 
-def test_a_configuration_that_is_truncated_counts_no_more(cluster: Any) -> None:
+def test_a_truncated_configuration_is_rolled_back(cluster: Any) -> None:
     net = cluster("ABC")
     a = net.elect("A")
     net.run()

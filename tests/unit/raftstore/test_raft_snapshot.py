@@ -60,7 +60,7 @@ def test_a_snapshot_is_read_as_it_was_written_and_replaces_older_ones(memory_dis
     assert snapshot.position(memory_disk, path) == POSITION
 
 
-def test_a_full_disk_leaves_the_snapshot_before(memory_disk: Any) -> None:
+def test_a_full_disk_keeps_the_previous_snapshot(memory_disk: Any) -> None:
     path = _write(memory_disk, "/s", Position(1, 7))
     memory_disk.is_full = True
     with pytest.raises(OSError, match="No space left"):
@@ -95,7 +95,7 @@ def test_t17_a_damaged_snapshot_is_refused(memory_disk: Any, damage: str) -> Non
         snapshot.load(memory_disk, path)
 
 
-def test_a_snapshot_that_the_disk_forgot_is_refused(memory_disk: Any) -> None:
+def test_a_snapshot_that_the_disk_lost_is_rejected(memory_disk: Any) -> None:
     """Zeros are no frame: an empty payload would have the checksum 0."""
     path = _write(memory_disk, "/s")
     data = memory_disk.files[path].data

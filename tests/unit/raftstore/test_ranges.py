@@ -74,7 +74,7 @@ def test_bounds_on_revisions_choose_keys_but_do_not_change_the_count() -> None:
     assert machine.read(Range(b"a", b"z", min_mod_revision=5)).count == 3
 
 
-def test_the_past_is_sorted_and_bounded_like_the_present() -> None:
+def test_past_revisions_are_sorted_and_bounded_like_the_current_one() -> None:
     machine = _filled()
     assert _keys(machine, revision=4, sort_target="mod", sort_order="descend") == b"cab"
     assert _keys(machine, revision=4, max_mod_revision=3, limit=1) == b"a"
@@ -187,7 +187,7 @@ def test_selection_agrees_with_the_plain_definition(
     assert answer.count == len(everything)
 
 
-def test_every_error_is_known_to_the_wire() -> None:
+def test_every_error_has_a_wire_encoding() -> None:
     assert errors.decode(errors.encode(ValueProvided("x"))).__class__ is ValueProvided
 
 

@@ -13,7 +13,7 @@ def _rounds(*voters: str) -> tuple[ReadIndex, list[int], list[int | None]]:
     return rounds, asked, told
 
 
-def test_reads_are_told_the_commit_index_once_a_majority_has_answered() -> None:
+def test_reads_get_the_commit_index_after_a_majority_responds() -> None:
     rounds, asked, told = _rounds("a", "b", "c")
     rounds.start(7)
     assert (asked, told) == ([1], [])
@@ -21,7 +21,7 @@ def test_reads_are_told_the_commit_index_once_a_majority_has_answered() -> None:
     assert told == [7]
 
 
-def test_an_answer_to_an_earlier_round_proves_nothing() -> None:
+def test_a_response_to_an_earlier_round_is_ignored() -> None:
     rounds, _, told = _rounds("a", "b", "c")
     rounds.start(7)
     rounds.answered("b", 0)
@@ -35,7 +35,7 @@ def test_a_round_does_not_wait_for_a_voter_that_has_left() -> None:
     assert told == [7]
 
 
-def test_an_answer_of_a_member_that_does_not_vote_any_more_does_not_count() -> None:
+def test_a_response_from_a_former_voter_is_ignored() -> None:
     rounds, _, told = _rounds("a", "b", "c", "d", "e")
     rounds.start(7)
     rounds.answered("b", 1)
@@ -45,7 +45,7 @@ def test_an_answer_of_a_member_that_does_not_vote_any_more_does_not_count() -> N
     assert told == [7]
 
 
-def test_reads_of_a_leader_that_is_deposed_are_told_so() -> None:
+def test_reads_on_a_deposed_leader_fail() -> None:
     rounds, _, told = _rounds("a", "b", "c")
     rounds.start(7)
     rounds.abandon()

@@ -100,7 +100,7 @@ def test_a_user_may_do_nothing_else(op: Op) -> None:
     run(body)
 
 
-def test_nobody_and_strangers_are_told_apart() -> None:
+def test_anonymous_and_unknown_users_are_distinguished() -> None:
     async def body(store: MemoryStore) -> None:
         with pytest.raises(UserEmpty):
             await _as(store, "", Range(b"r"))
@@ -110,7 +110,7 @@ def test_nobody_and_strangers_are_told_apart() -> None:
     run(body)
 
 
-def test_a_put_with_a_lease_needs_what_its_revocation_would_delete() -> None:
+def test_a_put_with_a_lease_needs_permission_for_all_its_keys() -> None:
     async def body(store: MemoryStore) -> None:
         await store.lease_grant(60, 7)
         await store.put(b"other", b"", lease=7)
@@ -123,7 +123,7 @@ def test_a_put_with_a_lease_needs_what_its_revocation_would_delete() -> None:
     run(body)
 
 
-def test_only_root_changes_users_but_everybody_may_look_at_himself() -> None:
+def test_only_root_changes_users_but_users_may_read_themselves() -> None:
     async def body(store: MemoryStore) -> None:
         with pytest.raises(PermissionDenied):
             await store.command([Kind.AS_USER, "ann", 0, [Kind.AUTH, "user_add", "eve", b""]])
@@ -174,7 +174,7 @@ def test_a_token_outlives_changes_of_roles_and_ends_with_its_password() -> None:
         (("no_such_change",), InvalidRequest),
     ],
 )
-def test_changes_that_make_no_sense_change_nothing(change: Any, error: type[Exception]) -> None:
+def test_invalid_changes_have_no_effect(change: Any, error: type[Exception]) -> None:
     async def body(store: MemoryStore) -> None:
         before = await store.auth_status()
         with pytest.raises(error):
@@ -259,7 +259,7 @@ def test_a_password_matches_its_hash_only() -> None:
     assert passwords.hash_password("secret") != hashed
 
 
-def test_a_token_is_believed_until_it_ends_if_it_is_ours() -> None:
+def test_only_our_own_unexpired_tokens_are_valid() -> None:
     token = tokens.Token("ann", 3, 100)
     text = tokens.sign(token, b"key")
     assert tokens.verify(text, b"key", 99.0) == token

@@ -48,7 +48,7 @@ def test_a_watch_from_the_past_catches_up_and_goes_on_without_gap_or_repetition(
     assert news
 
 
-def test_a_watch_from_now_first_tells_that_it_stands() -> None:
+def test_a_watch_from_now_first_confirms_its_creation() -> None:
     state = ReplicatedState()
     _put(state, b"a", 2)
     watcher = state.hub.open(b"a", ALL_FROM, 0, False, lambda: None)
@@ -85,7 +85,7 @@ def test_a_slow_watcher_keeps_a_bounded_queue_and_misses_nothing(
     assert _revisions(_drain(watcher)) == list(range(2, 102))
 
 
-def test_a_watch_that_compaction_overtook_is_told() -> None:
+def test_a_watch_overtaken_by_compaction_gets_an_error() -> None:
     state = ReplicatedState()
     _put(state, b"a", 10)
     late = state.hub.open(b"a", b"", 2, False, lambda: None)
@@ -106,7 +106,7 @@ def test_a_watch_of_the_future_waits_for_its_revision() -> None:
     assert _revisions(_drain(watcher)) == [5, 6, 7]
 
 
-def test_progress_is_told_only_when_nothing_is_owed() -> None:
+def test_progress_is_sent_only_when_no_events_are_pending() -> None:
     state = ReplicatedState()
     watcher = state.hub.open(b"a", b"", 2, False, lambda: None)
     _put(state, b"a")
@@ -116,7 +116,7 @@ def test_progress_is_told_only_when_nothing_is_owed() -> None:
     assert watcher.progress() == WatchBatch(5, ())
 
 
-def test_a_watch_goes_on_over_an_installed_snapshot() -> None:
+def test_a_watch_continues_across_an_installed_snapshot() -> None:
     leader, follower = ReplicatedState(), ReplicatedState()
     watcher = follower.hub.open(b"a", b"", 0, False, lambda: None)
     assert _revisions(_drain(watcher)) == []

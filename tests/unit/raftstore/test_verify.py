@@ -58,7 +58,7 @@ GOOD = [
 ]
 
 
-def test_a_history_that_keeps_every_promise_is_accepted(applied: Applied) -> None:
+def test_a_valid_history_is_accepted(applied: Applied) -> None:
     assert revisions.check(GOOD, applied) == []
 
 
@@ -74,7 +74,7 @@ def test_a_history_that_keeps_every_promise_is_accepted(applied: Applied) -> Non
         ([dataclasses.replace(GOOD[0], outcome="failed", result=None)], "reported as not applied"),
     ],
 )
-def test_an_answer_that_no_order_explains_is_reported(
+def test_a_non_linearizable_response_is_reported(
     applied: Applied, calls: list[Call], complaint: str
 ) -> None:
     assert complaint in "\n".join(revisions.check(calls, applied))
@@ -89,14 +89,14 @@ def test_an_unknown_write_may_have_happened_or_not(applied: Applied) -> None:
     assert revisions.check(calls, applied) == []
 
 
-def test_a_write_that_was_not_asked_for_before_it_happened_does_not_explain_it(
+def test_a_write_invoked_after_a_read_cannot_explain_it(
     applied: Applied,
 ) -> None:
     late = dataclasses.replace(GOOD[0], outcome="unknown", result=None, invoked_s=9.0)
     assert "made by no call" in revisions.check([late, *GOOD[1:]], applied)[0]
 
 
-def test_a_read_that_may_be_stale_may_go_back_but_not_invent(applied: Applied) -> None:
+def test_a_stale_read_may_return_old_values_but_not_invented_ones(applied: Applied) -> None:
     stale = dataclasses.replace(_read(2, FIRST, 6.0), serializable=True)
     assert revisions.check([*GOOD, stale], applied) == []
     invented = dataclasses.replace(_read(2, SECOND, 6.0), serializable=True)
@@ -144,7 +144,7 @@ def test_a_complete_watch_is_accepted(applied: Applied) -> None:
         ),
     ],
 )
-def test_a_watch_that_breaks_a_promise_is_reported(
+def test_a_watch_that_violates_a_guarantee_is_reported(
     applied: Applied, batches: list[WatchBatch], complaint: str
 ) -> None:
     found = watches.check(_watched(batches, prev_kv=True), applied, 0)
@@ -159,7 +159,7 @@ def test_a_filtered_watch_has_the_other_events_only(applied: Applied) -> None:
     assert "too many [4]" in watches.check(wrong, applied, 0)[0]
 
 
-def test_a_watch_that_is_told_nothing_is_reported() -> None:
+def test_a_watch_that_lags_behind_the_store_is_reported() -> None:
     assert watches.check_current(_watched(BATCHES), 4) == []
     assert "long after revision 5" in watches.check_current(_watched(BATCHES), 5)[0]
 

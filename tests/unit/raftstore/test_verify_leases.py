@@ -39,7 +39,7 @@ def test_a_lease_that_ends_in_time_is_accepted() -> None:
     assert _check(16.1, told=_told(13.0, 3) + _told(17.0, -1, 0)) == []
 
 
-def test_a_revocation_may_end_it_before() -> None:
+def test_a_revocation_may_end_a_lease_early() -> None:
     assert _check(13.0, revoked_s=12.9, revocation_told_s=13.1) == []
 
 
@@ -60,7 +60,7 @@ def test_a_revocation_may_end_it_before() -> None:
         (16.1, {"kept": [*HELD.kept, LeaseQuery(13.0, 13.1, None)]}, "reported as expired"),
     ],
 )
-def test_a_lease_that_breaks_a_promise_is_reported(
+def test_a_lease_that_violates_a_guarantee_is_reported(
     gone_s: float | None, changes: dict[str, Any], complaint: str
 ) -> None:
     assert complaint in "\n".join(_check(gone_s, **changes))

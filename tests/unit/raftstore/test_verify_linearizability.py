@@ -76,7 +76,7 @@ def test_an_unknown_write_may_take_effect_late_or_never() -> None:
     assert linearizability.check([unknown, *reads, _read(None, 6, 7)], [KEY]) != []
 
 
-def test_a_history_that_takes_too_long_is_left_open() -> None:
+def test_a_history_that_takes_too_long_to_check_is_undecided() -> None:
     pending = [Operation(0, float("inf"), [[("write", b"%d" % n)]]) for n in range(30)]
     wrong = Operation(1, 2, [[("see", b"never")]])
     assert search([*pending, wrong], limit=1000) is None

@@ -16,7 +16,7 @@ from raftstore.verify.model import Refused, evaluate
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_random_operations_mean_the_same_to_the_store_and_to_the_model(seed: int) -> None:
+def test_the_store_and_the_model_agree_on_random_operations(seed: int) -> None:
     print(f"seed {seed}")
     applied = Applied()
     machine = Machine(lambda revision, events: applied.add("A", revision, events, 0.0))
@@ -44,7 +44,7 @@ def _ask(machine: Machine, op: Op) -> object:
     return wire.decode_result(op, wire.answer(wire.unpack(answer)))
 
 
-def test_inside_of_a_transaction_each_operation_tells_the_revision_so_far() -> None:
+def test_each_operation_in_a_transaction_reports_the_revision_so_far() -> None:
     op = Txn([], [Range(b"a"), Delete(b"none"), Put(b"a", b"1"), Range(b"a")])
     result, _ = evaluate(op, [{}, {}], 1)
     assert [response.revision for response in result.responses] == [1, 1, 2, 2]

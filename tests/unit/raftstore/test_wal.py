@@ -142,7 +142,7 @@ def test_a_failed_sync_is_not_tried_again(memory_disk: Any) -> None:
     assert Wal.open(memory_disk, "/wal", SMALL).last_index == 10
 
 
-def test_a_full_disk_is_told_and_nothing_durable_is_lost(memory_disk: Any) -> None:
+def test_a_full_disk_is_reported_and_nothing_durable_is_lost(memory_disk: Any) -> None:
     wal = _filled(memory_disk)
     memory_disk.is_full = True
     with pytest.raises(OSError, match="disk is full: free some space") as caught:
@@ -161,9 +161,7 @@ def test_a_full_disk_is_told_and_nothing_durable_is_lost(memory_disk: Any) -> No
 
 @pytest.mark.parametrize("value", [b"x" * 100, bytes(3000), bytes(3000) + b"x" + bytes(9)])
 @pytest.mark.parametrize("seed", range(20))
-def test_a_flipped_bit_is_refused_or_costs_nothing(
-    memory_disk: Any, seed: int, value: bytes
-) -> None:
+def test_a_flipped_bit_is_detected_or_harmless(memory_disk: Any, seed: int, value: bytes) -> None:
     """This includes the last frame, whatever it holds. The end marker contains no data."""
     rng = random.Random(seed)
     print(f"seed {seed}")
@@ -181,7 +179,7 @@ def test_a_flipped_bit_is_refused_or_costs_nothing(
     assert [entry[1] for entry in again.entries] == [1, 2, 3, 4]
 
 
-def test_every_bit_of_the_last_frame_is_watched(memory_disk: Any) -> None:
+def test_every_bit_of_the_last_frame_is_checked(memory_disk: Any) -> None:
     wal = _filled(memory_disk, 3, 1 << 16)
     start = wal._offset
     wal.append((b"x" * 600, 4, 1))
@@ -218,7 +216,7 @@ def test_a_write_that_lacks_any_of_its_sectors_is_cut_off(
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=60)
 @given(kept=st.integers(0, 2100), seed=st.integers(0, 99))
-def test_any_beginning_of_the_last_frame_leaves_all_before_it(
+def test_a_truncated_last_frame_keeps_all_earlier_frames(
     memory_disk: Any, kept: int, seed: int
 ) -> None:
     """A killed process or a copy of the directory may truncate the frame at any byte."""

@@ -102,7 +102,7 @@ def test_a_pod_passes_every_extension_point_in_order():
 
 
 @pytest.mark.parametrize("step", STEPS[:-1])
-def test_what_fails_on_the_way_is_undone_and_tried_again(step):
+def test_a_failed_binding_is_rolled_back_and_retried(step):
     recorder = Recorder(step)
     reason, taken, counts = attempt(recorder)
     assert (reason, taken) == ("no", False)
@@ -116,13 +116,13 @@ class Slow(Recorder):
 
 
 @pytest.mark.parametrize(("fails", "told"), [("", ["n0"]), ("pre_bind", ["n0", None])])
-def test_a_pod_that_has_to_wait_for_its_binding_tells_its_node_before(fails, told):
+def test_a_pod_that_waits_for_binding_is_nominated_first(fails, told):
     binder = Binder()
     attempt(Slow(fails), binder=binder)
     assert binder.nominated == told
 
 
-def test_a_binding_that_another_scheduler_was_quicker_than_is_undone():
+def test_a_binding_that_loses_to_another_scheduler_is_rolled_back():
     recorder, binder = Slow("bind", Overtaken("n0 has new pods")), Binder()
     reason, taken, counts = attempt(recorder, binder=binder)
     assert (reason, taken, counts["backoff"]) == ("n0 has new pods", False, 1)
@@ -130,7 +130,7 @@ def test_a_binding_that_another_scheduler_was_quicker_than_is_undone():
     assert binder.nominated == ["n0", None]
 
 
-def test_an_answer_of_the_api_that_refuses_is_told():
+def test_an_api_rejection_is_reported():
     conflict = status.conflict("pods", "p", "pod p is already assigned to node")
     reason, taken, _ = attempt(Recorder("bind", conflict))
     assert "already assigned to node" in reason

@@ -48,7 +48,7 @@ def test_a_pod_that_waits_is_queued_and_one_of_another_scheduler_is_not(state):
     assert [waiting.name for waiting in state.queue.pods()] == ["a"]
 
 
-def test_an_assumed_pod_counts_until_the_api_tells_where_it_is(state):
+def test_an_assumed_pod_counts_until_the_api_reports_its_node(state):
     made = pod("a", {"cpu": "1"})
     state.on_pod("add", None, made)
     state.assume(PodInfo.of(made), "n0")
@@ -59,7 +59,7 @@ def test_an_assumed_pod_counts_until_the_api_tells_where_it_is(state):
     assert (cpu(state), state.assumed, len(state.queue)) == (1000, {}, 0)
 
 
-def test_a_pod_that_tells_its_node_while_it_is_bound_counts_once(state):
+def test_a_pod_nominated_during_binding_counts_once(state):
     made = pod("a", {"cpu": "1"})
     state.on_pod("add", None, made)
     state.assume(PodInfo.of(made), "n0")
@@ -67,7 +67,7 @@ def test_a_pod_that_tells_its_node_while_it_is_bound_counts_once(state):
     assert (cpu(state), len(state.nominations)) == (1000, 0)
 
 
-def test_a_binding_that_failed_gives_the_room_back_once(state):
+def test_a_failed_binding_frees_its_resources_once(state):
     info = PodInfo.of(pod("a", {"cpu": "1"}))
     state.assume(info, "n0")
     assert state.forget(info)
@@ -84,7 +84,7 @@ def test_a_binding_that_the_api_confirmed_is_not_taken_back(state):
     assert cpu(state) == 1000
 
 
-def test_pods_that_end_or_go_free_their_room(state):
+def test_finished_and_deleted_pods_free_their_resources(state):
     for name, phase in (("a", "Succeeded"), ("b", "Failed")):
         made = pod(name, {"cpu": "1"})
         state.on_pod("add", None, bound(made))
@@ -95,7 +95,7 @@ def test_pods_that_end_or_go_free_their_room(state):
     assert cpu(state) == 0
 
 
-def test_an_assumption_that_the_api_is_silent_about_is_asked_about(state, clock):
+def test_an_unconfirmed_assumption_is_checked_with_the_api(state, clock):
     gone, there = PodInfo.of(pod("gone", {"cpu": "1"})), pod("there", {"cpu": "1"})
     state.assume(gone, "n0")
     state.assume(PodInfo.of(there), "n0")
@@ -107,14 +107,14 @@ def test_an_assumption_that_the_api_is_silent_about_is_asked_about(state, clock)
     assert (cpu(state), state.assumed) == (1000, {})
 
 
-def test_pods_on_a_node_that_comes_again_still_count(state):
+def test_pods_on_a_recreated_node_still_count(state):
     state.on_pod("add", None, bound(pod("a", {"cpu": "1"})))
     state.on_node("delete", node("n0"), None)
     state.on_node("add", None, node("n0"))
     assert cpu(state) == 1000
 
 
-def test_a_pod_that_is_resized_counts_what_it_has_and_what_it_asks_for(state):
+def test_a_resized_pod_counts_both_allocated_and_requested_resources(state):
     made = bound(pod("a", {"cpu": "1"}))
     state.on_pod("add", None, made)
     had = {"name": "c", "resources": {"requests": {"cpu": "3"}}}
@@ -123,7 +123,7 @@ def test_a_pod_that_is_resized_counts_what_it_has_and_what_it_asks_for(state):
     assert cpu(state) == 3000
 
 
-def test_a_nomination_is_known_from_the_api_and_ends_with_it(state):
+def test_a_nomination_is_read_from_the_api_and_cleared_with_it(state):
     made = pod("a")
     nominated = {**made, "status": {"nominatedNodeName": "n0"}}
     state.on_pod("add", None, nominated)

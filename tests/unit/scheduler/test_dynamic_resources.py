@@ -116,7 +116,7 @@ def test_an_expression_that_fails_for_some_devices_keeps_the_pod_off_all_nodes()
     assert "CEL runtime error" in decide(NODES, user("c"), **found).message
 
 
-def test_what_is_missing_is_told():
+def test_missing_objects_are_reported():
     def told(**found):
         return decide(NODES, user("c"), **found).message.partition(" preemption")[0]
 
@@ -128,7 +128,7 @@ def test_what_is_missing_is_told():
     assert told(**found) == f"{head}3 cannot allocate all claims."
 
 
-def test_devices_that_other_claims_have_are_taken_unless_for_administration():
+def test_allocated_devices_are_unavailable_except_for_admin_access():
     result = {"request": "r", "driver": DRIVER, "pool": "n1", "device": "d0"}
     taken = claim("other", request(), allocation={"devices": {"results": [result]}})
     found = world([claim("c", request()), taken], SLICES)
@@ -137,7 +137,7 @@ def test_devices_that_other_claims_have_are_taken_unless_for_administration():
     assert feasible_nodes(NODES, user("c"), **watching) == {"n0", "n1"}
 
 
-def test_an_allocated_claim_keeps_its_users_where_it_is():
+def test_an_allocated_claim_pins_its_pods_to_its_node():
     field = {"key": "metadata.name", "operator": "In", "values": ["n2"]}
     selector = {"nodeSelectorTerms": [{"matchFields": [field]}]}
     mine = claim("c", request(), allocation={"nodeSelector": selector, "devices": {}})
@@ -157,7 +157,7 @@ def test_devices_must_agree_where_a_constraint_says_so():
     assert feasible_nodes(NODES, user("c"), **found) == {"n0", "n1"}
 
 
-def test_the_first_alternative_that_can_be_had_is_taken():
+def test_the_first_available_alternative_is_chosen():
     def alternative(name, expression):
         selectors = [{"cel": {"expression": expression}}]
         return {"name": name, "deviceClassName": "gpu", "count": 1, "selectors": selectors}
@@ -175,7 +175,7 @@ def test_the_first_alternative_that_can_be_had_is_taken():
     assert picked == {"n0": "r/any", "n1": "r/big"}
 
 
-def test_a_pod_goes_where_it_gets_what_it_would_rather_have():
+def test_nodes_with_a_preferred_alternative_score_higher():
     def alternative(name, expression):
         chosen = request(name, 1, expression)["exactly"]
         return {"name": name, **chosen}
@@ -190,7 +190,7 @@ def test_a_pod_goes_where_it_gets_what_it_would_rather_have():
 
 
 @pytest.mark.parametrize("wrong", [{"bindingTimeout": "0.5s"}, {"filterTimeout": "-1s"}])
-def test_its_timeouts_are_those_of_the_configuration(wrong):
+def test_plugin_timeouts_come_from_the_configuration(wrong):
     registry = Registry()
     registry.make("DynamicResources", {"bindingTimeout": "30s", "filterTimeout": "0s"})
     with pytest.raises(ValueError, match="must be"):
@@ -221,7 +221,7 @@ def test_an_older_generation_of_a_pool_does_not_count():
     assert not feasible_nodes(NODES, user("c"), **world([claim("c", request())], slices))
 
 
-def test_devices_of_the_network_can_be_used_by_nodes_that_are_selected():
+def test_network_attached_devices_are_usable_by_selected_nodes():
     labelled = [node("a", labels={"rack": "1"}), node("b", labels={"rack": "2"})]
     expression = {"key": "rack", "operator": "In", "values": ["2"]}
     where = {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}
@@ -288,7 +288,7 @@ def names_of(results):
 
 
 @pytest.mark.parametrize("apart", [False, True], ids=["with the devices", "slice of its own"])
-def test_partitions_are_given_out_while_their_hardware_has_room(apart):
+def test_partitions_are_allocated_while_shared_counters_remain(apart):
     parts = partition("whole", "40Gi"), partition("half", "20Gi"), partition("other", "20Gi")
     if apart:
         slices = [slice_of("n0", *parts, count=2), slice_of("n0", count=2)]
@@ -326,7 +326,7 @@ def part(memory=None, **more):
     return request(capacity={"requests": {"memory": memory}} if memory else None, **more)
 
 
-def test_claims_share_a_device_that_allows_it_until_its_capacity_is_given_out():
+def test_claims_share_a_device_until_its_capacity_is_exhausted():
     claims = [claim(n, part(m)) for n, m in (("a", "30Gi"), ("b", "20Gi"), ("c", "10Gi"))]
     columns = columns_of(NODES, **world(claims, [slice_of("n0", shared("d0"))]))
     first, second, third = allocation_of(columns, "a", "b", "c")

@@ -33,7 +33,7 @@ def test_nodes_have_an_extended_resource_themselves_or_as_devices():
     assert feasible_nodes(NODES, implicit, **world([], SLICES)) == {"n0", "n1"}
 
 
-def test_a_missing_resource_is_told_as_such_where_no_class_stands_for_it():
+def test_a_resource_without_a_device_class_is_reported_as_insufficient():
     assert "Insufficient example.com/gpu" in decide(NODES[:2], asks(1)).message
 
 
@@ -48,7 +48,7 @@ def test_the_devices_of_an_extended_resource_are_taken():
     assert again == {"n0", "n1", "n2"}, "what it got for itself before does not keep it away"
 
 
-def test_the_newest_class_stands_for_a_resource_that_several_name():
+def test_the_newest_class_wins_when_several_name_a_resource():
     def named(name, created):
         return {**NAMED, "metadata": {"name": name, "creationTimestamp": created}}
 
@@ -57,7 +57,7 @@ def test_the_newest_class_stands_for_a_resource_that_several_name():
     assert device_class(GPU, columns_of([], **world([], [], classes)).catalog) == "a"
 
 
-def test_init_containers_use_the_devices_of_those_that_come_later():
+def test_init_containers_reuse_the_devices_of_later_containers():
     def container(name, count, **more):
         return {"name": name, "resources": {"requests": {"cpu": "1", GPU: str(count)}}, **more}
 
@@ -82,7 +82,7 @@ def test_init_containers_use_the_devices_of_those_that_come_later():
     }
 
 
-def test_drivers_get_the_configuration_of_the_class_and_what_concerns_the_choice():
+def test_drivers_get_the_class_configuration_and_that_of_the_chosen_request():
     def opaque(text, **more):
         return {"opaque": {"driver": "d", "parameters": {"x": text}}, **more}
 
@@ -134,7 +134,7 @@ def test_a_claim_that_others_change_meanwhile_is_still_written():
     assert written[-1] == ("status", users)
 
 
-def test_a_pod_waits_until_its_devices_are_attached_and_no_longer_than_there_is_hope():
+def test_a_pod_waits_for_device_binding_until_failure_or_timeout():
     identity = {"driver": "d", "pool": "p", "device": "x"}
     result = {**identity, "bindingConditions": ["Attached"], "bindingFailureConditions": ["Lost"]}
 

@@ -44,12 +44,12 @@ def nomination(nodes, item, placed, budgets=(), nominated=()):
     return found.node, sorted(victim.name for victim in found.victims)
 
 
-def test_only_as_many_pods_go_as_must_and_the_least_important_ones():
+def test_preemption_evicts_the_fewest_and_least_important_pods():
     placed = [("a", ranked("low", 1)), ("a", ranked("mid", 5))]
     assert nomination([node("a")], ranked("p", 9), placed) == ("a", ["low"])
 
 
-def test_of_equal_pods_the_one_that_started_last_goes():
+def test_among_equal_pods_the_newest_is_evicted():
     placed = [("a", ranked("old", 1, started=1)), ("a", ranked("new", 1, started=2))]
     assert nomination([node("a")], ranked("p", 9), placed) == ("a", ["new"])
 
@@ -84,7 +84,7 @@ def test_a_pod_under_a_budget_is_spared_where_another_can_go():
     assert nomination([node("a")], ranked("p", 9), placed, [budget(0)]) == ("a", ["goes"])
 
 
-def test_then_the_lowest_highest_victim_the_sum_the_number_and_the_latest_start_decide():
+def test_ties_break_by_highest_priority_sum_count_and_start_time():
     nodes, item = [node("a"), node("b")], ranked("p", 9, "4")
     for a, b in (
         ([("x", 6, "4", 0)], [("y", 5, "4", 0)]),
@@ -96,7 +96,7 @@ def test_then_the_lowest_highest_victim_the_sum_the_number_and_the_latest_start_
         assert nomination(nodes, item, placed)[0] == "b"
 
 
-def test_room_that_was_made_for_another_pod_is_not_counted_on():
+def test_capacity_freed_for_another_nominated_pod_is_not_reused():
     other = ranked("first", 9, "4")
     placed = [("a", ranked("x", 1, "4")), ("b", ranked("y", 5, "4"))]
     nodes = [node("a"), node("b")]
@@ -104,7 +104,7 @@ def test_room_that_was_made_for_another_pod_is_not_counted_on():
     assert nomination(nodes, ranked("p", 10, "4"), placed, nominated=[("a", other)])[0] == "a"
 
 
-def test_pods_that_object_to_the_pod_are_victims_too():
+def test_pods_with_anti_affinity_to_the_pod_are_victims_too():
     shy = ranked("shy", 1, "1")
     away = [term("x", HOST)]
     shy["spec"]["affinity"] = {
@@ -169,7 +169,7 @@ def covered(budget_, p):
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
 @given(worlds(), st.data())
-def test_victims_are_those_that_plain_loops_find(world, data):
+def test_victims_match_a_reference_implementation(world, data):
     for number, (_, other) in enumerate([("", world.pod), *world.placed]):
         other["spec"]["priority"] = data.draw(st.integers(0, 3)) if number else 2
         other["status"]["startTime"] = f"2026-01-01T00:00:{number:02d}Z"

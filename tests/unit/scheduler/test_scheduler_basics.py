@@ -56,7 +56,7 @@ def test_a_node_that_is_registered_again_keeps_the_pods_that_run_on_it():
     assert View(columns).requested("cpu")[columns.rows["b"]] == 0
 
 
-def test_telling_of_a_pod_twice_or_elsewhere_accounts_it_once():
+def test_adding_a_pod_twice_or_on_another_node_counts_it_once():
     columns = columns_of([node("a"), node("b")])
     request = PodInfo.of(pod("x", {"cpu": "1"}))
     for where in ("a", "a", "b"):

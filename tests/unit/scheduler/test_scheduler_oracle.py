@@ -90,7 +90,7 @@ def test_every_plugin_scores_as_upstream_does(world):
 
 @THOROUGH
 @given(worlds(), st.data())
-def test_columns_that_changed_step_by_step_decide_as_fresh_ones(world, data):
+def test_incrementally_updated_columns_match_fresh_ones(world, data):
     """Nodes and pods are added, removed and added again. Cached results must be refreshed."""
     cycle, item = cycle_of(world), PodInfo.of(world.pod)
     columns = cycle.columns

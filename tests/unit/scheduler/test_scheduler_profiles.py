@@ -99,12 +99,12 @@ def test_a_plugin_disabled_everywhere_is_nowhere():
         ),
     ],
 )
-def test_what_is_wrong_is_told(given, message):
+def test_invalid_profiles_are_reported(given, message):
     with pytest.raises(ValueError, match=message):
         settings(given)
 
 
-def test_wrong_documents_names_and_times_are_told():
+def test_invalid_documents_names_and_durations_are_reported():
     with pytest.raises(ValueError, match="must be a KubeSchedulerConfiguration"):
         settings_of({"kind": "Pod"}, Registry())
     with pytest.raises(ValueError, match="duplicate schedulerName"):
@@ -192,7 +192,7 @@ def test_users_add_plugins_of_their_own_in_python():
         registry.add("OddNodes", lambda given: OddNodes())
 
 
-def test_pods_see_what_those_before_them_took():
+def test_pods_see_the_resources_taken_by_earlier_pods():
     cycle = Cycle(columns_of([node("a", cpu=1000), node("b", cpu=1000)]), default_profile())
     pods = [PodInfo.of(pod(f"p{i}", {"cpu": "600m"})) for i in range(3)]
     outcome = schedule(cycle, pods)

@@ -77,7 +77,7 @@ def pop(queue):
 GONE = ClusterEvent("pods", "delete", make_pod("other"))
 
 
-def test_higher_priority_goes_first_then_who_waits_longer(queue, clock):
+def test_pods_are_ordered_by_priority_and_then_by_wait_time(queue, clock):
     for name, priority in (("late", 0), ("high", 5), ("later", 0)):
         queue.add(info(name, priority=priority))
         clock.advance(1)
@@ -94,7 +94,7 @@ def test_a_parked_pod_comes_back_after_a_change_and_its_back_off(queue, clock):
     assert pop(queue).attempts == 1
 
 
-def test_a_pod_that_a_change_may_help_does_not_back_off_if_no_other_is_to_be_tried(queue, clock):
+def test_a_requeued_pod_skips_back_off_when_the_queue_is_idle(queue, clock):
     for name, priority in (("low", 0), ("high", 5)):
         queue.add(info(name, priority=priority))
     for _ in range(2):
@@ -130,7 +130,7 @@ def test_a_change_that_cannot_help_leaves_a_parked_pod_alone(queue, columns):
     assert queue.counts["parked"] == 0
 
 
-def test_a_node_that_is_too_small_does_not_wake_a_pod_for_which_nodes_were_full(queue):
+def test_a_node_that_is_too_small_does_not_requeue_a_parked_pod(queue):
     queue.add(info("a", requests={"cpu": "6"}))
     queue.park(pop(queue), [FIT])
     small, grown = node("n1", cpu=4000), node("n1", cpu=8000)
@@ -140,7 +140,7 @@ def test_a_node_that_is_too_small_does_not_wake_a_pod_for_which_nodes_were_full(
     assert queue.counts["parked"] == 0
 
 
-def test_a_change_while_a_pod_is_tried_is_not_missed(queue):
+def test_a_change_during_a_scheduling_attempt_is_not_missed(queue):
     queue.add(info("a"))
     pod = pop(queue)
     queue.happened(GONE)
@@ -148,7 +148,7 @@ def test_a_change_while_a_pod_is_tried_is_not_missed(queue):
     assert queue.counts == {"active": 0, "backoff": 1, "parked": 0}
 
 
-def test_more_changes_than_are_remembered_count_as_one_that_helps(queue):
+def test_overflowing_the_event_history_requeues_the_pod(queue):
     queue.add(info("a"))
     pod = pop(queue)
     for _ in range(queue.remembered + 1):
@@ -157,7 +157,7 @@ def test_more_changes_than_are_remembered_count_as_one_that_helps(queue):
     assert queue.counts["backoff"] == 1
 
 
-def test_a_pod_that_another_scheduler_was_quicker_for_waits_only_while_others_do(queue):
+def test_a_pod_that_lost_a_binding_race_waits_only_behind_other_pods(queue):
     for name in ("a", "b"):
         queue.add(info(name))
     queue.retry(pop(queue), soon=True)
@@ -182,7 +182,7 @@ def test_back_off_grows_to_ten_seconds(queue, clock):
     assert delays == [1, 2, 4, 8, 10, 10]
 
 
-def test_a_removed_pod_is_not_given_out(queue, clock):
+def test_a_removed_pod_is_not_dequeued(queue, clock):
     queue.add(info("a"))
     queue.add(info("b"))
     queue.remove("ns/a")

@@ -32,13 +32,13 @@ def test_the_emptier_zone_takes_the_next_pod():
     assert feasible_nodes(NODES, spreading(skew=2), on("n0")) == {"n0", "n1", "n2", "n3"}
 
 
-def test_a_pod_that_its_own_constraint_does_not_mean_adds_nothing_to_the_skew():
+def test_a_pod_that_does_not_match_its_own_constraint_adds_no_skew():
     stranger = pod(labels={"app": "b"}, topologySpreadConstraints=spread())
     assert feasible_nodes(NODES, stranger, on("n0")) == {"n0", "n1", "n2", "n3"}
     assert feasible_nodes(NODES, stranger, on("n0", "n2")) == {"n1", "n3"}
 
 
-def test_with_fewer_domains_than_asked_for_the_least_is_none():
+def test_the_minimum_is_zero_with_fewer_than_min_domains():
     found = feasible_nodes(NODES, spreading(minDomains=3), on("n0", "n1"))
     assert found == set()
     assert feasible_nodes(NODES, spreading(minDomains=2), on("n0", "n1")) != set()
@@ -72,7 +72,7 @@ def test_only_pods_of_the_same_revision_count_with_match_label_keys():
     assert feasible_nodes(NODES, item, on("n0")) == {"n0", "n1", "n2", "n3"}
 
 
-def test_a_node_without_the_label_is_told_so():
+def test_a_node_without_the_topology_label_is_reported():
     message = decide([node("bare", labels={})], spreading()).message
     assert "1 node(s) didn't match pod topology spread constraints (missing required label)" in (
         message
@@ -93,7 +93,7 @@ def test_pods_of_a_service_are_spread_over_zones_and_hosts_by_default():
     assert "n0" not in best_nodes(NODES, item, on("n0"), replicasets__apps=[owner])
 
 
-def test_the_first_pod_of_a_group_that_wants_to_be_together_goes_anywhere():
+def test_the_first_pod_of_a_self_affinity_group_fits_anywhere():
     item = required("podAffinity", term("a"))
     assert feasible_nodes(NODES, item) == {"n0", "n1", "n2", "n3"}
     assert feasible_nodes(NODES, item, on("n1")) == {"n1", "n3"}

@@ -110,7 +110,7 @@ def test_a_volume_that_is_reserved_for_one_pod_is_not_given_to_the_next():
     plugin.reserve(columns, second, "n1")
 
 
-def test_a_volume_that_can_be_made_needs_an_allowed_topology_and_room():
+def test_provisioning_needs_an_allowed_topology_and_capacity():
     topology = {"matchLabelExpressions": [{"key": ZONE, "values": ["z1"]}]}
     class_ = storage_class("csi.example.com", allowedTopologies=[topology])
     driver = {"metadata": {"name": "csi.example.com"}, "spec": {"storageCapacity": True}}
@@ -132,7 +132,7 @@ def test_a_volume_that_can_be_made_needs_an_allowed_topology_and_room():
     )
 
 
-def test_a_claim_that_was_promised_a_node_stays_with_it():
+def test_a_claim_stays_with_its_selected_node():
     promised = claim("c", **{"volume.kubernetes.io/selected-node": "n1"})
     found = world([promised], classes=[storage_class("csi.example.com")])
     assert best_nodes(NODES, user("c"), **found) == {"n1"}

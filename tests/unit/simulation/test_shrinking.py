@@ -10,7 +10,7 @@ from cluster.simulation.shrinking import smallest
 
 
 @pytest.mark.parametrize("needed", [set(), {7}, {1, 20}, {3, 4, 11, 19}])
-def test_only_what_is_needed_is_left(needed: set[int]) -> None:
+def test_shrinking_keeps_only_the_necessary_items(needed: set[int]) -> None:
     tried = []
 
     def fails(some: Sequence[int]) -> bool:

@@ -31,7 +31,7 @@ class Node:
         return result.revision if result.succeeded else 0
 
 
-def test_bindings_of_one_scheduler_are_not_in_one_anothers_way() -> None:
+def test_bindings_of_one_scheduler_do_not_conflict() -> None:
     async def body() -> None:
         node = Node()
         first = await node.bound(await node.charge("a", 0))
@@ -41,7 +41,7 @@ def test_bindings_of_one_scheduler_are_not_in_one_anothers_way() -> None:
     asyncio.run(body())
 
 
-def test_a_binding_that_another_scheduler_was_faster_than_is_not_stored() -> None:
+def test_a_binding_that_loses_to_another_scheduler_is_not_stored() -> None:
     async def body() -> None:
         node = Node()
         first = await node.bound(await node.charge("a", 0))
@@ -54,7 +54,7 @@ def test_a_binding_that_another_scheduler_was_faster_than_is_not_stored() -> Non
     asyncio.run(body())
 
 
-def test_a_binding_that_was_decided_before_a_strangers_stays_out_however_late_it_comes() -> None:
+def test_a_binding_decided_before_a_foreign_one_is_rejected_however_late() -> None:
     """This holds even if its scheduler has since bound a pod that accounts for the other one."""
 
     async def body() -> None:
@@ -70,7 +70,7 @@ def test_a_binding_that_was_decided_before_a_strangers_stays_out_however_late_it
     asyncio.run(body())
 
 
-def test_who_says_nothing_of_itself_is_never_refused_but_seen_by_others() -> None:
+def test_an_anonymous_binding_is_accepted_and_visible_to_others() -> None:
     async def body() -> None:
         node = Node()
         first = await node.bound(await node.charge("a", 0))

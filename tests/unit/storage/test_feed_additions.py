@@ -66,7 +66,7 @@ async def stored(storage: Storage, revision: int) -> dict[str, int]:
     return {kv.key.decode(): kv.mod_revision for kv in found.kvs}
 
 
-def test_a_cache_that_is_added_under_writes_ends_as_the_store_is() -> None:
+def test_a_cache_added_during_writes_converges_with_the_store() -> None:
     seed = random.randrange(2**32)
     print(f"seed {seed}")
     chance = random.Random(seed)

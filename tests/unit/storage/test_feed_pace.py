@@ -52,7 +52,7 @@ class Slow:
         self.clock.time_s += 1
 
 
-def test_what_happens_during_a_round_and_the_rest_after_it_is_told_in_one_piece() -> None:
+def test_events_during_a_round_and_its_pause_are_delivered_in_one_batch() -> None:
     async def main() -> None:
         clock, store = Clock(), MemoryStore()
         slow = Slow(clock)

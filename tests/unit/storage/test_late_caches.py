@@ -16,7 +16,7 @@ async def _late(*_: int) -> None:
     raise status.resource_version_too_large(9, 5)
 
 
-def test_they_come_from_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reads_use_the_store_while_the_cache_lags(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(storage: Storage) -> None:
         registry, lister = storage.registry("configmaps"), storage.lister("configmaps")
         for name in ("a", "b", "c"):
@@ -39,7 +39,7 @@ def test_they_come_from_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
     run(body)
 
 
-def test_a_list_at_an_old_revision_does_not_wait_while_the_cache_is_loaded_anew(
+def test_a_list_at_an_old_revision_does_not_wait_for_a_cache_reload(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def waits(revision: int) -> None:

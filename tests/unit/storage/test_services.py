@@ -43,7 +43,7 @@ def stack(spec: dict[str, Any]) -> tuple[str, list[str], list[str]]:
     return spec["ipFamilyPolicy"], spec["ipFamilies"], spec["clusterIPs"]
 
 
-def test_an_old_client_names_one_address_and_a_new_one_all_besides() -> None:
+def test_old_clients_set_cluster_ip_and_new_clients_also_set_cluster_ips() -> None:
     spec = assigned(**PODS, clusterIP="127.2.0.9")
     assert stack(spec) == ("SingleStack", ["IPv4"], ["127.2.0.9"])
     assert assigned(**PODS, clusterIP="127.2.0.9", clusterIPs=["127.2.0.9"]) == spec
@@ -96,13 +96,13 @@ def test_a_service_gets_an_address_of_each_family_that_it_asks_for(
          "for each IP family"),
     ],
 )  # fmt: skip
-def test_what_the_cluster_cannot_give_is_refused(
+def test_unavailable_ip_families_are_rejected(
     families: Sequence[str], given: dict[str, Any], message: str
 ) -> None:
     assert tried(None, families, **PODS, **given)[1] == [message]
 
 
-def test_a_service_gets_a_second_address_and_loses_it_by_its_policy_alone() -> None:
+def test_the_ip_family_policy_alone_adds_and_removes_the_second_address() -> None:
     single = assigned(None, BOTH, **PODS)
     double = assigned(single, BOTH, **single | {"ipFamilyPolicy": "PreferDualStack"})
     assert stack(double) == ("PreferDualStack", ["IPv4", "IPv6"], [V4, V6])
@@ -126,7 +126,7 @@ def test_a_cluster_that_gets_a_second_family_changes_no_service_by_itself() -> N
     assert assigned(plain, BOTH, **plain) == plain
 
 
-def test_a_service_without_addresses_and_pods_has_both_families() -> None:
+def test_a_headless_service_without_a_selector_has_both_families() -> None:
     spec = assigned(clusterIP="None")
     assert stack(spec) == ("RequireDualStack", ["IPv4", "IPv6"], ["None"])
     old = {**spec, "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"}
@@ -135,14 +135,14 @@ def test_a_service_without_addresses_and_pods_has_both_families() -> None:
     assert stack(with_pods) == ("PreferDualStack", ["IPv4", "IPv6"], ["None"])
 
 
-def test_an_old_client_that_changes_the_address_is_told_that_it_may_not() -> None:
+def test_an_old_client_cannot_change_the_cluster_ip() -> None:
     old = assigned(clusterIP="127.2.0.9")
     spec, wrong = tried(old, ONE, clusterIP="127.2.0.7", clusterIPs=["127.2.0.9"])
     assert spec["clusterIPs"] == ["127.2.0.7"]
     assert wrong == ['spec.clusterIPs[0]: Invalid value: ["127.2.0.7"]: may not change once set']
 
 
-def test_a_balanced_service_has_a_port_for_health_checks_while_its_traffic_stays_local() -> None:
+def test_a_load_balancer_has_a_health_check_port_while_its_policy_is_local() -> None:
     local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
     old = {"clusterIP": "127.2.0.9", "clusterIPs": ["127.2.0.9"], **local}
     old["healthCheckNodePort"] = 31000

@@ -24,14 +24,14 @@ def written(subresource: str, *conditions: dict[str, Any], old: Any = ()) -> tup
     return new["status"], [str(cause) for cause in found]
 
 
-def test_an_approval_may_say_anything_and_is_given_the_time() -> None:
+def test_an_approval_accepts_any_reason_and_gets_a_timestamp() -> None:
     status, _ = written("approval", {"type": "Checked", "status": "True", "reason": "e2e"})
     times = {"lastUpdateTime": NOW, "lastTransitionTime": NOW}
     checked = {"type": "Checked", "status": "True", "reason": "e2e"}
     assert status == {"conditions": [checked | times]}
 
 
-def test_a_condition_that_is_told_again_keeps_the_time_of_its_change() -> None:
+def test_a_repeated_condition_keeps_its_transition_time() -> None:
     again = {"type": "Approved", "status": "True", "message": "yes"}
     status, _ = written("approval", again, old=[APPROVED])
     assert status["conditions"][0] == again | {"lastUpdateTime": NOW, "lastTransitionTime": THEN}

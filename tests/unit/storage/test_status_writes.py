@@ -23,7 +23,7 @@ NEW: Metadata = {"labels": {"a": "2"}, "annotations": {"b": "2"}, "ownerReferenc
         ("resource.k8s.io/v1/resourceclaims", {*OLD}),
     ],
 )
-def test_a_write_to_the_status_leaves_the_metadata_alone_that_upstream_keeps(
+def test_a_status_write_preserves_the_same_metadata_as_upstream(
     resource: str, kept: set[str]
 ) -> None:
     old = {"metadata": dict(OLD), "spec": {"x": 1}, "status": {}}

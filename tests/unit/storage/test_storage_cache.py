@@ -109,7 +109,7 @@ def test_a_watch_from_before_the_window_is_refused() -> None:
     assert len(Client(cache, Selection(PREFIX), 8).seen) == 3
 
 
-def test_a_slow_watcher_is_cut_off_and_the_others_go_on() -> None:
+def test_a_slow_watcher_is_disconnected_and_others_continue() -> None:
     cache = filled(window=3)
     slow, quick = Client(cache, Selection(PREFIX), 5), Client(cache, Selection(PREFIX), 5)
     slow.reads = False
@@ -148,7 +148,7 @@ def test_equal_forms_share_one_frame() -> None:
     assert len(made) == 2
 
 
-def test_watchers_that_select_the_same_share_what_is_chosen_and_framed() -> None:
+def test_watchers_with_equal_selectors_share_filtering_and_encoding() -> None:
     cache = filled()
     tagged = [Client(cache, Selection(PREFIX, selectors.parse_labels("t=1")), 5) for _ in range(2)]
     other = Client(cache, Selection(PREFIX), 5)
@@ -162,7 +162,7 @@ def test_watchers_that_select_the_same_share_what_is_chosen_and_framed() -> None
     assert [seen[1] for seen in other.seen] == ["a", "b"]
 
 
-def test_who_lags_is_given_what_is_missing_in_pieces_of_bounded_size() -> None:
+def test_a_lagging_watcher_catches_up_in_bounded_chunks() -> None:
     cache = filled()
     client = Client(cache, Selection(PREFIX), 5)
     client.reads = False
@@ -174,7 +174,7 @@ def test_who_lags_is_given_what_is_missing_in_pieces_of_bounded_size() -> None:
     assert [revision for *_, revision in client.seen] == list(range(6, 6 + 3 * MAX_BATCH))
 
 
-def test_a_watch_from_a_revision_to_come_shows_only_what_is_later() -> None:
+def test_a_watch_from_a_future_revision_shows_only_later_events() -> None:
     cache = filled()
     client = Client(cache, Selection(PREFIX), 7)
     for revision in range(6, 10):
@@ -276,7 +276,7 @@ def test_pages_with_a_selector_are_also_at_one_revision() -> None:
     run(body)
 
 
-def test_several_readers_share_one_question_to_the_store() -> None:
+def test_concurrent_readers_share_one_store_request() -> None:
     class Counting(MemoryStore):
         asked = 0
 
@@ -296,7 +296,7 @@ def test_several_readers_share_one_question_to_the_store() -> None:
     asyncio.run(main())
 
 
-def test_the_feed_loads_again_when_its_place_was_compacted() -> None:
+def test_the_feed_reloads_when_its_revision_was_compacted() -> None:
     class Forgetful(MemoryStore):
         """Loses the watch once, while much is written and compacted."""
 
@@ -323,7 +323,7 @@ def test_the_feed_loads_again_when_its_place_was_compacted() -> None:
     asyncio.run(main())
 
 
-def test_reads_fail_while_the_store_is_away_and_cached_ones_do_not() -> None:
+def test_only_cached_reads_work_while_the_store_is_down() -> None:
     class Leaving(MemoryStore):
         away = False
 

@@ -32,7 +32,7 @@ def test_keys_are_those_of_the_contract() -> None:
 
 
 @pytest.mark.parametrize("token", ["x", "e30", "bm90IGpzb24", "eyJ2IjoxfQ", "W10"])
-def test_a_token_that_is_not_ours_is_a_bad_request(token: str) -> None:
+def test_a_foreign_continue_token_is_a_bad_request(token: str) -> None:
     with pytest.raises(ApiError) as caught:
         listing.decode_continuation(token)
     assert caught.value.code == 400

@@ -79,7 +79,7 @@ def test_the_first_key_writes_and_all_read(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_a_value_that_no_key_opens_is_left_out_and_kept(tmp_path: Path) -> None:
+def test_an_undecryptable_value_is_omitted_but_not_deleted(tmp_path: Path) -> None:
     async def run() -> None:
         store = MemoryStore()
         safe = over(store, tmp_path, {"aesgcm": {"keys": [key("k", b"a")]}})
@@ -94,7 +94,7 @@ def test_a_value_that_no_key_opens_is_left_out_and_kept(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_watches_tell_plain_values(tmp_path: Path) -> None:
+def test_watches_return_plaintext(tmp_path: Path) -> None:
     async def run() -> None:
         store = MemoryStore()
         safe = over(store, tmp_path, {"aesgcm": {"keys": [key("k", b"a")]}})

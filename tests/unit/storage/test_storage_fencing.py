@@ -50,7 +50,7 @@ async def _touch(old: dict[str, Any]) -> dict[str, Any]:
     return old
 
 
-def test_a_leader_writes_while_its_term_goes_on_however_often_it_renews() -> None:
+def test_a_leader_can_write_throughout_its_term_across_renewals() -> None:
     async def body(storage: Storage) -> None:
         fence, maps = await leading(storage)
         await maps.create(config_map("a"))
@@ -127,7 +127,7 @@ def test_a_conflict_of_a_leader_is_still_tried_again_on_the_newer_version() -> N
     run(body)
 
 
-def test_leases_that_count_no_terms_claim_nothing_and_others_one_key() -> None:
+def test_leases_without_terms_claim_no_key_and_others_claim_one() -> None:
     async def body(storage: Storage) -> None:
         leases = storage.registry("leases")
         await leases.create(lease("node", None))

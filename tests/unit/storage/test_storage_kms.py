@@ -147,7 +147,7 @@ def test_values_have_keys_of_their_own_and_the_plugin_is_asked_once(plugin: Plug
     run(plugin, test)
 
 
-def test_a_new_key_id_gives_a_new_seed_and_old_values_are_to_be_written_anew(
+def test_a_new_key_id_gives_a_new_seed_and_marks_old_values_stale(
     plugin: Plugin,
 ) -> None:
     async def test(rig: Rig) -> None:
@@ -169,7 +169,7 @@ def test_a_new_key_id_gives_a_new_seed_and_old_values_are_to_be_written_anew(
     run(plugin, test)
 
 
-def test_nothing_is_written_long_after_the_plugin_has_gone_and_reading_goes_on(
+def test_writes_stop_after_a_long_plugin_outage_and_reads_continue(
     plugin: Plugin,
 ) -> None:
     async def test(rig: Rig) -> None:
@@ -192,7 +192,7 @@ def test_nothing_is_written_long_after_the_plugin_has_gone_and_reading_goes_on(
     run(plugin, test)
 
 
-def test_without_the_plugin_a_server_starts_and_says_what_is_missing(plugin: Plugin) -> None:
+def test_a_server_starts_without_the_plugin_and_reports_it(plugin: Plugin) -> None:
     async def test(rig: Rig) -> None:
         await (await rig.server()).put(SECRET, PLAIN)
         plugin.stop()

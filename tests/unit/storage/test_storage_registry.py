@@ -143,7 +143,7 @@ def test_dry_runs_check_everything_and_write_nothing() -> None:
     run(body)
 
 
-def test_two_servers_never_give_out_one_address_twice() -> None:
+def test_two_servers_never_allocate_the_same_address() -> None:
     async def main() -> None:
         store = MemoryStore()
         # a /28 has 13 addresses to give; equal seeds make both servers propose the same ones
@@ -247,7 +247,7 @@ def test_removing_the_last_finalizer_of_a_deleted_object_removes_it() -> None:
 
 
 @pytest.mark.parametrize("version", [None, "", "0"])
-def test_an_update_of_no_version_is_made_on_the_newest_where_the_kind_allows_it(
+def test_an_unconditional_update_uses_the_latest_version_where_allowed(
     version: str | None,
 ) -> None:
     async def body(storage: Storage) -> None:
@@ -271,7 +271,7 @@ def test_an_update_of_no_version_is_made_on_the_newest_where_the_kind_allows_it(
     run(body)
 
 
-def test_an_event_goes_at_once_whatever_is_to_become_of_what_it_owns() -> None:
+def test_an_event_is_deleted_at_once_with_any_propagation_policy() -> None:
     async def body(storage: Storage) -> None:
         registry = storage.registry("events")
         about = {"kind": "Pod", "name": "p", "namespace": "default"}

@@ -90,7 +90,7 @@ def test_the_end_of_one_direction_leaves_the_other_open() -> None:
     run(test)
 
 
-def test_a_relay_delivers_all_that_a_backend_said_before_it_left() -> None:
+def test_a_relay_delivers_all_backend_data_sent_before_it_closed() -> None:
     async def test() -> None:
         client, outer = await pair()
         inner, backend = await pair()

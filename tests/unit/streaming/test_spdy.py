@@ -42,7 +42,7 @@ def test_the_dictionary_is_the_one_of_the_specification() -> None:
 
 
 @given(st.lists(headers, max_size=5))
-def test_header_blocks_come_back_as_they_were_one_after_the_other(blocks: list[dict]) -> None:
+def test_consecutive_header_blocks_round_trip(blocks: list[dict]) -> None:
     packer, unpacker = Compressor(), Decompressor()
     assert [unpacker.unpack(packer.pack(block)) for block in blocks] == blocks
 
@@ -72,7 +72,7 @@ def test_a_header_block_that_grows_beyond_the_limit_is_refused_unread() -> None:
     st.lists(st.tuples(st.integers(1, 2**31 - 1), st.binary(max_size=300), st.booleans())),
     st.lists(st.integers(0, 10_000), max_size=10),
 )
-def test_data_frames_are_read_in_any_cut(
+def test_data_frames_are_parsed_at_any_split(
     sent: list[tuple[int, bytes, bool]], points: list[int]
 ) -> None:
     wire = b"".join(frames.data(stream, data, last=last) for stream, data, last in sent)
@@ -131,7 +131,7 @@ def test_streams_are_opened_answered_written_and_closed_in_halves() -> None:
     assert client.stream_ids == server.stream_ids == ()
 
 
-def test_a_stream_number_that_was_there_before_ends_the_connection() -> None:
+def test_a_reused_stream_id_closes_the_connection() -> None:
     server = Session()
     packer = Compressor()
     for number, good in ((3, True), (3, False)):
@@ -143,7 +143,7 @@ def test_a_stream_number_that_was_there_before_ends_the_connection() -> None:
                 list(server.receive(frame))
 
 
-def test_streams_beyond_the_limit_are_refused_and_those_before_go_on() -> None:
+def test_streams_over_the_limit_are_refused_and_earlier_ones_continue() -> None:
     client, server = Session(client=True), Session(streams_max=2)
     for _ in range(3):
         client.open({})
@@ -156,7 +156,7 @@ def test_streams_beyond_the_limit_are_refused_and_those_before_go_on() -> None:
     assert list(server.receive(client.output())) == [Received(1, b"x")]
 
 
-def test_pings_are_answered_and_answers_are_not() -> None:
+def test_pings_are_answered_and_ping_replies_are_not() -> None:
     client, server = Session(client=True), Session()
     client.ping()
     list(server.receive(client.output()))
@@ -166,7 +166,7 @@ def test_pings_are_answered_and_answers_are_not() -> None:
     assert client.output() == b""
 
 
-def test_what_is_consumed_opens_the_window_again() -> None:
+def test_consuming_data_reopens_the_window() -> None:
     client, server = Session(client=True), Session()
     stream = client.open({})
     list(server.receive(client.output()))
@@ -189,20 +189,20 @@ def test_data_for_a_stream_that_was_reset_is_counted_but_not_delivered() -> None
     assert server.output() == frames.window_update(0, 40_000)
 
 
-def test_data_for_a_stream_that_never_was_ends_the_connection() -> None:
+def test_data_for_an_unknown_stream_closes_the_connection() -> None:
     for stream in (0, 1, 2, 77):
         with pytest.raises(SpdyError, match="never opened"):
             list(Session().receive(frames.data(stream, b"x")))
 
 
-def test_goaway_is_told() -> None:
+def test_goaway_is_reported() -> None:
     client, server = Session(client=True), Session()
     client.leave()
     assert list(server.receive(client.output())) == [GoAway()]
 
 
 @given(st.data())
-def test_two_sessions_agree_whatever_they_do_and_however_it_is_cut(data: st.DataObject) -> None:
+def test_two_sessions_agree_for_any_operations_and_splits(data: st.DataObject) -> None:
     """Each stream delivers what was sent on it, in order, up to its end."""
     client, server = Session(client=True), Session()
     sent: dict[int, bytes] = {}

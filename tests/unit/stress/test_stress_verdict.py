@@ -38,7 +38,7 @@ def judged(
     return result["verdict"], result["reasons"]
 
 
-def test_it_passes_if_every_objective_holds() -> None:
+def test_a_run_passes_if_every_objective_is_met() -> None:
     assert judged([*FAST, call("create", 0.9), call("list", 8.0)], [4.0]) == ("Passed", [])
 
 
@@ -56,7 +56,7 @@ def test_an_objective_without_a_sample_is_undecided(missing: Call) -> None:
     assert judged([each for each in FAST if each is not missing], [1.0]) == ("Undecided", [reason])
 
 
-def test_it_is_undecided_if_it_was_stopped_or_saw_no_pod_start() -> None:
+def test_a_run_is_undecided_if_stopped_or_no_pod_started() -> None:
     assert judged(FAST, [1.0], in_time=False)[0] == "Undecided"
     assert judged(FAST, [])[0] == "Undecided"
     assert judged(FAST, [1.0], steady_s=None)[0] == "Undecided"
@@ -93,7 +93,7 @@ STRESS = {
 }  # fmt: skip
 
 
-def test_a_failed_experiment_fails_the_stress_test_whose_times_its_faults_get() -> None:
+def test_a_failed_experiment_fails_the_stress_test_and_uses_its_time_base() -> None:
     experiment = {"verdict": "Failed", "reasons": ["lost"], "faults": [{"atSeconds": 5}]}
     both = faults.joined(STRESS, {**experiment, "begunUnixSeconds": 130})
     assert (both["verdict"], both["reasons"]) == ("Failed", ["experiment: lost"])

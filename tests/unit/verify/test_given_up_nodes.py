@@ -38,7 +38,7 @@ def _given_up(now_s: float) -> Change:
     ],
     ids=["silent", "silent until a moment ago", "alive", "alive until a moment ago"],
 )
-def test_a_node_may_be_given_up_after_the_silence_that_the_controller_can_know_of(
+def test_a_node_may_be_marked_lost_after_the_observable_silence(
     renewals_s: Sequence[float], told: list[str]
 ) -> None:
     check, history = Nodes(GRACE_S), History()

@@ -89,7 +89,7 @@ def _given(secrets: Sequence[dict[str, Any]]) -> Any:
     return give
 
 
-def test_a_private_image_is_for_pods_with_credentials_that_the_registry_accepted(
+def test_a_private_image_requires_credentials_that_the_registry_accepted(
     tmp_path: Path,
 ) -> None:
     async def run() -> None:
@@ -106,7 +106,7 @@ def test_a_private_image_is_for_pods_with_credentials_that_the_registry_accepted
     asyncio.run(run())
 
 
-def test_the_same_credentials_in_another_secret_will_do_and_so_does_a_secret_that_was_changed(
+def test_equal_credentials_in_another_secret_and_a_rotated_secret_are_accepted(
     tmp_path: Path,
 ) -> None:
     async def run() -> None:
@@ -119,7 +119,7 @@ def test_the_same_credentials_in_another_secret_will_do_and_so_does_a_secret_tha
     asyncio.run(run())
 
 
-def test_what_a_registry_gives_to_everybody_is_for_all_pods(tmp_path: Path) -> None:
+def test_a_public_image_is_available_to_all_pods(tmp_path: Path) -> None:
     async def run() -> None:
         node = Node(tmp_path, Registry())
         await node.pull(PUBLIC, secret("alice"))
@@ -131,7 +131,7 @@ def test_what_a_registry_gives_to_everybody_is_for_all_pods(tmp_path: Path) -> N
     asyncio.run(run())
 
 
-def test_the_records_outlive_the_kubelet_and_count_for_nodes_that_share_the_images(
+def test_pull_records_survive_restarts_and_apply_to_nodes_that_share_images(
     tmp_path: Path,
 ) -> None:
     async def run() -> None:
@@ -145,7 +145,7 @@ def test_the_records_outlive_the_kubelet_and_count_for_nodes_that_share_the_imag
     asyncio.run(run())
 
 
-def test_the_name_counts_not_the_tag_and_not_the_files(tmp_path: Path) -> None:
+def test_access_is_by_repository_name_and_not_by_tag_or_content(tmp_path: Path) -> None:
     async def run() -> None:
         registry, other = Registry(), "r.example.com/stolen:1"
         node = Node(tmp_path, registry)
@@ -157,7 +157,7 @@ def test_the_name_counts_not_the_tag_and_not_the_files(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_an_image_whose_pull_was_interrupted_is_for_nobody_yet(tmp_path: Path) -> None:
+def test_an_image_whose_pull_was_interrupted_is_not_yet_usable(tmp_path: Path) -> None:
     async def run() -> None:
         registry = Registry()
         pull = asyncio.create_task(Node(tmp_path, registry).pull(PRIVATE, secret("hangs")))
@@ -174,7 +174,7 @@ def test_an_image_whose_pull_was_interrupted_is_for_nobody_yet(tmp_path: Path) -
     asyncio.run(run())
 
 
-def test_while_the_registry_is_away_only_those_who_may_use_an_image_keep_it(
+def test_only_authorized_pods_use_an_image_while_the_registry_is_down(
     tmp_path: Path,
 ) -> None:
     async def run() -> None:
@@ -203,7 +203,7 @@ def test_while_the_registry_is_away_only_those_who_may_use_an_image_keep_it(
         ({"policy": "NeverVerifyAllowlistedImages", "allowlist": ["r.example.com/*"]}, False, True),
     ],
 )
-def test_the_policy_says_which_images_need_credentials(
+def test_the_policy_selects_which_images_need_credentials(
     tmp_path: Path, policy: dict[str, Any], preloaded: bool, pulled: bool
 ) -> None:
     async def run() -> None:
@@ -219,7 +219,7 @@ def test_the_policy_says_which_images_need_credentials(
     asyncio.run(run())
 
 
-def test_what_the_owner_loaded_is_for_all_pods_though_it_was_pulled_before(tmp_path: Path) -> None:
+def test_a_loaded_image_is_available_to_all_pods_even_if_pulled_before(tmp_path: Path) -> None:
     async def run() -> None:
         registry = Registry()
         node = Node(tmp_path, registry)
@@ -231,12 +231,12 @@ def test_what_the_owner_loaded_is_for_all_pods_though_it_was_pulled_before(tmp_p
 
 
 @pytest.mark.parametrize("pattern", ["", "/*", "a*/b", "app:1", " app", "A B"])
-def test_patterns_that_stand_for_no_image_are_refused(pattern: str) -> None:
+def test_invalid_image_patterns_are_rejected(pattern: str) -> None:
     with pytest.raises(ValueError, match=r"name|tag"):
         Verification("NeverVerifyAllowlistedImages", [pattern])
 
 
-def test_a_record_that_is_damaged_makes_pods_ask_again(tmp_path: Path) -> None:
+def test_a_corrupt_record_forces_a_new_verification(tmp_path: Path) -> None:
     async def run() -> None:
         node = Node(tmp_path, Registry())
         await node.pull(PRIVATE, secret("alice"))
@@ -249,7 +249,7 @@ def test_a_record_that_is_damaged_makes_pods_ask_again(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_records_of_images_that_are_gone_go(tmp_path: Path) -> None:
+def test_records_of_removed_images_are_deleted(tmp_path: Path) -> None:
     async def run() -> None:
         node = Node(tmp_path, Registry())
         image = await node.pull(PRIVATE, secret("alice"))
@@ -266,5 +266,5 @@ def test_records_of_images_that_are_gone_go(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_unless_told_otherwise_only_pulled_images_are_verified() -> None:
+def test_by_default_only_pulled_images_are_verified() -> None:
     assert Verification().policy == DEFAULT == "NeverVerifyPreloadedImages"

@@ -114,7 +114,7 @@ def test_a_container_sees_its_image_and_nothing_of_the_host(
     assert len(found) == 12
 
 
-def test_entry_point_user_folder_and_environment_are_the_images(
+def test_entry_point_user_directory_and_environment_come_from_the_image(
     images: LocalImages, data_dir: str
 ) -> None:
     found = lines_of(data_dir, images, image="configured:1")
@@ -123,7 +123,7 @@ def test_entry_point_user_folder_and_environment_are_the_images(
     assert both[len(found) :] == ["1000", "1001", "/home", "/home/app image"]
 
 
-def test_what_the_pod_says_wins_over_the_image(images: LocalImages, data_dir: str) -> None:
+def test_the_pod_spec_overrides_the_image(images: LocalImages, data_dir: str) -> None:
     found = lines_of(
         data_dir, images, image="configured:1", args=["id -u; id -g; id -G; pwd; echo $HOME $A"],
         uid=77, groups=[5], env={"A": "pod"}, working_dir="/tmp/made",
@@ -131,7 +131,9 @@ def test_what_the_pod_says_wins_over_the_image(images: LocalImages, data_dir: st
     assert found == ["77", "0", "0 5", "/tmp/made", "/ pod"]
 
 
-def test_unknown_users_and_missing_commands_are_told(images: LocalImages, data_dir: str) -> None:
+def test_unknown_users_and_missing_commands_are_reported(
+    images: LocalImages, data_dir: str
+) -> None:
     async def fail(**changes: Any) -> str:
         runtime = await started(data_dir, images)
         with pytest.raises(RuntimeFailure) as failure:
@@ -174,7 +176,7 @@ def test_stop_signals_are_written_in_many_ways(name: str, number: int) -> None:
     assert image_process.stop_signal(name) == number
 
 
-def test_what_tells_about_the_machine_is_masked(images: LocalImages, data_dir: str) -> None:
+def test_paths_that_expose_the_host_are_masked(images: LocalImages, data_dir: str) -> None:
     script = """
     cat /proc/kcore /proc/keys /proc/timer_list | busybox wc -c
     ls /sys/firmware | busybox wc -l
@@ -196,7 +198,7 @@ def test_the_image_is_not_changed_by_containers(images: LocalImages, data_dir: s
     assert "no" in found
 
 
-def test_volumes_are_mounted_at_their_places(
+def test_volumes_are_mounted_at_their_mount_paths(
     images: LocalImages, data_dir: str, tmp_path: Path
 ) -> None:
     (tmp_path / "v").mkdir()
@@ -215,7 +217,7 @@ USERS = 40 * 65_536
 """The first host UID of the pod's user namespace."""
 
 
-def test_root_of_a_pod_with_users_of_its_own_is_nobody_on_the_machine(
+def test_root_in_a_user_namespace_is_unprivileged_on_the_host(
     images: LocalImages, data_dir: str, tmp_path: Path
 ) -> None:
     (tmp_path / "v").mkdir()
@@ -259,7 +261,7 @@ def test_root_of_a_pod_with_users_of_its_own_is_nobody_on_the_machine(
         assert (tmp_path / "v" / name).stat().st_uid == 0, "as if the pod had no users of its own"
 
 
-def test_users_of_its_own_leave_a_container_the_user_that_it_wants(
+def test_a_user_namespace_keeps_the_requested_container_user(
     images: LocalImages, data_dir: str
 ) -> None:
     shared = PodSandbox("uid-1", first_user=USERS)
@@ -267,7 +269,7 @@ def test_users_of_its_own_leave_a_container_the_user_that_it_wants(
     assert found == ["1000", "1001 2000", "/home", "/home/app image"]
 
 
-def test_a_pod_may_have_the_whole_of_proc(images: LocalImages, data_dir: str) -> None:
+def test_a_pod_may_have_an_unmasked_proc(images: LocalImages, data_dir: str) -> None:
     script = "busybox grep -c ' /proc/' /proc/mounts"
     shared = PodSandbox("uid-1", first_user=USERS)
     (masked,) = lines_of(data_dir, images, "sh", "-c", script, sandbox=shared)
@@ -276,7 +278,7 @@ def test_a_pod_may_have_the_whole_of_proc(images: LocalImages, data_dir: str) ->
     assert both == [masked, "0"]
 
 
-def test_the_machines_own_files_have_its_users(images: LocalImages, data_dir: str) -> None:
+def test_a_user_namespace_pod_cannot_run_on_host_files(images: LocalImages, data_dir: str) -> None:
     async def run() -> None:
         runtime = await started(data_dir, images)
         shared = PodSandbox("uid-1", first_user=USERS)
@@ -293,7 +295,7 @@ HOSTILE_LINKS = {
 }  # fmt: skip
 
 
-def test_links_of_an_image_do_not_lead_mounts_out_of_it(
+def test_image_symlinks_cannot_redirect_mounts_outside_the_root(
     images: LocalImages, data_dir: str, tmp_path: Path
 ) -> None:
     root = tmp_path / "root"
@@ -348,7 +350,7 @@ def test_exec_enters_the_image_as_its_user(images: LocalImages, data_dir: str) -
     asyncio.run(run())
 
 
-def test_an_image_is_kept_while_a_container_runs_on_it_whoever_asks(
+def test_an_image_in_use_by_a_container_cannot_be_removed(
     images: LocalImages, data_dir: str
 ) -> None:
     async def run() -> None:
@@ -381,7 +383,7 @@ def test_other_images_run_on_the_hosts_files(images: LocalImages, data_dir: str)
     assert socket.gethostname() not in found
 
 
-def test_without_root_a_user_namespace_gives_the_same(
+def test_rootless_mode_gives_the_same_result_with_a_user_namespace(
     images: LocalImages, data_dir: str, tmp_path: Path
 ) -> None:
     (tmp_path / "v").mkdir()

@@ -97,7 +97,7 @@ class Pod:
         return await self.ask()
 
 
-def test_an_image_that_is_here_is_used_unless_always(tmp_path: Path) -> None:
+def test_a_cached_image_is_used_unless_the_policy_is_always(tmp_path: Path) -> None:
     async def run() -> None:
         pod = Pod(tmp_path, Service(HERE), HERE.tags[0])
         assert await pod.ask() == ""
@@ -113,7 +113,7 @@ def test_an_image_that_is_here_is_used_unless_always(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_never_and_impossible_names_have_their_reasons(tmp_path: Path) -> None:
+def test_policy_never_and_invalid_names_have_specific_reasons(tmp_path: Path) -> None:
     async def run() -> None:
         pod = Pod(tmp_path, Service(), "app:1", "Never")
         assert await pod.ask() == "ErrImageNeverPull 10"
@@ -147,7 +147,7 @@ def test_failures_are_backed_off_and_forgotten_after_a_success(tmp_path: Path) -
     asyncio.run(run())
 
 
-def test_a_pod_that_goes_ends_its_pull(tmp_path: Path) -> None:
+def test_deleting_a_pod_cancels_its_pull(tmp_path: Path) -> None:
     async def run() -> None:
         service = Service()
         service.gate = asyncio.Event()
@@ -173,7 +173,7 @@ def test_the_hosts_files_are_never_pulled(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_the_policy_that_is_not_given_depends_on_the_tag() -> None:
+def test_the_default_pull_policy_depends_on_the_tag() -> None:
     assert policy_of({"image": "a"}) == "Always"
     assert policy_of({"image": "a:latest"}) == "Always"
     assert policy_of({"image": "a:1"}) == "IfNotPresent"
@@ -184,7 +184,7 @@ def image(name: str, size_bytes: int = 10, **more: Any) -> Image:
     return Image(f"sha256:{name}", tags=(name,), size_bytes=size_bytes, **more)
 
 
-def test_images_go_in_the_order_of_their_last_use() -> None:
+def test_least_recently_used_images_are_removed_first() -> None:
     images = [image("new"), image("used"), image("old"), image("never"), image("kept", pinned=True)]
     seen = {
         "sha256:new": ImageUsage(990),
@@ -198,11 +198,11 @@ def test_images_go_in_the_order_of_their_last_use() -> None:
 
 
 @pytest.mark.parametrize(("used", "excess"), [(84, 0), (85, 5), (100, 20)])
-def test_nothing_goes_below_the_high_threshold(used: int, excess: int) -> None:
+def test_nothing_is_removed_below_the_high_threshold(used: int, excess: int) -> None:
     assert Disk(100, 100 - used).excess_bytes(Thresholds()) == excess
 
 
-def test_a_full_disk_loses_what_is_not_used_and_says_if_that_is_not_enough() -> None:
+def test_a_full_disk_removes_unused_images_and_reports_a_shortfall() -> None:
     async def run() -> None:
         service, clock, told = Service(image("a"), image("b"), image("c")), Clock(), list[str]()
         service.used = {"sha256:b"}
@@ -219,7 +219,7 @@ def test_a_full_disk_loses_what_is_not_used_and_says_if_that_is_not_enough() -> 
     asyncio.run(run())
 
 
-def test_what_nobody_has_used_for_long_goes_though_there_is_room() -> None:
+def test_images_unused_for_too_long_are_removed_despite_free_space() -> None:
     async def run() -> None:
         service, clock = Service(image("a"), image("b"), image("c", pinned=True)), Clock()
         thresholds = Thresholds(max_age_s=1000)
@@ -240,7 +240,7 @@ def test_what_nobody_has_used_for_long_goes_though_there_is_room() -> None:
     asyncio.run(run())
 
 
-def test_the_node_tells_its_largest_images() -> None:
+def test_the_node_reports_its_largest_images() -> None:
     found = node_object.image_list([image(f"i{n}", n) for n in range(80)])
     assert len(found) == 50
     assert found[0] == {"names": ["i79"], "sizeBytes": 79}

@@ -106,7 +106,7 @@ def token(**more: Any) -> dict[str, Any]:
     return {"tokenAttributes": wish | {"requireServiceAccount": True} | more}
 
 
-def test_a_program_is_asked_about_its_images_and_again_when_its_answer_is_old(
+def test_a_provider_is_called_for_its_images_and_again_after_cache_expiry(
     tmp_path: Path,
 ) -> None:
     cloud = Cloud(tmp_path)
@@ -120,7 +120,7 @@ def test_a_program_is_asked_about_its_images_and_again_when_its_answer_is_old(
     assert len(cloud.asked) == 2
 
 
-def test_it_is_told_of_the_service_account_that_it_wants_to_know(tmp_path: Path) -> None:
+def test_a_provider_receives_the_service_account_data_that_it_requests(tmp_path: Path) -> None:
     keys = {"requiredServiceAccountAnnotationKeys": ["role"]}
     cloud = Cloud(tmp_path, **token(**keys, optionalServiceAccountAnnotationKeys=["zone"]))
     assert cloud.find() == ["AWS:right"]
@@ -140,13 +140,11 @@ def test_it_is_told_of_the_service_account_that_it_wants_to_know(tmp_path: Path)
     [{"code": 1}, {"answer": {"cacheKeyType": "Some"}}, {"answer": {"apiVersion": "v0"}},
      token() | {"answer": {"auth": {"*.dkr.ecr.*.amazonaws.com": {"password": TOKEN}}}}],
 )  # fmt: skip
-def test_a_program_that_fails_has_no_credentials(tmp_path: Path, broken: dict[str, Any]) -> None:
+def test_a_failing_provider_gives_no_credentials(tmp_path: Path, broken: dict[str, Any]) -> None:
     assert Cloud(tmp_path, **broken).find() == []
 
 
-def test_a_program_that_is_not_there_is_told_in_the_log(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_missing_provider_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     cloud = Cloud(tmp_path)
     os.unlink(tmp_path / "cloud")
     assert cloud.find() == []
@@ -174,7 +172,7 @@ async def no_secrets() -> list[Any]:
     return []
 
 
-def test_an_image_that_an_account_could_pull_is_for_pods_of_this_account(tmp_path: Path) -> None:
+def test_an_image_pulled_by_a_service_account_is_usable_by_its_pods(tmp_path: Path) -> None:
     cloud = Cloud(tmp_path, **token())
     records = PullRecords(str(tmp_path / "records"), "node-0", cloud.clock)
     registry: Any = Registry()
@@ -201,6 +199,6 @@ def test_an_image_that_an_account_could_pull_is_for_pods_of_this_account(tmp_pat
         ({"tokenAttributes": {"cacheType": "Token"}}, "serviceAccountTokenAudience"),
     ],
 )
-def test_a_configuration_that_makes_no_sense_is_refused(more: dict[str, Any], why: str) -> None:
+def test_an_invalid_configuration_is_rejected(more: dict[str, Any], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         provider_config.parse(config(**more))

@@ -122,7 +122,7 @@ def plainly(own: OwnRegistry) -> tuple[str, dict[str, Any]]:
     return f"{own.address}/app:1", {own.address: {"plain_http": True}}
 
 
-def test_a_token_is_asked_for_with_the_pull_secret(own: OwnRegistry, store: ImageStore) -> None:
+def test_a_token_is_requested_with_the_pull_secret(own: OwnRegistry, store: ImageStore) -> None:
     own.token = "t0ken"
     name, plain = plainly(own)
     assert "denied" in failure(store, name, **plain)
@@ -134,7 +134,7 @@ def test_a_token_is_asked_for_with_the_pull_secret(own: OwnRegistry, store: Imag
     assert any("scope=repository%3Aapp%3Apull" in path for path in asked)
 
 
-def test_a_download_that_breaks_off_goes_on(own: OwnRegistry, store: ImageStore) -> None:
+def test_an_interrupted_download_resumes(own: OwnRegistry, store: ImageStore) -> None:
     own.cut_bytes = 150
     name, plain = plainly(own)
     pull(store, name, **plain)
@@ -142,7 +142,9 @@ def test_a_download_that_breaks_off_goes_on(own: OwnRegistry, store: ImageStore)
     assert "bytes=150-" in ranges
 
 
-def test_after_too_many_breaks_a_later_pull_goes_on(own: OwnRegistry, store: ImageStore) -> None:
+def test_a_later_pull_resumes_after_too_many_interruptions(
+    own: OwnRegistry, store: ImageStore
+) -> None:
     own.cut_bytes = 20
     name, plain = plainly(own)
     assert "connection was lost" in failure(store, name, **plain)
@@ -152,7 +154,7 @@ def test_after_too_many_breaks_a_later_pull_goes_on(own: OwnRegistry, store: Ima
     assert any(headers.get("range") == "bytes=100-" for _, headers in own.seen)
 
 
-def test_what_is_not_of_its_digest_is_refused(own: OwnRegistry, store: ImageStore) -> None:
+def test_a_digest_mismatch_is_rejected(own: OwnRegistry, store: ImageStore) -> None:
     name, plain = plainly(own)
     layer = json.loads(own.blobs[own.top])["layers"][0]["digest"]
     good = own.blobs[layer]
@@ -169,7 +171,7 @@ def test_what_is_not_of_its_digest_is_refused(own: OwnRegistry, store: ImageStor
     pull(store, name, **plain)
 
 
-def test_redirects_lose_the_authorization_and_end(
+def test_redirects_drop_authorization_and_are_limited(
     own: OwnRegistry, store: ImageStore, layout: Path
 ) -> None:
     name, plain = plainly(own)
@@ -213,7 +215,7 @@ def test_an_image_that_cannot_be_unpacked_was_not_pulled(
         asyncio.run(run())
 
 
-def test_registries_that_are_not_set_up_are_not_asked(store: ImageStore) -> None:
+def test_unconfigured_registries_are_not_contacted(store: ImageStore) -> None:
     async def run() -> None:
         images = images_at(store, **{"example.com": {}})
         assert (await images.find("busybox")) is not None  # the host's own files
@@ -229,12 +231,12 @@ def test_registries_that_are_not_set_up_are_not_asked(store: ImageStore) -> None
     [([], "mapping"), ({"a": 1}, "settings"), ({"a": {"x": 1}}, "'x'"),
      ({"a": {"mirrors": ["ftp://x"]}}, "mirrors")],
 )  # fmt: skip
-def test_settings_that_make_no_sense_are_refused(value: Any, what: str) -> None:
+def test_invalid_settings_are_rejected(value: Any, what: str) -> None:
     with pytest.raises(ValueError, match=what):
         settings.parse(value)
 
 
-def test_pull_secrets_fit_by_host_and_path() -> None:
+def test_pull_secrets_match_by_host_and_path() -> None:
     def secret(auths: dict[str, Any]) -> dict[str, Any]:
         data = base64.b64encode(json.dumps({"auths": auths}).encode()).decode()
         return {"type": "kubernetes.io/dockerconfigjson", "data": {".dockerconfigjson": data}}

@@ -46,7 +46,7 @@ def test_names_are_completed_as_docker_does() -> None:
     ["", "a/UPPER", "Case", "a:b:c", "a@sha256:1", "a//b", "a b", "../x", "x/" + "y" * 300, "a:",
      "-a", "a@md5:" + "0" * 32, "a\n"],
 )  # fmt: skip
-def test_what_cannot_be_a_name_is_refused(text: str) -> None:
+def test_invalid_image_names_are_rejected(text: str) -> None:
     with pytest.raises(InvalidName):
         parse(text)
 
@@ -110,7 +110,7 @@ def test_docker_save_and_compressed_archives_are_loaded(
     assert other.tags == ("docker.io/library/other:1",)
 
 
-def test_a_root_folder_becomes_an_image(store: ImageStore, tmp_path: Path) -> None:
+def test_a_root_directory_becomes_an_image(store: ImageStore, tmp_path: Path) -> None:
     (tmp_path / "r" / "bin").mkdir(parents=True)
     (tmp_path / "r" / "bin" / "tool").write_bytes(b"#!")
     with pytest.raises(BadImage, match="specify one"):
@@ -143,7 +143,7 @@ def test_damaged_layouts_are_refused_and_leave_nothing(
     assert store.images() == []
 
 
-def test_the_manifest_of_this_machine_is_chosen() -> None:
+def test_the_manifest_for_the_host_platform_is_chosen() -> None:
     def entry(number: int, **platform: str) -> dict[str, Any]:
         digest = "sha256:" + str(number) * 64
         return {"digest": digest, "size": 1, "platform": platform} if platform else {
@@ -203,7 +203,7 @@ def test_an_archive_that_a_shell_has_saved_as_text_is_refused_with_the_remedy(
         packing.load(store, str(saved), "amd64")
 
 
-def test_a_start_that_is_cancelled_while_it_unpacks_leaves_the_image_free(
+def test_a_start_cancelled_during_unpacking_releases_the_image(
     made: Any, store: ImageStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1")))

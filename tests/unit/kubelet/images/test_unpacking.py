@@ -52,7 +52,7 @@ def test_a_whiteout_hides_what_lower_layers_have(made: Any, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("opaque_first", [True, False])
-def test_an_opaque_folder_keeps_only_what_its_own_layer_has(
+def test_an_opaque_directory_hides_lower_layers(
     made: Any, tmp_path: Path, opaque_first: bool
 ) -> None:
     entries = [("d/.wh..wh..opq", b""), ("d/own/deep", b"1")]
@@ -172,7 +172,7 @@ def test_devices_are_left_out(made: Any, tmp_path: Path) -> None:
     assert so_far.skipped == 2
 
 
-def test_bombs_are_stopped(made: Any, tmp_path: Path) -> None:
+def test_decompression_bombs_are_stopped(made: Any, tmp_path: Path) -> None:
     bomb = gzip.compress(made.tar_of(("zeros", bytes(8 << 20))))
     assert len(bomb) < 100_000
     with pytest.raises(BadImage, match="more than 1048576 bytes"):
@@ -194,7 +194,7 @@ def test_a_header_that_claims_gigabytes_is_refused_unread(tmp_path: Path) -> Non
             lay(tmp_path / "root", data)
 
 
-def test_a_layer_that_is_not_what_the_config_says_is_refused(made: Any, tmp_path: Path) -> None:
+def test_a_layer_with_a_wrong_diff_id_is_rejected(made: Any, tmp_path: Path) -> None:
     data = made.tar_of(("a", b"1"))
     (tmp_path / "root").mkdir()
     arguments = (str(tmp_path / "root"), Bounds(), UnpackTotals())
@@ -213,7 +213,7 @@ def test_layers_may_be_compressed_by_zstd(made: Any, tmp_path: Path, frame_ahead
     assert (tmp_path / "root" / "b").read_bytes() == b"2"
 
 
-def test_a_bomb_or_rubbish_of_zstd_is_refused(made: Any, tmp_path: Path) -> None:
+def test_a_zstd_bomb_or_invalid_zstd_data_is_rejected(made: Any, tmp_path: Path) -> None:
     tail = zstd.compress(made.tar_of(("a", b"")) + bytes(64 << 20))
     assert len(tail) < 100_000
     with pytest.raises(BadImage, match="exceed the size limit"):

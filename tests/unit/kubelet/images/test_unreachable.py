@@ -51,7 +51,7 @@ async def unreachable(images: LocalImages, name: str) -> Unreachable:
     return found.value
 
 
-def test_without_a_way_to_the_registry_there_are_the_machines_files(store: ImageStore) -> None:
+def test_an_unreachable_registry_falls_back_to_host_files(store: ImageStore) -> None:
     async def run() -> None:
         error = await unreachable(images_at(store, NOBODY), "python:3")
         assert error.instead == HOST_IMAGE
@@ -62,9 +62,7 @@ def test_without_a_way_to_the_registry_there_are_the_machines_files(store: Image
     asyncio.run(run())
 
 
-def test_an_image_that_is_here_goes_before_the_machines_files(
-    store: ImageStore, own: OwnRegistry
-) -> None:
+def test_a_cached_image_is_preferred_to_host_files(store: ImageStore, own: OwnRegistry) -> None:
     async def run() -> None:
         found = await images_at(store, f"http://{own.address}").pull("app", None)
         assert (await unreachable(images_at(store, NOBODY), "app")).instead == found
@@ -72,7 +70,9 @@ def test_an_image_that_is_here_goes_before_the_machines_files(
     asyncio.run(run())
 
 
-def test_a_registry_that_answers_no_was_reached(store: ImageStore, own: OwnRegistry) -> None:
+def test_a_registry_that_returns_an_error_counts_as_reachable(
+    store: ImageStore, own: OwnRegistry
+) -> None:
     async def run() -> None:
         images = images_at(store, f"http://{own.address}")
         for token, why in (("t0ken", "denied"), ("", "not found")):
@@ -103,7 +103,9 @@ class Cable(SystemNetwork):
         return await super().connect(*where, **how)
 
 
-def test_it_is_asked_again_only_after_a_while(store: ImageStore, own: OwnRegistry) -> None:
+def test_an_unreachable_registry_is_retried_only_after_a_delay(
+    store: ImageStore, own: OwnRegistry
+) -> None:
     async def run() -> None:
         clock, cable = Clock(), Cable()
         images = images_at(store, f"http://{own.address}", clock=clock, network=cable)
@@ -145,7 +147,7 @@ class Container:
         return await ask()
 
 
-def test_a_container_with_a_command_runs_and_a_warning_says_on_what(store: ImageStore) -> None:
+def test_a_container_with_a_command_runs_on_host_files_with_a_warning(store: ImageStore) -> None:
     async def run() -> None:
         container = Container(store, "offline", command=["sleep", "1"])
         assert await container.image() == HOST_IMAGE
@@ -160,7 +162,7 @@ def test_a_container_with_a_command_runs_and_a_warning_says_on_what(store: Image
 @pytest.mark.parametrize(
     ("host_files", "container"), [("offline", {}), ("never", {"command": ["sleep", "1"]})]
 )
-def test_a_container_that_cannot_do_without_its_image_says_what_to_do(
+def test_a_container_that_needs_its_image_reports_a_remedy(
     store: ImageStore, host_files: str, container: dict[str, Any]
 ) -> None:
     async def run() -> None:
@@ -173,7 +175,7 @@ def test_a_container_that_cannot_do_without_its_image_says_what_to_do(
     asyncio.run(run())
 
 
-def test_whose_files_a_name_stands_for(store: ImageStore) -> None:
+def test_the_host_files_setting_selects_which_images_use_host_files(store: ImageStore) -> None:
     async def found(host_files: str, name: str) -> Any:
         return await images_at(store, NOBODY, host_files).find(name)
 
@@ -201,14 +203,14 @@ def test_whose_files_a_name_stands_for(store: ImageStore) -> None:
         ({"https": "http://p"}, "localhost", None),
     ],
 )
-def test_the_environment_says_which_proxy_leads_there(
+def test_the_proxy_is_chosen_from_the_environment(
     environment: Mapping[str, str], host: str, proxy: str | None
 ) -> None:
     found = proxies.choose(environment, host, tls=True)
     assert (str(found) if found else None) == proxy
 
 
-def test_plain_http_is_asked_through_a_proxy(store: ImageStore, own: OwnRegistry) -> None:
+def test_plain_http_goes_through_a_proxy(store: ImageStore, own: OwnRegistry) -> None:
     """The test's proxy responds itself, as if it had contacted the registry."""
 
     async def run() -> None:
@@ -269,7 +271,7 @@ def through(store: ImageStore, proxy: Any, **settings_of: Any) -> LocalImages:
 
 
 @pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed")
-def test_tls_goes_through_a_proxy_unread(made: Any, store: ImageStore, tmp_path: Path) -> None:
+def test_tls_is_tunnelled_through_a_proxy(made: Any, store: ImageStore, tmp_path: Path) -> None:
     authority = Authority.create("registry-ca")
     pair = authority.issue("registry", names=["registry.test", "127.0.0.1"])
     files = {"ca": authority.pair.certificate, "cert": pair.certificate, "key": pair.key}
@@ -288,7 +290,7 @@ def test_tls_goes_through_a_proxy_unread(made: Any, store: ImageStore, tmp_path:
         assert ["CONNECT", "registry.test:443"] in proxy.asked
 
 
-def test_a_proxy_that_finds_no_way_is_no_way(store: ImageStore) -> None:
+def test_a_proxy_that_cannot_connect_counts_as_unreachable(store: ImageStore) -> None:
     with tunnel("") as proxy:
         error = asyncio.run(unreachable(through(store, proxy), "registry.test/app:1"))
         assert "returned 503 for registry.test" in str(error)

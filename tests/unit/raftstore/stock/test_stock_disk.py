@@ -53,7 +53,7 @@ def _only_file(disk: Any) -> bytearray:
     return data
 
 
-def test_a_vote_is_synced_before_it_is_told(
+def test_a_vote_is_synced_before_it_is_sent(
     tmp_path: pathlib.Path, memory_disk: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[int] = []

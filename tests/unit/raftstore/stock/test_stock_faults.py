@@ -69,7 +69,7 @@ def test_the_commit_index_never_goes_back(system: Any) -> None:
     system.expect(net["B"].raft.commit_index >= len(net["B"].applied) + 2)
 
 
-def test_t2_what_a_member_never_matched_with_its_leader_is_not_applied(system: Any) -> None:
+def test_t2_entries_not_matched_with_the_leader_are_not_applied(system: Any) -> None:
     """A leader that was cut off comes back while the new one sends it a snapshot."""
     net = system.cluster()
     a = net.elect("A")
@@ -312,7 +312,9 @@ class _Explosive:
         return exec, ("import os; os.environ['RAYKUBE_EXECUTED'] = 'yes'",)
 
 
-def test_what_is_replicated_is_never_executed(system: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replicated_data_is_never_executed_as_code(
+    system: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("RAYKUBE_EXECUTED", "no")
     net = system.cluster()
     a, command = net.elect("A"), pickle.dumps(_Explosive())
