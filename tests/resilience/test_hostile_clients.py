@@ -254,7 +254,7 @@ def test_a_watch_whose_client_reads_nothing_costs_little_memory(target: Target) 
 
 
 @pytest.mark.timeout(60)
-def test_a_thousand_idle_and_half_sent_connections_disturb_nobody(target: Target) -> None:
+def test_a_thousand_idle_and_half_sent_connections_affect_no_other_client(target: Target) -> None:
     store, gateway = target
     before_bytes = _memory_bytes(store)
     with contextlib.ExitStack() as stack:

@@ -56,7 +56,7 @@ def test_the_commands_are_available_on_every_host(
     assert "server:" in stranger.raykube("kubeconfig", by_ray)
 
 
-def test_pods_of_two_machines_reach_each_other_also_after_a_stop(
+def test_pods_of_two_hosts_reach_each_other_also_after_a_stop(
     first: Machine, second: Machine
 ) -> None:
     nodes = json.loads(first.kubectl("get", "nodes", "-o", "json"))["items"]
@@ -98,7 +98,7 @@ def test_pods_of_two_machines_reach_each_other_also_after_a_stop(
     eventually(lambda: "on-node-1" in first.kubectl(*ask_again))
 
 
-def test_a_cluster_that_is_taken_down_leaves_nothing_on_any_machine(
+def test_a_removed_cluster_leaves_nothing_on_any_host(
     hosts: Any, first: Machine, second: Machine
 ) -> None:
     second.raykube("down")

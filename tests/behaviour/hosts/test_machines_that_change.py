@@ -107,7 +107,7 @@ def test_faults_on_a_remote_host_are_reverted_automatically(tmp_path: Path) -> N
         first.raykube("down")
 
 
-def test_two_clusters_on_the_same_machines_do_not_disturb_each_other() -> None:
+def test_two_clusters_on_the_same_hosts_do_not_disturb_each_other() -> None:
     with quick(2) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
         second = Machine(hosts, f"{hosts.disk}/home")

@@ -25,7 +25,7 @@ def names(text: str) -> list[str]:
     return [line.split()[0] for line in text.splitlines()]
 
 
-def test_a_list_is_asked_for_as_a_table_in_chunks(three: Any) -> None:
+def test_a_list_is_requested_as_a_table_in_chunks(three: Any) -> None:
     lines = three("get", "configmaps")
     assert names(lines) == ["NAME", "a", "b", "c", "kube-root-ca.crt"]
     listed = three.request("GET", "/configmaps")
@@ -100,7 +100,7 @@ def test_missing_objects_and_empty_lists(three: Any) -> None:
     assert said == ""
 
 
-def test_get_all_goes_by_category(kubectl: Any) -> None:
+def test_get_all_selects_by_category(kubectl: Any) -> None:
     kubectl("create", "deployment", "web", "--image=i")
     kubectl("rollout", "status", "deployment/web", timeout())
     found = kubectl("get", "all", "-o", "name").split()

@@ -194,7 +194,7 @@ def test_a_killed_client_leaves_no_process_behind(streams: Streams) -> None:
     eventually(lambda: not processes(f"^sleep {mark}"))
 
 
-def test_a_killed_client_whose_input_nobody_reads_is_noticed(
+def test_a_killed_client_with_unread_input_is_noticed(
     streams: Streams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_command, "PING_S", 0.5)

@@ -13,7 +13,7 @@ from patience import seconds
 from actors import control
 
 
-def test_a_call_waits_until_there_is_room() -> None:
+def test_a_call_waits_for_capacity() -> None:
     refused = threading.Event()
     with (
         tempfile.TemporaryDirectory() as folder,

@@ -113,7 +113,7 @@ class Travelling(LocalHost):
         return await super().spawn(spec)
 
 
-def test_an_actor_waits_for_its_machine_and_starts_when_that_is_back():
+def test_an_actor_waits_for_its_host_and_starts_when_it_returns():
     async def main() -> None:
         seams = system_seams()
         host = Travelling(seams)

@@ -156,7 +156,7 @@ def test_ray_resources_of_a_host_are_extended_resources_of_its_first_node():
     assert capacities == [{"ray.io/GPU": "4", "ray.io/TPU-v4": "2"}, {}]
 
 
-def test_members_that_share_a_machines_address_have_ports_of_their_own():
+def test_members_on_one_host_address_have_distinct_ports():
     cluster = compose.ClusterSpec("one", "/var/lib/one", 16, members=3)
     two = [Machine("10.0.0.1", "a", "1", {}), Machine("10.0.0.2", "b", "2", {})]
     members = [a for a in compose.plan(cluster, two).actors if a.kind == "store"]

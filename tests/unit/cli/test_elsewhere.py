@@ -52,7 +52,7 @@ def test_a_member_moves_to_the_host_with_the_fewest_members() -> None:
     assert store_relocation.choose([A, B], [B, A]) == A
 
 
-def test_a_member_that_moved_is_planned_on_its_new_machine_and_the_others_stay() -> None:
+def test_a_moved_member_is_planned_on_its_new_host_and_the_others_stay() -> None:
     spec = compose.ClusterSpec("one", "/var/lib/one", 16, moved={"store-1": C.pin})
     addresses = [one.address for one in compose.layout(spec, [A, B]).members]
     assert addresses == [A.address, C.address, A.address]

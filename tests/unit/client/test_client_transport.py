@@ -155,7 +155,7 @@ def test_requests_fail_over_to_another_server(http_server, http_answer):
     asyncio.run(run())
 
 
-def test_a_read_goes_to_the_next_server_when_the_first_breaks_off(http_server, http_answer):
+def test_an_interrupted_read_is_retried_on_the_next_server(http_server, http_answer):
     async def broken(method, path, query, headers, body, writer):
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{")
         return "close"

@@ -13,7 +13,7 @@ MACHINES = [Machine(f"192.0.2.{number}", str(number), str(number), {}) for numbe
 
 
 @pytest.mark.parametrize("routes", [True, False])
-def test_nodes_on_several_machines_make_an_overlay_unless_the_cloud_has_routes(
+def test_nodes_on_several_hosts_use_an_overlay_unless_the_cloud_has_routes(
     routes: bool,
 ) -> None:
     cluster = ClusterSpec(

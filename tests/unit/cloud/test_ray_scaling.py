@@ -34,13 +34,13 @@ def test_requests_are_translated_to_ray_resource_names() -> None:
     assert scaling.bundle(pod()) == {"CPU": 0.001}
 
 
-def test_machines_without_a_node_are_free() -> None:
+def test_hosts_without_a_node_are_free() -> None:
     again = Machine("192.0.2.2", "b", "id9", {"CPU": 2.0})
     assert scaling.free_machines([GPU, B, A], [A]) == [B, GPU]
     assert scaling.free_machines([A, again], [A, B]) == []
 
 
-def test_a_pod_fits_on_a_machine_that_has_what_it_requests() -> None:
+def test_a_pod_fits_on_a_host_with_the_requested_resources() -> None:
     assert scaling.fits(GPU, {"CPU": 8.0, "GPU": 1.0, "memory": 10e9})
     assert not scaling.fits(GPU, {"memory": 11e9}), "Ray says 7 of 10 GB"
     assert not scaling.fits(B, {"CPU": 1.0, "GPU": 1.0})

@@ -412,7 +412,7 @@ async def pod_on(folder: Path, number: int, link: str) -> list[socket.socket]:
 
 @needs_namespaces
 @pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
-def test_pods_of_two_machines_reach_each_other_over_both_families(tmp_path: Path) -> None:
+def test_pods_of_two_hosts_reach_each_other_over_both_families(tmp_path: Path) -> None:
     held = str(tmp_path / "other")
 
     def other(machine: int) -> list[socket.socket]:

@@ -421,7 +421,7 @@ def test_a_container_whose_shim_was_killed_is_reported_as_ended(
     in_test(test())
 
 
-def test_reap_leaves_no_process_mount_or_folder(data_dir: str, isolation: str) -> None:
+def test_reap_leaves_no_process_mount_or_directory(data_dir: str, isolation: str) -> None:
     mark = f"8{time.time_ns() % 10**8}"
 
     async def test() -> None:

@@ -120,7 +120,7 @@ def test_metrics_have_labels_and_timestamps() -> None:
     assert 'container_fs_usage_bytes{id="/"} 6 2010000\n' in text
 
 
-def test_this_machine_can_be_measured(tmp_path: Path) -> None:
+def test_the_local_host_can_be_measured(tmp_path: Path) -> None:
     found = node_usage.read(str(tmp_path))
     assert found.cpu_ns > 0
     assert 0 < found.working_set_bytes < found.memory_bytes

@@ -33,7 +33,7 @@ def _revisions(batches: list[WatchBatch]) -> list[int]:
     return [batch.revision for batch in batches if batch.events]
 
 
-def test_a_watch_from_the_past_catches_up_and_goes_on_without_gap_or_repetition() -> None:
+def test_a_watch_from_the_past_catches_up_without_gaps_or_duplicates() -> None:
     state = ReplicatedState()
     _put(state, b"a", 5)
     news: list[int] = []

@@ -66,7 +66,7 @@ def test_truncation_and_reset_are_part_of_the_log(memory_disk: Any) -> None:
     assert Wal.open(memory_disk, "/wal", SMALL).entries == [(b"", 100, 3)]
 
 
-def test_t7_a_torn_tail_is_cut_off_and_writing_goes_on(memory_disk: Any) -> None:
+def test_t7_a_torn_tail_is_truncated_and_writing_continues(memory_disk: Any) -> None:
     wal = _filled(memory_disk)
     last = _paths(memory_disk)[-1]
     torn = frames.encode(wal._next_number, b"\x05" * 86)[:90]

@@ -85,7 +85,7 @@ SLICES = [
 ]
 
 
-def test_a_pod_goes_where_its_devices_are():
+def test_a_pod_is_scheduled_on_the_node_with_its_devices():
     assert feasible_nodes(NODES, user("c"), **world([claim("c", request())], SLICES)) == {
         "n0",
         "n1",
@@ -230,7 +230,7 @@ def test_network_attached_devices_are_usable_by_selected_nodes():
     assert feasible_nodes(labelled, user("c"), **found) == {"b"}
 
 
-def test_what_is_reserved_for_one_pod_is_not_given_to_the_next():
+def test_a_device_reserved_for_one_pod_is_not_given_to_the_next():
     found = world([claim("c", request()), claim("d", request())], SLICES[1:])
     columns, plugin = columns_of(NODES, **found), DynamicResources()
     first, second = PodInfo.of(user("c")), PodInfo.of(user("d", name="q"))

@@ -108,7 +108,7 @@ def test_generation_counts_changes_of_spec_only() -> None:
     run(body)
 
 
-def test_a_scheduled_pod_gets_its_grace_and_an_unscheduled_one_goes_at_once() -> None:
+def test_a_scheduled_pod_gets_a_grace_period_and_an_unscheduled_one_does_not() -> None:
     async def body(storage: Storage) -> None:
         registry = storage.registry("pods")
         await registry.create(pod("free"))

@@ -61,7 +61,7 @@ def test_an_opaque_directory_hides_lower_layers(
     assert files(tmp_path / "root") == {"d", "d/own", "d/own/deep"}
 
 
-def test_files_folders_and_links_replace_one_another(made: Any, tmp_path: Path) -> None:
+def test_files_directories_and_links_replace_one_another(made: Any, tmp_path: Path) -> None:
     lower = made.tar_of(("a/b", b"1"), ("f", b"2"), ("l", link("a")), ("empty", None))
     upper = made.tar_of(("a", b"file"), ("f", None), ("l", b"no link"), ("empty", None))
     lay(tmp_path / "root", lower, upper)
