@@ -148,7 +148,7 @@ class ClusterSpec:
 
     @property
     def node_indices(self) -> list[int]:
-        """Return the number of each node, which determines its name and addresses."""
+        """Return the index of each node, which determines its name and addresses."""
         candidates = range(self.nodes + len(self.removed_nodes))
         return [index for index in candidates if index not in self.removed_nodes][: self.nodes]
 

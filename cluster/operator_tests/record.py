@@ -1,4 +1,4 @@
-"""Reads from the audit log which writes were made during a scenario, and by whom.
+"""Extracts the writes of a scenario, and the users who made them, from the audit log.
 
 This module does no I/O.
 """

@@ -186,7 +186,7 @@ class Fairness:
 
 
 def _share(level: Level, seen: DemandStatistics) -> Share:
-    """Compute a priority level's minimum, maximum and desired seats. Exempt levels count too."""
+    """Compute the minimum, maximum and desired seats of a limited or exempt priority level."""
     shape = level.shape
     own, high = shape.nominal, math.ceil(seen.high)
     least = max(shape.least, min(own, high))

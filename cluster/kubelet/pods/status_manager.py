@@ -130,7 +130,7 @@ def _with_addresses_replaced(status: Object) -> Object:
 
 
 def _with_removals(status: Object) -> Object:
-    """Add directives to the patch that delete the resize conditions that no longer apply."""
+    """Return a status patch that also deletes the resize conditions missing from `status`."""
     found = status.get("conditions") or []
     held = {condition["type"] for condition in found}
     gone = [{"$patch": "delete", "type": each} for each in CONDITIONS if each not in held]

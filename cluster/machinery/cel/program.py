@@ -54,8 +54,8 @@ class Meter:
     def charge(self, units: float) -> None:
         """Deduct a cost from the budget.
 
-        When the budget is spent, this raises CostExceeded, or TimeSliceExceeded inside a time
-        slice.
+        Raises CostExceeded when the budget is spent. An evaluation on the event loop has a smaller
+        budget, and raises TimeSliceExceeded so that the caller repeats it in a thread.
         """
         self.left -= units
         if self.left < 0:
