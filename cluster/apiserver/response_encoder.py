@@ -21,6 +21,8 @@ from cluster.storage.listing import Page
 
 JOINED_INLINE_BYTES = 16 * 1024 * 1024
 """Plain JSON lists are only copied, so they move to a worker thread much later."""
+INLINE_ENTRIES = 20_000
+"""For a longer list, even adding up the sizes would delay other requests."""
 TABLE = "Table"
 PARTIAL = "PartialObjectMetadata"
 PARTIAL_LIST = "PartialObjectMetadataList"
@@ -87,6 +89,8 @@ class ResponseEncoder:
 
     async def many(self, page: Page) -> Response:
         """Encode a list."""
+        if len(page.entries) > INLINE_ENTRIES:
+            return await offload.compute_if(True, self._many, page)
         size = sum([len(entry.data) for entry in page.entries])
         if self._caches_rows and size <= JOINED_INLINE_BYTES:
             size = table_rows.uncached_bytes(page.entries, self._row_printer())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import binascii
 import contextlib
@@ -27,6 +28,8 @@ EXACT = "Exact"
 NOT_OLDER = "NotOlderThan"
 SCAN_KEYS = 500
 """Keys read from the store at a time while a selector is being satisfied."""
+MATCHED_AT_ONCE = 5000
+"""The entries that a list matches against its selector before other requests get a turn."""
 
 LATEST = -1
 """The revision in a token that resumes the list at the latest revision."""
@@ -193,9 +196,16 @@ async def matching(
     if selection.is_costly:
         found = islice(filter(selection.matches, [*entries]), limit)
         return await offload.in_thread(partial(list, found))
-    return list(
-        islice(filter(selection.matches, entries) if selection.selective else entries, limit)
-    )
+    if not selection.selective:
+        return list(islice(entries, limit))
+    if limit is not None:
+        return list(islice(filter(selection.matches, entries), limit))
+    candidates, matched = [*entries], list[Entry]()  # The cache changes while other tasks run.
+    for start in range(0, len(candidates), MATCHED_AT_ONCE):
+        if start:
+            await asyncio.sleep(0)
+        matched += filter(selection.matches, candidates[start : start + MATCHED_AT_ONCE])
+    return matched
 
 
 def _token(asked: ListOptions, revision: int, last: str) -> str:

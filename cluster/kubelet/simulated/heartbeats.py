@@ -133,7 +133,9 @@ class Heartbeats:
                 subresource="status",
             )
             beat.version = found["metadata"]["resourceVersion"]
-            beat.status_due_s = self._next_s(self._periods.status_s)
+            # Nodes that register together would otherwise all report together in every period.
+            share = 1.0 if beat.status_due_s else self._uniform(0.1, 1.0)
+            beat.status_due_s = self._next_s(self._periods.status_s * share)
             beat.ready = not problem and dict(node.own.conditions).get("Ready", "True") == "True"
         elif seen:
             beat.checked = state
