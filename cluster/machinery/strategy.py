@@ -142,9 +142,9 @@ class Strategy:
         """
         return {}
 
-    def allocates_first(self, old: Object) -> bool:
-        """Return whether an update of `old` reports allocation errors before validation errors."""
-        return False
+    def early_claims(self, new: Object, old: Object) -> Mapping[str, str]:
+        """Return the claims of an update whose range is checked before validation."""
+        return {}
 
     def assign(
         self, new: Object, old: Object | None, pick: Any, families: Sequence[str]

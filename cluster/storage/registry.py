@@ -456,10 +456,8 @@ class Registry:
         name = old["metadata"]["name"]
         held = self.strategy.claims(old)
         if subresource != "binding":
-            if self.strategy.allocates_first(old):
-                self._refuse_invalid(
-                    name, self._env.allocator.out_of_range(self.strategy.claims(new))
-                )
+            if early := self.strategy.early_claims(new, old):
+                self._refuse_invalid(name, self._env.allocator.out_of_range(early))
             updated = partial(self.strategy.validate_update, new, old, subresource)
             self._refuse_invalid(name, await offload.evaluate(updated))
         added = {k: v for k, v in self.strategy.claims(new).items() if k not in held}

@@ -143,8 +143,14 @@ class ServiceStrategy(Strategy):
             held[f"{PORT_CLAIMS}{spec[_HEALTH_PORT]}"] = f"spec.{_HEALTH_PORT}"
         return held
 
-    def allocates_first(self, old: Object) -> bool:
-        return not _wants_ip(old["spec"])
+    def early_claims(self, new: Object, old: Object) -> Mapping[str, str]:
+        """Return the new node ports, and the addresses of a former ExternalName Service."""
+        held, had_ip = self.claims(old), _wants_ip(old["spec"])
+        return {
+            claim: path
+            for claim, path in self.claims(new).items()
+            if claim not in held and (not had_ip or path.startswith("spec.ports"))
+        }
 
     def assign(
         self, new: Object, old: Object | None, pick: Pick, families: Sequence[str]

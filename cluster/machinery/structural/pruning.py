@@ -45,6 +45,8 @@ class _Pruner:
         for name, item in value.items():
             if node.is_resource and name in ROOT_FIELDS:
                 if name == "metadata" and self.metadata and not node.root:
+                    if item is None and drop:  # Go decodes null as an empty ObjectMeta.
+                        value[name] = {}
                     self._metadata(item, join(path, name))
             elif child := properties.get(name) or additional:
                 if isinstance(item, _CONTAINERS):

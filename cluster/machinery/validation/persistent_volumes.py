@@ -153,8 +153,6 @@ _INLINE = "in the context of inline volumes"
 
 def validate_inline(spec: Object, path: str, errors: ErrorList) -> None:
     """Validate an inline CSI volume, which cannot have a claim or a class."""
-    if spec.get("local") is not None:
-        errors.required(f"{path}.nodeAffinity", "Local volume requires node affinity")
     for name in ("claimRef", "capacity", "nodeAffinity", "storageClassName"):
         if spec.get(name) or (name in spec and name in ("claimRef", "nodeAffinity")):
             errors.forbidden(f"{path}.{name}", f"may not be specified {_INLINE}")
@@ -164,7 +162,8 @@ def validate_inline(spec: Object, path: str, errors: ErrorList) -> None:
     if spec.get("persistentVolumeReclaimPolicy") not in (None, "", "Retain"):
         text = f"may only be Retain {_INLINE}"
         errors.forbidden(f"{path}.persistentVolumeReclaimPolicy", text)
-    validate_one(spec, SOURCES, path, errors)
+    if validate_one(spec, SOURCES, path, errors) == "local":
+        errors.required(f"{path}.nodeAffinity", "Local volume requires node affinity")
     if spec.get("volumeMode") not in (None, "Filesystem"):
         text = f"may not specify volumeMode other than Filesystem {_INLINE}"
         errors.forbidden(f"{path}.volumeMode", text)

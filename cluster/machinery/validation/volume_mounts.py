@@ -39,7 +39,9 @@ def _apart(
 ) -> None:
     """Reject a volume or a path that is used by both a mount and a device."""
     field = {"mountPath": "volumeMounts", "devicePath": "volumeDevices"}[theirs]
-    names, places = ({other.get(k) for other in others} for k in ("name", theirs))
+    # As upstream, only the last path of each volume counts.
+    names = {other.get("name"): other.get(theirs) for other in others}
+    places = set(names.values())
     for at, each in enumerate(own):
         if each.get("name") in names:
             text = f"must not already exist in {field}"

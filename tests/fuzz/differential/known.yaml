@@ -333,7 +333,7 @@
   aspect: cause
   place: spec FieldValueInvalid \(only peer\)
   peer: .*Pod QOS Class may not change.*
-  ours: '.*spec\.resources\.((requests|limits)\[[^]]*\]: Unsupported value|claims: Forbidden).*'
+  ours: '.*spec\.resources\.((requests|limits)\[[^]]*\]: Unsupported value|claims: Forbidden|requests: Forbidden: pod-level).*'
 - name: defects of upstream
   kind: Widget|Gadget
   verb: apply
@@ -349,10 +349,11 @@
   ours: <absent>|True
   body: '.*"spec": \{\}.*'
 - name: follow-up causes
-  kind: Node
+  kind: Node|Pod
   aspect: cause
-  place: spec\.podCIDRs FieldValueInvalid \(only peer\)
-  ours: .*must be a valid CIDR value.*
+  place: (spec\.podCIDRs|status\.(host|pod)IPs) FieldValueInvalid \(only peer\)
+  ours: .*(podCIDRs|IPs)\[\d\][^]]*must be a valid (CIDR value|IP address).*
+  peer: .*may specify no more than one (CIDR|IP) for each IP family.*
 - name: empty values
   kind: Pod
   aspect: cause|outcome
@@ -427,10 +428,33 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  change: '.*("spec": \{|/spec).*("text"|[ \[](7|true)\b).*'
+  change: '.*("spec": \{|/spec).*("text"|[ \[](7|true)\b|[ \[]null[],]).*'
 - name: empty values
   kind: (?!Widget|Gadget).*
   aspect: managedFields
   ours: (alpha|beta|gamma) (Update|Apply) .*
   peer: (alpha|beta|gamma) Update .*
   sent: '\[.*(\[\]|\{\}).*\]'
+- name: defects of upstream
+  kind: Pod
+  subresource: resize
+  aspect: cause
+  place: spec (FieldValueForbidden \(only ours\)|FieldValueInvalid \(only peer\))
+  peer: .*Pod QOS Class may not change.*
+  change: '.*("spec": \{("\w+": [^{]*)?"resources"|"/spec/resources", "value"): \{("(claims|limits|requests)": (\{\}|\[\])(, )?)*\}.*'
+- name: status of malformed patches
+  aspect: status
+  place: 400, peer 4(22|09)
+  ours: 400 .*cannot unmarshal \w+ into Go struct field (ControllerRevision\.data|OpaqueDeviceConfiguration\.\S*parameters)\b.*
+- name: defects of upstream
+  kind: (?!Widget|Gadget).*
+  aspect: managedFields
+  ours: (alpha|beta|gamma) (Update|Apply) .*
+  peer: (alpha|beta|gamma) Update .*
+  sent: '\[\[.*: "(0\.5|1024Mi)".*\]\]'
+- name: defects of upstream
+  verb: apply
+  subresource: scale
+  aspect: cause|outcome
+  place: \.status\.(selector|replicas) (FieldManagerConflict \(only peer\)|\(200, peer 409\))
+  peer: 409 .*"before-first-apply".*

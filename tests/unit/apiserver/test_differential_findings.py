@@ -609,3 +609,34 @@ def test_a_null_applied_in_another_version_empties_a_map(api: RunningApi) -> Non
     box = Subject(api, "Box").apply("one", spec={"groups": {"a": [1]}})
     box.version = "ex.test/v2"
     assert box.apply("one", spec={"groups": None}).body["spec"] == {"groups": {}}
+
+
+def test_a_new_node_port_is_allocated_before_an_update_is_validated(api: RunningApi) -> None:
+    service = Subject(api, "Service").create(spec={"type": "NodePort", "ports": [{"port": 1}]})
+    service.patch("merge", {"spec": {"ports": [{"port": 70000, "nodePort": 1}]}})
+    assert service.causes == ["spec.ports[0].nodePort FieldValueInvalid"]
+
+
+def test_a_device_is_compared_with_the_last_mount_of_each_volume(api: RunningApi) -> None:
+    mounts = [{"name": "b", "mountPath": path} for path in ("/a", "/b")]
+    devices = [{"name": "c", "devicePath": "/a"}]
+    container = CONTAINERS[0] | {"volumeMounts": mounts, "volumeDevices": devices}
+    causes = Subject(api, "Pod").create(spec={"containers": [container]}).causes
+    assert "spec.containers[0].volumeMounts[0].mountPath FieldValueInvalid" in causes
+    assert "spec.containers[0].volumeDevices[0].devicePath FieldValueInvalid" not in causes
+
+
+def test_a_second_source_of_an_inline_volume_is_not_validated(api: RunningApi) -> None:
+    source = {"inlineVolumeSpec": {"fc": {}, "local": {"path": "/a"}}}
+    attachment = {"metadata": {"name": "a"}, "spec": {"source": source}}
+    message = api.json("POST", "/apis/storage.k8s.io/v1/volumeattachments", attachment)[1][
+        "message"
+    ]
+    assert "more than 1 volume type" in message
+    assert "node affinity" not in message
+
+
+def test_null_metadata_of_an_embedded_resource_becomes_empty(api: RunningApi) -> None:
+    embedded = {"apiVersion": "v1", "kind": "Pod", "metadata": None}
+    box = Subject(api, "Box").create(spec={"embedded": embedded})
+    assert box.body["spec"]["embedded"]["metadata"] == {}
