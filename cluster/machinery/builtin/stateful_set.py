@@ -12,6 +12,7 @@ from cluster.machinery.builtin.workload import (
     images,
     number,
     validate_no_deadline,
+    validate_restart_policy,
     validate_selector,
     validate_share,
     validate_template,
@@ -70,6 +71,8 @@ def validate(obj: Object, errors: ErrorList) -> None:
     errors.not_negative("spec.ordinals.start", (spec.get("ordinals") or {}).get("start"))
     if validate_selector(spec, "statefulset", errors, ""):
         validate_template(_as_made(spec), errors)
+    else:
+        validate_restart_policy((spec.get("template") or {}).get("spec") or {}, errors)
     validate_no_deadline(spec, "StatefulSet", errors)
 
 

@@ -24,7 +24,11 @@ def default_template(obj: Object) -> Object:
 
 def validate_template(spec: Object, errors: ErrorList) -> None:
     """Validate the template, whose restart policy must be Always."""
-    pod = templates.validate(spec, errors)
+    validate_restart_policy(templates.validate(spec, errors), errors)
+
+
+def validate_restart_policy(pod: Object, errors: ErrorList) -> None:
+    """Require the restart policy Always in a template's pod spec."""
     if pod.get("restartPolicy") != "Always":
         errors.not_supported(
             "spec.template.spec.restartPolicy", pod.get("restartPolicy"), ("Always",)

@@ -458,3 +458,8 @@
   aspect: cause|outcome
   place: \.status\.(selector|replicas) (FieldManagerConflict \(only peer\)|\(200, peer 409\))
   peer: 409 .*"before-first-apply".*
+- name: ignored values
+  kind: CustomResourceDefinition
+  aspect: cause
+  place: \S*\.(definitions|dependencies|patternProperties|additionalItems)[.\[]\S* \w+ \(only peer\)
+  ours: .*(definitions|dependencies|patternProperties|additionalItems) is not supported.*

@@ -640,3 +640,9 @@ def test_null_metadata_of_an_embedded_resource_becomes_empty(api: RunningApi) ->
     embedded = {"apiVersion": "v1", "kind": "Pod", "metadata": None}
     box = Subject(api, "Box").create(spec={"embedded": embedded})
     assert box.body["spec"]["embedded"]["metadata"] == {}
+
+
+def test_an_invalid_selector_does_not_hide_a_stateful_sets_restart_policy(api: RunningApi) -> None:
+    selector = {"matchExpressions": [{"key": "a", "operator": ""}]}
+    causes = Subject(api, "StatefulSet").create(spec=JOB | {"selector": selector}).causes
+    assert "spec.template.spec.restartPolicy FieldValueNotSupported" in causes
