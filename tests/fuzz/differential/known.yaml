@@ -463,3 +463,7 @@
   aspect: cause
   place: \S*\.(definitions|dependencies|patternProperties|additionalItems)[.\[]\S* \w+ \(only peer\)
   ours: .*(definitions|dependencies|patternProperties|additionalItems) is not supported.*
+- name: defects of upstream
+  verb: strategic-patch
+  body: '.*"finalizers": \[[^]]*null.*'
+  peer: '500 list element types are not identical: .*<nil>.*'
