@@ -57,7 +57,7 @@ class Operations:
 
 
 @pytest.mark.more
-def test_no_request_is_answered_by_500_and_answers_fit_the_schema(api: Any) -> None:
+def test_no_request_gets_500_and_responses_match_the_schema(api: Any) -> None:
     trust = {"verify": api.admin["ca"], "cert": (api.admin["cert"], api.admin["key"])}
     call = {"session": requests.Session(), "base_url": f"https://127.0.0.1:{api.port}", **trust}
     operations = Operations(api)

@@ -65,7 +65,7 @@ def canonical(value: Any, type_: str | None) -> Any:
 
 
 @given(objects.any_kind())
-def test_json_and_yaml_say_the_same(obj: Object) -> None:
+def test_json_and_yaml_decode_identically(obj: Object) -> None:
     body = json_codec.encode(obj)
     assert json_codec.decode(body) == obj
     assert yaml_codec.decode(body) == obj
@@ -90,7 +90,7 @@ def test_well_typed_objects_pass_and_pruning_and_defaulting_are_idempotent(obj: 
 
 
 @given(st.integers(-(10**30), 10**30), st.booleans())
-def test_a_quantity_prints_as_what_parses_to_it(nano: int, binary: bool) -> None:
+def test_a_quantity_round_trips_through_text(nano: int, binary: bool) -> None:
     text = quantity.format(nano, binary)
     assert quantity.parse(text) == nano
     assert quantity.canonical(text) == text or binary
@@ -99,7 +99,7 @@ def test_a_quantity_prints_as_what_parses_to_it(nano: int, binary: bool) -> None
 @given(
     objects.QUANTITIES | st.from_regex(r"\A[+-]?[0-9]{1,4}(\.[0-9]{0,4})?(m|u|n|k|Mi|Gi|e3|E)?\Z")
 )
-def test_a_canonical_quantity_is_the_same_amount_and_stays(text: Any) -> None:
+def test_canonicalization_keeps_the_amount_and_is_idempotent(text: Any) -> None:
     once = quantity.canonical(text)
     assert quantity.parse(once) == quantity.parse(text)
     assert quantity.canonical(once) == once

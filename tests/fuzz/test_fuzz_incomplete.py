@@ -192,7 +192,7 @@ class Writer:
 
 
 @pytest.mark.more
-def test_the_server_never_stumbles_over_what_is_missing(api: Any, stumbles: Stumbles) -> None:
+def test_the_server_tolerates_missing_fields(api: Any, stumbles: Stumbles) -> None:
     writer = Writer(api, stumbles)
     end_s, turns = time.monotonic() + SECONDS, 0
     while time.monotonic() < end_s:

@@ -85,7 +85,7 @@ def test_a_strategic_patch_turns_one_object_into_another(pair: tuple[str, str]) 
 
 
 @given(st.dictionaries(objects.NAMES, objects.JSON), st.dictionaries(objects.NAMES, objects.JSON))
-def test_a_merge_patch_sets_what_it_says_and_keeps_the_rest(doc: Object, patch: Object) -> None:
+def test_a_merge_patch_sets_its_fields_and_keeps_the_rest(doc: Object, patch: Object) -> None:
     result = merge_patch.apply(doc, patch)
     assert merge_patch.apply(result, patch) == result
     for name, value in patch.items():
@@ -140,7 +140,7 @@ def owners(obj: Object) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("pair", objects.KINDS, ids=lambda pair: ".".join(pair))
-def test_applies_of_any_kind_are_idempotent_and_give_back_what_they_took(
+def test_applies_of_any_kind_are_idempotent_and_release_their_fields(
     pair: tuple[str, str],
 ) -> None:
     kind = kinds.built_in(*pair)

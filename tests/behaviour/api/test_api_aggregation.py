@@ -171,7 +171,7 @@ def extension(api: Any) -> Iterator[Extension]:
 # -- what is served here ----------------------------------------------------------------------
 
 
-def test_what_is_built_in_has_apiservices_that_are_always_available(api: Any) -> None:
+def test_built_in_groups_have_apiservices_that_are_always_available(api: Any) -> None:
     listed = {o["metadata"]["name"]: o for o in api.get("apiservices")["items"]}
     assert {"v1.", "v1.apps", "v2.autoscaling", "v1.rbac.authorization.k8s.io"} <= listed.keys()
     assert "v1.apiregistration.k8s.io" not in listed
@@ -195,7 +195,7 @@ def test_groups_come_in_the_order_of_their_priorities(api: Any) -> None:
     assert autoscaling["preferredVersion"]["version"] == "v2"
 
 
-def test_the_apiservices_of_custom_resources_come_and_go_with_them(api: Any) -> None:
+def test_apiservices_are_created_and_deleted_with_custom_resources(api: Any) -> None:
     version = {"name": "v1", "served": True, "storage": True,
                "schema": {"openAPIV3Schema": {"type": "object"}}}  # fmt: skip
     names = {"plural": "widgets", "kind": "Widget"}
@@ -237,7 +237,7 @@ def test_the_apiservices_of_custom_resources_come_and_go_with_them(api: Any) -> 
          "only v1 may have an empty group and it better be legacy kube"),
     ],
 )  # fmt: skip
-def test_an_apiservice_that_makes_no_sense_is_refused(
+def test_an_invalid_apiservice_is_rejected(
     api: Any, name: str, changes: dict[str, Any], message: str
 ) -> None:
     spec = {"group": "bad.example.com", "version": "v1", "groupPriorityMinimum": 1000,
@@ -248,7 +248,7 @@ def test_an_apiservice_that_makes_no_sense_is_refused(
     assert message in answer["message"]
 
 
-def test_other_servers_can_read_how_to_authenticate(api: Any) -> None:
+def test_extension_servers_can_read_the_authentication_config(api: Any) -> None:
     found = api.get("configmap", "-n", "kube-system", "extension-apiserver-authentication")["data"]
     assert "BEGIN CERTIFICATE" in found["client-ca-file"]
     assert "BEGIN CERTIFICATE" in found["requestheader-client-ca-file"]
@@ -257,7 +257,7 @@ def test_other_servers_can_read_how_to_authenticate(api: Any) -> None:
     assert found["requestheader-extra-headers-prefix"] == '["X-Remote-Extra-"]'
 
 
-def test_a_front_proxy_before_this_server_is_believed(api: Any) -> None:
+def test_an_upstream_front_proxy_is_trusted(api: Any) -> None:
     review = {"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"}
     path = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
     headers = {"Content-Type": "application/json", "X-Remote-User": "ann",
@@ -289,7 +289,7 @@ def test_kubectl_creates_reads_and_deletes_objects_of_the_extension(
     assert "NotFound" in api.kubectl("get", "flunder", "one", ok=False)
 
 
-def test_its_resources_are_discovered_and_explained(api: Any, extension: Extension) -> None:
+def test_extension_resources_are_discovered_and_explained(api: Any, extension: Extension) -> None:
     listed = api.kubectl("api-resources", "--api-group=wardle.example.com")
     assert listed.splitlines()[1].split() == [
         "flunders", "fl", "wardle.example.com/v1alpha1", "true", "Flunder",
@@ -327,7 +327,7 @@ def test_a_watch_streams_and_ends_with_the_client(api: Any, extension: Extension
     eventually(lambda: not seen(api, extension)["watching"], "the watch goes on without its client")
 
 
-def test_another_protocol_is_passed_on_both_ways(api: Any, extension: Extension) -> None:
+def test_protocol_upgrades_are_proxied_in_both_directions(api: Any, extension: Extension) -> None:
     tls = ssl.create_default_context(cafile=api.authority.ca)
     tls.load_cert_chain(api.admin["cert"], api.admin["key"])
     plain = socket.create_connection(("127.0.0.1", api.port), timeout=seconds())
@@ -357,7 +357,7 @@ def seen(api: Any, extension: Extension) -> Any:
         return json.loads(answer.read())
 
 
-def test_roles_count_here_before_anything_is_sent_on(api: Any, extension: Extension) -> None:
+def test_requests_are_authorized_before_they_are_proxied(api: Any, extension: Extension) -> None:
     mary = api.kubeconfig_for("mary", ["staff"])
     refused = api.kubectl("get", "flunders", kubeconfig=mary, ok=False)
     assert 'User "mary" cannot list resource "flunders" in API group "wardle.exa' in refused
@@ -378,7 +378,7 @@ def said(api: Any, *arguments: str, kubeconfig: str) -> str:
     return done.stdout + done.stderr
 
 
-def test_who_a_client_says_that_it_is_does_not_reach_the_extension(
+def test_client_supplied_identity_headers_do_not_reach_the_extension(
     api: Any, extension: Extension
 ) -> None:
     headers = {"X-Remote-User": "god", "X-Remote-Group": "system:masters", "X-Remote-Uid": "0"}
@@ -390,7 +390,7 @@ def test_who_a_client_says_that_it_is_does_not_reach_the_extension(
     assert answered["warning"] == '299 - "flunders are experimental"'
 
 
-def test_a_server_that_is_gone_is_unavailable_and_comes_back(
+def test_a_stopped_extension_is_unavailable_until_it_returns(
     api: Any, extension: Extension
 ) -> None:
     extension.stop()
@@ -435,7 +435,7 @@ def test_a_server_without_endpoints_or_the_right_port_is_unavailable(
     extension.until_available()
 
 
-def test_a_certificate_must_be_of_the_authority_that_is_named(
+def test_the_extension_certificate_must_match_the_ca_bundle(
     api: Any, extension: Extension, tmp_path: Path
 ) -> None:
     stranger = api_fixture.Authority(tmp_path, "stranger-ca")
@@ -472,7 +472,7 @@ def test_a_server_that_has_only_openapi_2_is_explained_too(api: Any, extension: 
         extension.until_available()
 
 
-def test_what_is_withdrawn_is_gone(api: Any, extension: Extension) -> None:
+def test_an_unregistered_extension_is_no_longer_served(api: Any, extension: Extension) -> None:
     api.kubectl("delete", "apiservice", NAME)
     eventually(lambda: api.raw("GET", ROOT)[0] == 404)
     assert "wardle.example.com" not in [
@@ -490,9 +490,7 @@ def test_what_is_withdrawn_is_gone(api: Any, extension: Extension) -> None:
         ("/apis/events.k8s.io/v1", "events", "r2yiGXH7wu8="),  # stored as those of the core group
     ],
 )
-def test_discovery_tells_in_which_version_objects_are_stored(
-    api: Any, path: str, name: str, hashed: str
-) -> None:
+def test_discovery_reports_the_storage_version(api: Any, path: str, name: str, hashed: str) -> None:
     """The hashes are those that a kube-apiserver gives."""
     listed = {r["name"]: r for r in api.json("GET", path)[1]["resources"]}
     assert listed[name]["storageVersionHash"] == hashed

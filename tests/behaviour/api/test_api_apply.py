@@ -72,7 +72,7 @@ def test_apply_creates_then_changes_then_leaves_alone(api: Any) -> None:
     assert "f:dnsPolicy" not in owned["f:spec"]["f:template"]["f:spec"], "defaults are nobody's"
 
 
-def test_a_field_that_is_no_longer_applied_goes(api: Any) -> None:
+def test_a_field_that_is_no_longer_applied_is_removed(api: Any) -> None:
     ssa(api, DEPLOYMENT % "gone")
     ssa(api, (DEPLOYMENT % "gone").replace(", labels: {tier: front}", ""))
     assert "labels" not in api.get("deploy", "gone")["metadata"]
@@ -97,7 +97,7 @@ def test_conflicts_name_manager_and_field_and_force_takes_over(api: Any) -> None
     assert set(managers(api, "cm", "fought")) == {("two", "Apply", "")}
 
 
-def test_two_appliers_share_a_field_and_the_last_one_takes_it_along(api: Any) -> None:
+def test_a_shared_field_is_removed_with_its_last_applier(api: Any) -> None:
     for name in ("one", "two"):
         ssa(api, CONFIG % ("shared", "a: b"), f"--field-manager={name}")
     ssa(api, EMPTY % "shared", "--field-manager=one")
@@ -220,7 +220,7 @@ def test_apply_to_status_and_scale_owns_only_that(api: Any) -> None:
         ("?fieldManager=" + "m" * 129, {"apiVersion": "v1"}, "yaml", 422, "Too long"),
     ],
 )  # fmt: skip
-def test_wrong_applies_are_told_apart(
+def test_invalid_applies_get_distinct_errors(
     api: Any, query: str, body: Any, type_: str, code: int, text: str
 ) -> None:
     path = f"/api/v1/namespaces/default/configmaps/wrong{query}"
@@ -230,7 +230,7 @@ def test_wrong_applies_are_told_apart(
 
 
 @pytest.mark.parametrize("type_", ["application/yaml", "application/apply-patch+yaml"])
-def test_keys_that_stand_twice_in_yaml_are_told(api: Any, type_: str) -> None:
+def test_duplicate_yaml_keys_are_reported(api: Any, type_: str) -> None:
     text = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: twice\ndata:\n  a: b\n  a: c\n"
     path, method = "/api/v1/namespaces/default/configmaps", "POST"
     if "apply" in type_:
@@ -390,7 +390,9 @@ TYPES = ("application/apply-patch+yaml", "application/merge-patch+json",
 @pytest.mark.more
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(metadata=METADATA, spec=SPECS, type_=st.sampled_from(TYPES))
-def test_no_body_is_too_much(api: Any, metadata: Any, spec: Any, type_: str) -> None:
+def test_any_request_body_is_applied_or_rejected(
+    api: Any, metadata: Any, spec: Any, type_: str
+) -> None:
     """Any request body is either applied or rejected."""
     collection = "/api/v1/namespaces/default/pods"
     base = {"apiVersion": "v1", "kind": "Pod"}

@@ -124,7 +124,7 @@ def test_columns_of_the_definition_are_printed_and_wide_ones_only_when_asked_for
     assert "crontab.stable.example.com/columns" in api.kubectl("get", "all", "-o", "name")
 
 
-def test_describe_shows_the_definition_and_what_is_defined(api: Any) -> None:
+def test_describe_shows_the_definition_and_its_objects(api: Any) -> None:
     api.kubectl("apply", "-f", "-", stdin=table("shown", replicas=3))
     shown = api.kubectl("describe", "crontab", "shown")
     assert re.search("(?m)^Name: +shown$", shown), shown
@@ -180,7 +180,7 @@ def test_scale_patch_label_and_edit_through_the_usual_commands(api: Any) -> None
     assert "415" in said or "UnsupportedMediaType" in said or "unknown format" in said
 
 
-def test_selectable_fields_of_the_definition_select(api: Any) -> None:
+def test_selectable_fields_work_in_field_selectors(api: Any) -> None:
     api.kubectl("apply", "-f", "-", stdin=table("picked", image="rare"))
     assert api.kubectl("get", "crontab", "--field-selector=spec.image=rare", "-o", "name") == (
         "crontab.stable.example.com/picked\n"
@@ -189,7 +189,7 @@ def test_selectable_fields_of_the_definition_select(api: Any) -> None:
     assert "field label not supported: spec.replicas" in said
 
 
-def test_status_is_written_apart_and_changes_nothing_else(api: Any) -> None:
+def test_the_status_subresource_changes_only_the_status(api: Any) -> None:
     api.kubectl("apply", "-f", "-", stdin=table("status"))
     path = "/apis/stable.example.com/v1/namespaces/default/crontabs/status"
     patch = {"spec": {"image": "no"}, "metadata": {"labels": {"no": "no"}},
@@ -208,7 +208,9 @@ def test_status_is_written_apart_and_changes_nothing_else(api: Any) -> None:
     assert found["status"]["replicas"] == 2
 
 
-def test_names_that_another_definition_has_are_not_accepted_until_it_is_gone(api: Any) -> None:
+def test_conflicting_names_are_accepted_only_after_the_other_definition_is_deleted(
+    api: Any,
+) -> None:
     established(api, definition("Taker"))
     other = definition("Tamer")
     other["spec"]["names"]["shortNames"] = ["tak"]
@@ -262,7 +264,7 @@ def test_deleting_a_definition_deletes_its_objects_and_ends_its_watches(api: Any
     assert api.get("doomed")["items"] == []
 
 
-def test_a_changed_schema_holds_for_what_is_written_next(api: Any) -> None:
+def test_a_changed_schema_applies_to_later_writes(api: Any) -> None:
     crd = definition("Grown")
     established(api, crd)
     api.kubectl("apply", "-f", "-", stdin=table("g", "Grown"))

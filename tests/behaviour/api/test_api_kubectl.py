@@ -158,7 +158,7 @@ def test_wait_and_watch_see_changes(api: Any) -> None:
     api.kubectl("wait", "pod/watched", "--for=jsonpath={.status.phase}=Running", timeout())
 
 
-def test_a_namespace_goes_when_its_finalizer_is_removed(api: Any) -> None:
+def test_a_namespace_is_deleted_when_its_finalizer_is_removed(api: Any) -> None:
     api.kubectl("create", "namespace", "short")
     api.kubectl("create", "configmap", "inside", "-n", "short")
     api.kubectl("delete", "namespace", "short", "--wait=false")
@@ -185,7 +185,7 @@ def test_services_get_addresses_and_ports_and_give_them_back(api: Any) -> None:
     api.kubectl(*wanted, f"--clusterip={spec['clusterIP']}")
 
 
-def test_users_without_rights_are_refused_in_upstreams_words(api: Any) -> None:
+def test_unauthorized_users_get_the_upstream_message(api: Any) -> None:
     said = api.kubectl("get", "pods", ok=False, kubeconfig=api.kubeconfig_for("jane", ["dev"]))
     assert (
         'pods is forbidden: User "jane" cannot list resource "pods" in API group "" '

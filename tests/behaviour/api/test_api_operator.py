@@ -68,7 +68,7 @@ def thing(size: int) -> str:
                        "spec": {"size": size}})  # fmt: skip
 
 
-def test_an_operator_follows_its_objects_to_their_end(api: Any, tmp_path: Path) -> None:
+def test_an_operator_reconciles_its_objects_until_deletion(api: Any, tmp_path: Path) -> None:
     api.kubectl("apply", "-f", "-", stdin=json.dumps(DEFINITION))
     log = tmp_path / "operator.log"
     command = [sys.executable, "-m", "kopf", "run", "--standalone", "-A", str(OPERATOR)]

@@ -174,7 +174,7 @@ def test_an_id_token_names_its_user_and_groups(api: Any, outside: Any) -> None:
 @pytest.mark.parametrize(
     "claims", [{"aud": "other"}, {"exp": 1}, {"tenant": "b"}, {"sub": ""}, {"groups": {"a": 1}}]
 )
-def test_id_tokens_that_do_not_hold(api: Any, outside: Any, claims: dict[str, Any]) -> None:
+def test_invalid_id_tokens_are_rejected(api: Any, outside: Any, claims: dict[str, Any]) -> None:
     assert who(api, outside.id_token(**claims))[0] == 401
 
 
@@ -186,11 +186,11 @@ def test_an_id_token_of_another_key_is_refused(api: Any, outside: Any) -> None:
         outside.key = mine
 
 
-def test_without_anonymous_users_nobody_is_401(api: Any) -> None:
+def test_anonymous_requests_get_401_when_disabled(api: Any) -> None:
     assert who(api, "")[0] == 401
 
 
-def test_webhooks_say_who_and_what(api: Any, outside: Any) -> None:
+def test_webhooks_authenticate_and_authorize(api: Any, outside: Any) -> None:
     code, info = who(api, "webhooks-own")
     assert (code, info["username"], info["groups"][0]) == (201, "wendy", "crew")
     headers = {"Authorization": "Bearer webhooks-own"}
@@ -206,7 +206,7 @@ def test_webhooks_say_who_and_what(api: Any, outside: Any) -> None:
     assert json.loads(body)["message"].endswith("not of the crew")
 
 
-def test_a_front_proxy_is_believed_and_nobody_else(tmp_path: Path) -> None:
+def test_only_the_front_proxy_is_trusted(tmp_path: Path) -> None:
     proxies = tmp_path / "proxies"
     proxies.mkdir()
     front = api_fixture.Authority(proxies, "proxy-ca")
@@ -342,7 +342,7 @@ def test_claims_become_a_user_by_expressions(configured: Any, outside: Any) -> N
     "claims",
     [{"exp": 9_999_999_999}, {"tenant": "b"}, {"sub": "system:x"}, {"groups": 7}, {"aud": "no"}],
 )
-def test_rules_about_claims_and_users_refuse(
+def test_claim_and_user_validation_rules_reject_tokens(
     configured: Any, outside: Any, claims: dict[str, Any]
 ) -> None:
     assert who(configured, fresh(outside, **claims))[0] == 401
@@ -353,7 +353,9 @@ def test_anonymous_users_reach_the_paths_that_are_named(configured: Any) -> None
     assert configured.raw("GET", "/version", anonymous=True)[0] == 401
 
 
-def test_a_webhook_is_asked_where_its_conditions_hold(configured: Any, outside: Any) -> None:
+def test_a_webhook_is_called_only_if_its_match_conditions_hold(
+    configured: Any, outside: Any
+) -> None:
     headers = {"Authorization": "Bearer webhooks-own"}
 
     def get(path: str) -> int:
@@ -367,7 +369,9 @@ def test_a_webhook_is_asked_where_its_conditions_hold(configured: Any, outside: 
     assert outside.calls("/authorize") == asked + 1
 
 
-def test_files_are_read_anew_and_bad_ones_are_not_used(configured: Any, outside: Any) -> None:
+def test_config_files_are_reloaded_and_invalid_ones_are_ignored(
+    configured: Any, outside: Any
+) -> None:
     authn, authz = configured.folder / "authn.yaml", configured.folder / "authz.yaml"
     problems = configured.server._files
     path = "/api/v1/namespaces/default/secrets"
@@ -408,7 +412,7 @@ def test_files_are_read_anew_and_bad_ones_are_not_used(configured: Any, outside:
         ({"audience": ["a"]}, r'unknown field "jwt\[0\].issuer.audience": did you mean audiences'),
     ],
 )
-def test_an_issuer_that_cannot_work_is_refused(outside: Any, change: Any, problem: str) -> None:
+def test_an_invalid_issuer_is_rejected(outside: Any, change: Any, problem: str) -> None:
     document = yaml.safe_load(authentication(outside))
     document["jwt"][0]["issuer"] |= change
     own = "https://kubernetes.default.svc"

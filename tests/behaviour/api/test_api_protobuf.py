@@ -179,7 +179,7 @@ def test_subresources_and_reviews_are_answered_in_protobuf(api: Any) -> None:
     assert (code, answer["status"]["userInfo"]["username"]) == (201, "admin")
 
 
-def test_only_metadata_is_given_of_objects_and_lists(api: Any) -> None:
+def test_partial_object_metadata_is_served_for_objects_and_lists(api: Any) -> None:
     decoded(api, "POST", MAPS, config_map("told", a="1"))
     code, content_type, data = ask(api, "GET", f"{MAPS}/told", accept=PARTIAL)
     assert (code, content_type.partition(";")[0]) == (200, PROTOBUF)
@@ -200,7 +200,7 @@ def test_lists_of_metadata_have_the_field_numbers_of_their_version(
     assert f"listed-{version}" in [metadata(part)["name"] for part in parts]  # type: ignore[arg-type]
 
 
-def test_what_is_served_is_told_in_protobuf(api: Any) -> None:
+def test_discovery_is_served_in_protobuf(api: Any) -> None:
     paths = [p for p in api.json("GET", "/")[1]["paths"] if p.startswith("/api")]
     assert {"/api", "/apis", "/api/v1", "/apis/apps", "/apis/apps/v1"} <= set(paths)
     for path in paths:
@@ -219,7 +219,7 @@ def test_errors_are_statuses_in_protobuf(api: Any) -> None:
     assert (code, found["details"]["causes"][0]["field"]) == (422, "metadata.name")
 
 
-def test_who_accepts_json_too_gets_json(api: Any) -> None:
+def test_a_client_that_also_accepts_json_gets_json(api: Any) -> None:
     for accept in (f"{PROTOBUF},application/json", f"{PROTOBUF}, */*"):
         code, content_type, _ = ask(api, "GET", MAPS, accept=accept)
         assert (code, content_type) == (200, "application/json")
@@ -277,7 +277,7 @@ class Watch:
         self._connection.close()
 
 
-def test_a_watch_begins_with_what_there_is_a_bookmark_and_goes_on(api: Any) -> None:
+def test_a_watch_sends_initial_events_a_bookmark_and_later_events(api: Any) -> None:
     ask(api, "POST", MAPS, config_map("watched", a="1"))
     watch = Watch(
         api, MAPS, f"{PROTOBUF};stream=watch", fieldSelector="metadata.name=watched",

@@ -147,7 +147,7 @@ def test_refusals_are_status_objects(
     )
 
 
-def test_media_types_that_cannot_be_read_or_made_are_refused(api: Any) -> None:
+def test_unsupported_media_types_are_rejected(api: Any) -> None:
     assert api.json("POST", MAPS, config_map("x"), Content_Type="text/csv")[0] == 415
     assert api.raw("GET", MAPS, headers={"Accept": "application/cbor"})[0] == 406
     apply_patch = {"Content-Type": "application/apply-patch+cbor"}
@@ -202,7 +202,7 @@ def test_anonymous_users_see_health_and_version_only(api: Any) -> None:
     assert 'User "system:anonymous" cannot list resource "pods"' in json.loads(answer)["message"]
 
 
-def test_health_pages_name_the_steps_of_the_start_as_kube_apiserver_does(api: Any) -> None:
+def test_health_endpoints_name_startup_hooks_like_kube_apiserver(api: Any) -> None:
     for page in ("healthz", "livez"):
         status, _, answer = api.raw("GET", f"/{page}?verbose")
         lines = answer.decode().splitlines()
@@ -259,7 +259,7 @@ def test_creating_twice_gets_409_and_in_no_namespace_404(api: Any) -> None:
     assert (status, answer["message"]) == (404, 'namespaces "none" not found')
 
 
-def test_spec_and_status_are_written_apart(api: Any) -> None:
+def test_spec_and_status_are_written_separately(api: Any) -> None:
     api.json("POST", PODS, pod("apart") | {"status": {"phase": "Running"}})
     _, found = api.json("GET", f"{PODS}/apart")
     assert found["status"]["phase"] == "Pending"
@@ -286,7 +286,7 @@ def test_unknown_fields_warn_or_fail_as_asked(api: Any) -> None:
 
 
 @pytest.mark.parametrize("kind", ["merge", "strategic-merge"])
-def test_of_a_patch_what_it_names_is_checked_and_the_rest_stays(api: Any, kind: str) -> None:
+def test_a_patch_validates_only_the_fields_that_it_names(api: Any, kind: str) -> None:
     headers = {"Content-Type": f"application/{kind}-patch+json"}
     path, name = f"{PODS}/parts-{kind}", f"parts-{kind}"
     _, before = api.json("POST", PODS, pod(name))
@@ -317,7 +317,7 @@ def test_of_a_patch_what_it_names_is_checked_and_the_rest_stays(api: Any, kind: 
     assert patched({"metadata": {"labels": None}})[2]["metadata"].get("labels") is None
 
 
-def test_kind_and_version_may_be_left_to_the_path(api: Any) -> None:
+def test_kind_and_version_may_be_inferred_from_the_path(api: Any) -> None:
     status, made = api.json("POST", MAPS, {"metadata": {"name": "bare"}})
     assert (status, made["kind"], made["apiVersion"]) == (201, "ConfigMap", "v1")
 
@@ -327,7 +327,9 @@ def test_kind_and_version_may_be_left_to_the_path(api: Any) -> None:
     [("", "kubectl/v1.36.0", 1), ("?pretty=true", "kubectl/v1.36.0", 9), ("", "curl/8.1", 9),
      ("?pretty=0", "Mozilla/5.0 (X11)", 1), ("", "Mozilla/5.0 (X11)", 9)],
 )  # fmt: skip
-def test_people_are_shown_indented_json(api: Any, query: str, program: str, lines: int) -> None:
+def test_interactive_clients_get_indented_json(
+    api: Any, query: str, program: str, lines: int
+) -> None:
     _, headers, body = api.raw("GET", f"{MAPS}/nowhere{query}", None, {"User-Agent": program})
     assert json.loads(body)["reason"] == "NotFound"
     assert (len(body.splitlines()) >= lines, len(body.splitlines()) == 1) == (True, lines == 1)
@@ -338,7 +340,7 @@ def test_people_are_shown_indented_json(api: Any, query: str, program: str, line
     )  # fmt: skip
 
 
-def test_yaml_bodies_and_answers(api: Any) -> None:
+def test_yaml_requests_and_responses(api: Any) -> None:
     body = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: yaml}\ndata: {a: b}\n"
     status, _, answer = api.raw(
         "POST", MAPS, body, {"Content-Type": "application/yaml", "Accept": "application/yaml"}
@@ -369,7 +371,7 @@ def test_propagation_policies_become_finalizers(api: Any) -> None:
     assert (status, answer["reason"]) == (422, "Invalid")
 
 
-def test_preconditions_protect_another_incarnation(api: Any) -> None:
+def test_preconditions_protect_a_recreated_object(api: Any) -> None:
     api.json("POST", MAPS, config_map("incarnation"))
     options = {"preconditions": {"uid": "00000000-0000-0000-0000-000000000000"}}
     status, answer = api.json("DELETE", f"{MAPS}/incarnation", options)
@@ -393,7 +395,7 @@ def test_delete_collection_takes_what_the_selector_matches(api: Any) -> None:
     assert [i["metadata"]["name"] for i in left["items"]] == ["dc3"]
 
 
-def test_jobs_and_replication_controllers_leave_their_pods_unless_told_otherwise(api: Any) -> None:
+def test_jobs_and_replication_controllers_orphan_their_pods_by_default(api: Any) -> None:
     pods = {"metadata": {"labels": {"a": "b"}}, "spec": {
         "containers": [{"name": "c", "image": "i"}], "restartPolicy": "Never"}}  # fmt: skip
     always = {**pods, "spec": {**pods["spec"], "restartPolicy": "Always"}}
@@ -451,7 +453,7 @@ def seven(api: Any) -> str:
     return path
 
 
-def test_pages_show_one_revision_and_what_remains(api: Any, seven: str) -> None:
+def test_pages_have_one_revision_and_a_remaining_count(api: Any, seven: str) -> None:
     _, first = api.json("GET", f"{seven}?limit=3")
     assert first["metadata"]["remainingItemCount"] == 4
     api.json("DELETE", f"{seven}/m5")
@@ -480,7 +482,7 @@ def test_an_expired_page_offers_an_inconsistent_continuation(api: Any, seven: st
     api.json("DELETE", f"{seven}/zlast")
 
 
-def test_exact_lists_show_the_past(api: Any, seven: str) -> None:
+def test_exact_lists_return_past_revisions(api: Any, seven: str) -> None:
     version = version_of(api, seven)
     api.json("POST", seven, config_map("later"))
     exact = f"{seven}?resourceVersion={version}&resourceVersionMatch=Exact"
@@ -584,7 +586,7 @@ def test_a_bookmark_comes_before_the_watch_ends(api: Any) -> None:
     watch.close()
 
 
-def test_a_watch_from_a_forgotten_version_gets_an_error_event(api: Any) -> None:
+def test_a_watch_from_a_compacted_version_gets_an_error_event(api: Any) -> None:
     api.stop()
     api.start()  # the window of a new server begins at its start
     watch = Watch(api, PODS, resourceVersion="1")
@@ -676,7 +678,7 @@ def test_the_python_client_creates_watches_and_deletes(api: Any) -> None:
     core.api_client.close()
 
 
-def test_a_certificate_of_a_stranger_is_refused(api: Any, tmp_path: Path) -> None:
+def test_a_certificate_from_an_unknown_ca_is_rejected(api: Any, tmp_path: Path) -> None:
     stranger = api_fixture.Authority(tmp_path).issue("admin", ["system:masters"])
     context = ssl.create_default_context(cafile=api.authority.ca)
     context.load_cert_chain(stranger["cert"], stranger["key"])

@@ -77,7 +77,7 @@ def test_a_wrong_token_is_401_and_not_anonymous(api: RunningApi) -> None:
     assert (code, answer["reason"], answer["message"]) == (401, "Unauthorized", "Unauthorized")
 
 
-def test_a_service_account_has_tokens_that_end_with_it(api: RunningApi) -> None:
+def test_tokens_are_invalidated_with_their_service_account(api: RunningApi) -> None:
     api.kubectl("create", "serviceaccount", "brief")
     token = api.kubectl("create", "token", "brief", "--duration=20m").strip()
     code, info = user_of(api, token)
@@ -95,7 +95,7 @@ def test_a_service_account_has_tokens_that_end_with_it(api: RunningApi) -> None:
     assert user_of(api, token)[0] == 401  # another account of that name
 
 
-def test_a_token_bound_to_a_pod_ends_with_the_pod(api: RunningApi) -> None:
+def test_a_bound_token_is_invalidated_with_its_pod(api: RunningApi) -> None:
     pod = {"containers": [{"name": "c", "image": "i"}], "serviceAccountName": "robot"}
     body = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "bound"}, "spec": pod}
     api.json("POST", "/api/v1/namespaces/default/pods", body)
@@ -171,7 +171,7 @@ def test_the_keys_for_tokens_are_published(api: RunningApi) -> None:
     assert jwt.verify(token, known)["sub"] == "system:serviceaccount:default:robot"
 
 
-def test_the_keys_for_tokens_are_where_the_server_was_asked(api: RunningApi) -> None:
+def test_the_jwks_uri_uses_the_requested_host(api: RunningApi) -> None:
     def keys_of(host: str) -> str:
         headers = {"Host": host}
         _, _, body = api.raw("GET", "/.well-known/openid-configuration", headers=headers)
@@ -182,7 +182,7 @@ def test_the_keys_for_tokens_are_where_the_server_was_asked(api: RunningApi) -> 
     assert keys_of("elsewhere/x?").startswith("https://127.0.0.1:")
 
 
-def test_kubectl_says_who_one_is(api: RunningApi) -> None:
+def test_kubectl_auth_whoami_reports_the_user(api: RunningApi) -> None:
     assert "admin" in api.kubectl("auth", "whoami")
 
 
@@ -205,7 +205,7 @@ def test_impersonation_needs_a_permission_for_each_part(api: RunningApi) -> None
 # -- what they may do -------------------------------------------------------------------------
 
 
-def test_the_roles_of_every_cluster_are_there(api: RunningApi) -> None:
+def test_the_bootstrap_roles_exist(api: RunningApi) -> None:
     names = {role["metadata"]["name"] for role in api.get("clusterroles")["items"]}
     assert {"cluster-admin", "admin", "edit", "view", "system:node", "system:discovery"} <= names
     assert "system:controller:deployment-controller" in names
@@ -250,7 +250,7 @@ def test_names_in_a_rule_restrict_it(api: RunningApi) -> None:
         assert "forbidden" in api.kubectl("get", *args, ok=False, kubeconfig=bert)
 
 
-def test_nobody_gives_away_what_they_do_not_have(api: RunningApi) -> None:
+def test_privilege_escalation_is_rejected(api: RunningApi) -> None:
     carl = api.kubeconfig_for("carl")
     api.kubectl("create", "role", "granter", "--verb=create,update,get,list",
                 "--resource=roles.rbac.authorization.k8s.io",
@@ -276,7 +276,7 @@ def test_nobody_gives_away_what_they_do_not_have(api: RunningApi) -> None:
 # -- what stands in the store -----------------------------------------------------------------
 
 
-def test_secrets_stand_encrypted_in_the_store(api: RunningApi) -> None:
+def test_secrets_are_encrypted_in_the_store(api: RunningApi) -> None:
     api.kubectl("create", "secret", "generic", "hidden", "--from-literal=password=hunter2")
     stored = api.call(api.store.range(b"/registry/secrets/default/hidden")).kvs[0].value
     assert stored.startswith(b"k8s:enc:aesgcm:v1:k1:")
@@ -305,7 +305,7 @@ def on_node(name: str, node: str, secret: str, **limits: str) -> str:
     return json.dumps(pod)
 
 
-def test_a_node_reads_what_its_own_pods_name_and_nothing_else(api: RunningApi) -> None:
+def test_a_node_reads_only_objects_that_its_pods_reference(api: RunningApi) -> None:
     node = api.kubeconfig_for("system:node:n1", ["system:nodes"])
     for name in ("mine", "theirs"):
         api.kubectl("create", "secret", "generic", name, "--from-literal=a=b")
@@ -383,7 +383,7 @@ def test_a_node_writes_its_own_objects_only(api: RunningApi) -> None:
     assert 'audience "other" not found in pod spec volume' in said
 
 
-def test_a_node_shows_its_own_pods_and_they_read_nothing(api: RunningApi) -> None:
+def test_a_node_creates_only_its_own_mirror_pods_without_references(api: RunningApi) -> None:
     kubeconfig = api.kubeconfig_for("system:node:n6", ["system:nodes"])
     node = {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "n6"}}
     api.kubectl("create", "-f", "-", stdin=json.dumps(node), kubeconfig=kubeconfig)

@@ -68,7 +68,7 @@ def test_unknown_and_contradicting_names_are_refused() -> None:
         selection.read(["PodSecurity"], ["PodSecurity"])
 
 
-def test_a_configuration_is_read_in_place_or_beside_and_must_suit_its_plugin(
+def test_plugin_configuration_is_read_inline_or_from_a_file_and_validated(
     tmp_path: Path,
 ) -> None:
     there = {"kind": "PodSecurityConfiguration", "defaults": {"enforce": "baseline"}}
@@ -84,7 +84,7 @@ def test_a_configuration_is_read_in_place_or_beside_and_must_suit_its_plugin(
         selection.read(path=path)
 
 
-def test_what_is_turned_off_does_nothing(api: Any) -> None:
+def test_a_disabled_plugin_has_no_effect(api: Any) -> None:
     node = must(api, "/api/v1/nodes", {"metadata": {"name": "n"}})
     assert not (node.get("spec") or {}).get("taints")
     quota = {"metadata": {"name": "q"}, "spec": {"hard": {"count/secrets": "0"}}}
@@ -96,13 +96,13 @@ def test_what_is_turned_off_does_nothing(api: Any) -> None:
     must(api, PODS, pod("big", requests={"cpu": "2"}))
 
 
-def test_images_are_always_pulled_and_special_hardware_is_tolerated(api: Any) -> None:
+def test_always_pull_images_and_extended_resource_toleration_work(api: Any) -> None:
     spec = must(api, PODS, pod("gpu", requests={"example.com/gpu": "1"}))["spec"]
     assert spec["containers"][0]["imagePullPolicy"] == "Always"
     assert {"key": "example.com/gpu", "operator": "Exists"} in spec["tolerations"]
 
 
-def test_a_pod_cannot_keep_others_out_of_a_zone(api: Any) -> None:
+def test_hard_anti_affinity_across_zones_is_rejected(api: Any) -> None:
     term = {"topologyKey": "topology.kubernetes.io/zone", "labelSelector": {}}
     rule = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
     answer = must(api, PODS, pod("greedy", affinity={"podAntiAffinity": rule}), 403)
@@ -111,14 +111,14 @@ def test_a_pod_cannot_keep_others_out_of_a_zone(api: Any) -> None:
     )
 
 
-def test_services_take_no_addresses_from_outside(api: Any) -> None:
+def test_external_ips_are_denied(api: Any) -> None:
     spec = {"ports": [{"port": 80}], "externalIPs": ["192.0.2.1"]}
     path = "/api/v1/namespaces/default/services"
     answer = must(api, path, {"metadata": {"name": "s"}, "spec": spec}, 403)
     assert "Use of external IPs is denied by admission control." in answer["message"]
 
 
-def test_the_pods_of_a_namespace_run_on_its_nodes(api: Any) -> None:
+def test_pods_get_the_node_selector_of_their_namespace(api: Any) -> None:
     annotations = {node_selectors.ANNOTATION: "pool=small, disk=ssd"}
     must(api, "/api/v1/namespaces", {"metadata": {"name": "own", "annotations": annotations}})
     made = must(api, "/api/v1/namespaces/own/pods", pod("a", nodeSelector={"x": "y"}))
@@ -132,7 +132,7 @@ def test_the_pods_of_a_namespace_run_on_its_nodes(api: Any) -> None:
     assert "labels conflict with its namespace whitelist" in answer["message"]
 
 
-def test_who_changes_owners_must_be_allowed_to_delete(api: Any) -> None:
+def test_changing_owners_requires_delete_permission(api: Any) -> None:
     rules = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["create", "get", "update"]}]
     meta = {"name": "writer", "namespace": "default"}
     group = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
@@ -162,7 +162,7 @@ def test_who_changes_owners_must_be_allowed_to_delete(api: Any) -> None:
     assert "cannot set an ownerRef on a resource you can't delete" in answer["message"]
 
 
-def test_what_is_limited_needs_a_quota_that_covers_it(tmp_path: Path) -> None:
+def test_limited_resources_need_a_covering_quota(tmp_path: Path) -> None:
     scope = {"scopeName": "PriorityClass", "operator": "In", "values": ["gold"]}
     limited = [
         {"resource": "pods", "matchScopes": [scope]},

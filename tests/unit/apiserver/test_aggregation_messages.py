@@ -16,7 +16,7 @@ def request(path: str = "/apis/g/v1/things", **headers: str) -> Request:
     return Request("GET", path, {}, named, b"", None, opener, peer_address="10.0.0.9")
 
 
-def test_credentials_and_claims_of_the_client_stay_here() -> None:
+def test_client_credentials_and_identity_headers_are_not_forwarded() -> None:
     given = request(
         authorization="Bearer x", x_remote_user="god", x_remote_extra_a="b", impersonate_user="me",
         connection="close", accept="application/json",
@@ -29,7 +29,7 @@ def test_credentials_and_claims_of_the_client_stay_here() -> None:
     assert {"X-Remote-User: ann", "Host: h"} <= set(lines)
 
 
-def test_everything_that_is_known_of_the_user_is_told() -> None:
+def test_all_user_attributes_are_forwarded() -> None:
     user = User("ann", ("a", "b"), "u1", (("example.com/x y", ("1", "2")),))
     assert list(messages.identity(user)) == [
         ("X-Remote-User", "ann"),
@@ -41,13 +41,13 @@ def test_everything_that_is_known_of_the_user_is_told() -> None:
     ]
 
 
-def test_a_line_break_in_a_name_does_not_make_a_header() -> None:
+def test_a_line_break_in_a_name_cannot_inject_a_header() -> None:
     user = User("ann\r\nX-Remote-Group: system:masters")
     sent = messages.forwarded_request(request(), user, "h")
     assert b"\r\nX-Remote-Group" not in sent
 
 
-def test_the_old_form_of_discovery_says_all_that_the_new_one_does() -> None:
+def test_legacy_discovery_has_the_same_content_as_aggregated_discovery() -> None:
     listed = [
         {"name": "things", "singularName": "thing", "namespaced": True, "kind": "Thing",
          "verbs": ["get"], "shortNames": ["th"]},

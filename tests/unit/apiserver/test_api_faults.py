@@ -102,7 +102,7 @@ def test_chosen_requests_are_refused_without_effect(api: RunningApi) -> None:
     play(api, work)
 
 
-def test_a_write_whose_answer_is_lost_was_carried_out(api: RunningApi) -> None:
+def test_a_write_whose_response_is_lost_is_still_applied(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         with fault(api, "LostAnswer", requests={"verbs": ["create"]}):
             with pytest.raises(UnknownOutcome):
@@ -127,7 +127,7 @@ def test_a_stopped_client_does_nothing_after_its_last_write(api: RunningApi) -> 
     play(api, work)
 
 
-def test_events_that_are_held_back_come_later_and_complete(api: RunningApi) -> None:
+def test_delayed_events_arrive_later_and_complete(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         version = (await victim.list(MAPS, "default"))["metadata"]["resourceVersion"]
         async with watching(victim, version) as following, watching(other, version) as usual:
@@ -143,7 +143,7 @@ def test_events_that_are_held_back_come_later_and_complete(api: RunningApi) -> N
     play(api, work)
 
 
-def test_who_misses_events_is_told_to_list_again(api: RunningApi) -> None:
+def test_a_watcher_that_misses_events_must_relist(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         version = (await victim.list(MAPS, "default"))["metadata"]["resourceVersion"]
         async with watching(victim, version) as following:
@@ -158,7 +158,7 @@ def test_who_misses_events_is_told_to_list_again(api: RunningApi) -> None:
     play(api, work)
 
 
-def test_open_watches_are_cut_and_can_be_taken_up_again(api: RunningApi) -> None:
+def test_open_watches_are_closed_and_can_resume(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         version = (await victim.list(MAPS, "default"))["metadata"]["resourceVersion"]
         async with watching(victim, version) as following:
@@ -172,7 +172,7 @@ def test_open_watches_are_cut_and_can_be_taken_up_again(api: RunningApi) -> None
     play(api, work)
 
 
-def test_only_lists_that_take_what_a_cache_has_are_of_the_past(api: RunningApi) -> None:
+def test_only_lists_that_accept_cached_data_are_stale(api: RunningApi) -> None:
     async def work(victim: Client, other: Client) -> None:
         with fault(api, "OldState"):
             await other.create(MAPS, a_map("new"), "default")
@@ -191,7 +191,7 @@ def test_only_lists_that_take_what_a_cache_has_are_of_the_past(api: RunningApi) 
         ({"effect": "Error", "code": 200}, "choose one of"),
     ],
 )
-def test_what_no_server_would_do_is_refused(
+def test_unrealistic_faults_are_rejected(
     api: RunningApi, settings: dict[str, Any], problem: str
 ) -> None:
     with pytest.raises(ActorError, match=problem), fault(api, **settings):

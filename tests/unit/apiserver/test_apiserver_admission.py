@@ -48,7 +48,7 @@ def test_a_pod_gets_account_priority_and_tolerations() -> None:
     }
 
 
-def test_replaced_tolerations_get_the_usual_ones_again() -> None:
+def test_default_tolerations_are_restored_after_replacement() -> None:
     own = {"key": "a", "operator": "Exists"}
     spec = admit("update", "pods", "p", pod(tolerations=[dict(own)]))["spec"]
     assert [t["key"] for t in spec["tolerations"]] == [
@@ -58,7 +58,7 @@ def test_replaced_tolerations_get_the_usual_ones_again() -> None:
     ]
 
 
-def test_what_a_pod_says_itself_is_kept() -> None:
+def test_values_set_by_the_pod_are_kept() -> None:
     everything = {"operator": "Exists"}
     given = pod(
         serviceAccountName="robot",
@@ -86,7 +86,7 @@ def test_the_namespaces_of_the_system_cannot_be_deleted() -> None:
     admit("delete", "namespaces", "mine")
 
 
-def test_a_class_of_the_cluster_gives_value_and_policy() -> None:
+def test_a_priority_class_sets_the_value_and_policy() -> None:
     spec = admit("create", "pods", "p", pod(priorityClassName="high"))["spec"]
     assert (spec["priority"], spec["preemptionPolicy"]) == (9, "Never")
     for wrong in ({"priority": 10}, {"preemptionPolicy": "PreemptLowerPriority"}):
@@ -94,13 +94,13 @@ def test_a_class_of_the_cluster_gives_value_and_policy() -> None:
             admit("create", "pods", "p", pod(priorityClassName="high", **wrong))
 
 
-def test_an_update_may_leave_out_what_the_class_gave() -> None:
+def test_an_update_may_omit_the_priority_fields() -> None:
     old = pod(priority=9, preemptionPolicy="Never", containers=[])
     new = admit("update", "pods", "p", pod(containers=[]), old)
     assert (new["spec"]["priority"], new["spec"]["preemptionPolicy"]) == (9, "Never")
 
 
-def test_a_default_class_is_for_pods_without_one_and_there_is_only_one(
+def test_the_single_default_class_applies_to_pods_without_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     usual = {"metadata": {"name": "usual"}, "value": 3, "globalDefault": True}

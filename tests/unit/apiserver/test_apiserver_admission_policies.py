@@ -48,7 +48,7 @@ def create(api: Any, name: str, **data: str) -> tuple[int, Any]:
     return answer
 
 
-def test_what_a_rule_forbids_is_refused_in_upstreams_words(api: Any) -> None:
+def test_a_violation_is_rejected_with_the_upstream_message(api: Any) -> None:
     policy(api, {"expression": "object.data.size() < 2"})
     assert create(api, "free", a="1", b="2")[0] == 201  # nothing binds the policy yet
     bind(api, "Deny")
@@ -95,7 +95,7 @@ def test_a_binding_may_only_warn(api: Any) -> None:
     )
 
 
-def test_failures_to_evaluate_are_judged_by_the_failure_policy(api: Any) -> None:
+def test_evaluation_errors_follow_the_failure_policy(api: Any) -> None:
     policy(api, {"expression": "object.data.missing == 'x'"})
     bind(api, "Deny")
     code, answer = create(api, "x", a="1")
@@ -107,7 +107,7 @@ def test_failures_to_evaluate_are_judged_by_the_failure_policy(api: Any) -> None
     assert create(api, "x", a="1")[0] == 201
 
 
-def test_parameters_are_found_by_name_and_by_selector_or_missed(api: Any) -> None:
+def test_parameters_are_found_by_name_or_selector_or_are_missing(api: Any) -> None:
     other = "/api/v1/namespaces/kube-system/configmaps"
     for name, most in (("loose", "5"), ("tight", "1")):
         body = {"metadata": {"name": name, "labels": {"for": "p"}}, "data": {"most": most}}
@@ -135,7 +135,7 @@ def test_parameters_are_found_by_name_and_by_selector_or_missed(api: Any) -> Non
     assert "no params found for policy binding with `Deny`" in answer["message"]
 
 
-def test_rules_may_ask_who_is_allowed_what(api: Any) -> None:
+def test_rules_may_use_the_authorizer(api: Any) -> None:
     policy(
         api,
         {"expression": "authorizer.group('').resource('secrets').check('delete').allowed()"},
@@ -146,7 +146,7 @@ def test_rules_may_ask_who_is_allowed_what(api: Any) -> None:
     assert create(api, "x")[0] == 201
 
 
-def test_match_conditions_and_exclusions_narrow_what_is_judged(api: Any) -> None:
+def test_match_conditions_and_exclusions_narrow_a_policy(api: Any) -> None:
     excluded = {**RULE, "resourceNames": ["excluded"]}
     constraints = {"resourceRules": [RULE], "excludeResourceRules": [excluded]}
     condition = {"name": "not-free", "expression": "!object.metadata.name.startsWith('free')"}
@@ -164,7 +164,7 @@ def test_an_expression_that_costs_too_much_is_stopped(api: Any) -> None:
     assert "cost limit exceeded" in answer["message"]
 
 
-def test_what_does_not_compile_is_not_stored(api: Any) -> None:
+def test_a_policy_that_does_not_compile_is_not_stored(api: Any) -> None:
     body = {"metadata": {"name": "bad"}, "spec": {
         "matchConstraints": {"resourceRules": [RULE]},
         "validations": [{"expression": "object.x +"}, {"expression": "'text'"}]}}  # fmt: skip
@@ -176,7 +176,7 @@ def test_what_does_not_compile_is_not_stored(api: Any) -> None:
 
 
 @pytest.mark.skipif(KUBECTL is None, reason="kubectl is not on PATH")
-def test_kubectl_shows_why(api: Any) -> None:
+def test_kubectl_shows_the_denial_reason(api: Any) -> None:
     policy(api, {"expression": "'team' in object.metadata.labels", "message": "no team"},
            matchConstraints={"resourceRules": [{**RULE, "apiGroups": ["apps"],
                                                 "resources": ["deployments"]}]})  # fmt: skip

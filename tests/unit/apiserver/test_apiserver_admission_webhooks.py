@@ -55,7 +55,7 @@ def config_map(name: str, **data: str) -> dict[str, Any]:
     return {"metadata": {"name": name}, "data": data}
 
 
-def test_a_refusal_is_told_with_the_name_and_the_code_of_the_webhook(api: Any, hooks: Any) -> None:
+def test_a_denial_has_the_name_and_code_of_the_webhook(api: Any, hooks: Any) -> None:
     register(api, hooks, "Validating", "deny")
     hooks.answers["deny"] = lambda request: {
         "allowed": False, "status": {"code": 402, "message": "pay first"}
@@ -79,7 +79,7 @@ def test_a_refusal_is_told_with_the_name_and_the_code_of_the_webhook(api: Any, h
     assert hooks.connections == 1  # it is kept open
 
 
-def test_a_mutation_is_stored_pruned_and_seen_by_those_who_validate(api: Any, hooks: Any) -> None:
+def test_a_mutation_is_pruned_stored_and_seen_by_validators(api: Any, hooks: Any) -> None:
     register(api, hooks, "Mutating", "one", "two")
     register(api, hooks, "Validating", "see")
     hooks.answers["one"] = lambda request: patch(
@@ -103,7 +103,7 @@ def test_a_mutation_is_stored_pruned_and_seen_by_those_who_validate(api: Any, ho
 
 
 @pytest.mark.parametrize("patch", [None, "", "bnVsbA==", "W10=", "Ww0K\nXQ==\n"])
-def test_a_patch_of_nothing_changes_nothing(api: Any, hooks: Any, patch: str | None) -> None:
+def test_an_empty_patch_changes_nothing(api: Any, hooks: Any, patch: str | None) -> None:
     register(api, hooks, "Mutating", "still")
     answer = {"allowed": True, "patchType": "JSONPatch", "patch": patch}
     hooks.answers["still"] = lambda request: answer
@@ -111,7 +111,7 @@ def test_a_patch_of_nothing_changes_nothing(api: Any, hooks: Any, patch: str | N
     assert (code, made["data"]) == (201, {"a": "b"})
 
 
-def test_who_asks_for_it_is_asked_again_when_another_has_changed_the_object(
+def test_a_webhook_is_reinvoked_on_request_after_another_changes_the_object(
     api: Any, hooks: Any
 ) -> None:
     register(api, hooks, "Mutating", "again", "other", reinvocationPolicy="IfNeeded")
@@ -143,9 +143,7 @@ def test_failures_refuse_or_are_ignored_as_the_policy_says(api: Any, hooks: Any)
     assert api.json("POST", MAPS, config_map("f"))[0] == 201
 
 
-def test_a_webhook_that_does_not_answer_is_waited_for_as_long_as_it_says(
-    api: Any, hooks: Any
-) -> None:
+def test_an_unresponsive_webhook_times_out_as_configured(api: Any, hooks: Any) -> None:
     released = threading.Event()
     register(api, hooks, "Validating", "slow", timeoutSeconds=1)
 
@@ -176,7 +174,7 @@ def test_webhooks_with_side_effects_do_not_take_part_in_dry_runs(api: Any, hooks
     assert api.json("GET", f"{MAPS}/d")[0] == 404
 
 
-def test_selectors_and_match_conditions_say_which_objects_are_sent(api: Any, hooks: Any) -> None:
+def test_selectors_and_match_conditions_filter_the_objects(api: Any, hooks: Any) -> None:
     conditions = [
         {"name": "named", "expression": "object.metadata.name.startsWith('x')"},
         {"name": "may", "expression": "authorizer.requestResource.check('create').allowed()"},
@@ -239,7 +237,7 @@ def test_configurations_of_webhooks_are_sent_to_no_webhook(api: Any, hooks: Any)
     assert api.json("DELETE", f"{GROUP}/validatingwebhookconfigurations/validating-all")[0] == 200
 
 
-def test_a_webhook_that_is_not_there_is_named_with_the_reason(api: Any, hooks: Any) -> None:
+def test_an_unreachable_webhook_is_named_with_the_cause(api: Any, hooks: Any) -> None:
     nowhere = {"url": "https://127.0.0.1:1/x"}
     register(api, hooks, "Validating", "down", clientConfig=nowhere)
     code, answer = api.json("POST", MAPS, config_map("down"))

@@ -46,7 +46,7 @@ POLICY: dict[str, Any] = {
         (Attributes(User("u", ("system:authenticated",)), "get", resource="pods"), "Metadata"),
     ],
 )
-def test_the_first_rule_that_fits_decides(asked: Attributes, level: str) -> None:
+def test_the_first_matching_rule_decides(asked: Attributes, level: str) -> None:
     assert Policy(POLICY).of(asked).level == level
 
 
@@ -55,7 +55,7 @@ def test_a_policy_with_an_unknown_level_is_refused() -> None:
         Policy({**POLICY, "rules": [{"level": "Everything"}]})
 
 
-def test_requests_are_noted_as_the_policy_says(tmp_path: Path) -> None:
+def test_requests_are_logged_according_to_the_policy(tmp_path: Path) -> None:
     policy, log = tmp_path / "policy.yaml", tmp_path / "audit.log"
     policy.write_text(yaml.safe_dump(POLICY))
     api = RunningApi(tmp_path, audit={"policy": str(policy), "log": str(log)})

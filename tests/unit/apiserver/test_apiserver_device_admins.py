@@ -32,7 +32,7 @@ def claim(admin: bool) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("labels", [{}, {LABEL: "false"}])
-def test_claims_for_administration_are_refused_where_the_namespace_is_not_for_it(
+def test_admin_access_is_rejected_in_an_unlabelled_namespace(
     api: Any, labels: dict[str, str]
 ) -> None:
     where = path(api, f"plain-{len(labels)}", labels)
@@ -50,7 +50,7 @@ def test_claims_for_administration_are_refused_where_the_namespace_is_not_for_it
     assert api.json("POST", f"{where}/resourceclaims", body)[0] == 201
 
 
-def test_claims_for_administration_are_taken_in_a_namespace_that_is_for_it(api: Any) -> None:
+def test_admin_access_is_accepted_in_a_labelled_namespace(api: Any) -> None:
     where = path(api, "admins", {LABEL: "true"})
     body = {"metadata": {"name": "c"}, "spec": claim(admin=True)}
     assert api.json("POST", f"{where}/resourceclaims", body)[0] == 201

@@ -23,7 +23,7 @@ CLOCK = system_seams().clock
 
 
 @given(st.integers(0, 2**64 - 1), st.integers(1, 128), st.integers(1, 8))
-def test_a_hand_is_of_different_queues_and_always_the_same(
+def test_a_shuffle_shard_has_distinct_queues_and_is_deterministic(
     flow: int, queues: int, size: int
 ) -> None:
     hand = dealt(flow, queues, size)
@@ -32,7 +32,7 @@ def test_a_hand_is_of_different_queues_and_always_the_same(
     assert hand == dealt(flow, queues, size)
 
 
-def test_flows_share_the_seats_whoever_asks_more_often() -> None:
+def test_flows_share_seats_regardless_of_request_rate() -> None:
     async def run() -> Counter[str]:
         level = Level(Shape(2, queues=64, hand_size=1, queue_length=100), CLOCK)
         served: Counter[str] = Counter()
@@ -62,7 +62,7 @@ def test_flows_share_the_seats_whoever_asks_more_often() -> None:
     assert served["quiet"] >= 9  # it came later, and did not wait for the 80
 
 
-def test_who_finds_no_place_is_rejected() -> None:
+def test_a_request_is_rejected_when_the_queues_are_full() -> None:
     async def run() -> None:
         full = Level(Shape(1), CLOCK)
         await full.enter(0, 1)
@@ -125,7 +125,7 @@ def test_who_finds_no_place_is_rejected() -> None:
         (Attributes(User("u", ("system:authenticated",)), "get", "/version"), "global-default"),
     ],
 )
-def test_requests_go_to_the_flow_schemas_of_every_cluster(asked: Attributes, name: str) -> None:
+def test_requests_match_the_bootstrap_flow_schemas(asked: Attributes, name: str) -> None:
     found = [schemas.parse(o) for o in bootstrap.objects() if o["kind"] == "FlowSchema"]
     assert next(s.name for s in schemas.ordered(found) if s.fits(asked)) == name
 
@@ -134,7 +134,7 @@ def test_a_long_list_takes_more_seats() -> None:
     assert [width(count) for count in (0, 100, 101, 100_000)] == [1, 1, 2, 10]
 
 
-def test_answers_tell_their_level_and_a_full_one_says_429(tmp_path: Path) -> None:
+def test_responses_name_their_level_and_a_full_level_returns_429(tmp_path: Path) -> None:
     api = RunningApi(tmp_path)
     try:
         _, headers, _ = api.raw("GET", "/version", anonymous=True)
@@ -181,7 +181,7 @@ def test_answers_tell_their_level_and_a_full_one_says_429(tmp_path: Path) -> Non
         api.close()
 
 
-def test_the_objects_are_there_and_valid(tmp_path: Path) -> None:
+def test_the_bootstrap_objects_exist_and_are_valid(tmp_path: Path) -> None:
     api: Any = RunningApi(tmp_path)
     try:
         names = {o["metadata"]["name"] for o in api.get("flowschemas")["items"]}
@@ -207,7 +207,7 @@ share = st.builds(
 
 
 @given(st.lists(share, min_size=1, max_size=8), st.integers(0, 1000))
-def test_all_seats_are_given_away_within_the_bounds(shares: list[Share], seats: int) -> None:
+def test_all_seats_are_allocated_within_the_bounds(shares: list[Share], seats: int) -> None:
     found = allocate(seats, shares)
     if not sum(s.least for s in shares) <= seats <= sum(s.most for s in shares):
         assert found is None
@@ -217,11 +217,11 @@ def test_all_seats_are_given_away_within_the_bounds(shares: list[Share], seats: 
     assert all(s.least <= given <= s.most for s, given in zip(shares, found, strict=True))
 
 
-def test_who_wants_twice_as_much_gets_twice_as_much() -> None:
+def test_seats_are_proportional_to_demand() -> None:
     assert allocate(90, [Share(5, 600, 40), Share(5, 600, 20), Share(30, 600, 1)]) == [40, 20, 30]
 
 
-def test_demand_is_measured_over_time_and_forgotten_slowly() -> None:
+def test_demand_is_smoothed_and_decays_slowly() -> None:
     demand = Demand(0.0)
     demand.set(10, 0.0)
     demand.set(20, 5.0)

@@ -42,7 +42,7 @@ def pod(**resources: Any) -> dict[str, Any]:
     return {"metadata": {"name": "p"}, "spec": {"containers": [container]}}
 
 
-def test_what_a_container_does_not_say_is_filled_in_and_told(api: Any, space: str) -> None:
+def test_missing_container_resources_are_defaulted_and_annotated(api: Any, space: str) -> None:
     limit(api, space, type="Container", default={"cpu": "2", "memory": "1Gi"},
           defaultRequest={"cpu": "1"})  # fmt: skip
     code, made = api.json("POST", f"{space}/pods", pod(requests={"cpu": "500m"}))
@@ -87,7 +87,7 @@ def claim(size: str, name: str = "c", **spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": spec}
 
 
-def test_claims_get_the_default_class_and_grow_if_it_lets_them(api: Any) -> None:
+def test_claims_get_the_default_class_and_expand_if_it_allows(api: Any) -> None:
     annotations = {"storageclass.kubernetes.io/is-default-class": "true"}
     body = {"metadata": {"name": "usual", "annotations": annotations}, "provisioner": "p"}
     assert api.json("POST", STORAGE, body)[0] == 201
@@ -120,7 +120,7 @@ def test_ingresses_get_the_default_class(api: Any) -> None:
     assert made["spec"]["ingressClassName"] == "front"
 
 
-def test_a_runtime_class_says_what_its_pods_cost_and_where_they_run(api: Any, space: str) -> None:
+def test_a_runtime_class_sets_overhead_and_scheduling(api: Any, space: str) -> None:
     scheduling = {"nodeSelector": {"sandbox": "yes"}, "tolerations": [{"key": "sandbox"}]}
     body = {"metadata": {"name": "kata"}, "handler": "kata", "scheduling": scheduling,
             "overhead": {"podFixed": {"memory": "64Mi"}}}  # fmt: skip
@@ -146,7 +146,7 @@ def request_for(group: str) -> str:
     return base64.b64encode(request.public_bytes(serialization.Encoding.PEM)).decode()
 
 
-def test_nobody_becomes_an_administrator_by_a_certificate_request(api: Any) -> None:
+def test_a_certificate_request_for_an_administrator_is_rejected(api: Any) -> None:
     spec = {"signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]}
     body = {"metadata": {"name": "r"}, "spec": {**spec, "request": request_for("system:masters")}}
     code, answer = api.json("POST", REQUESTS, body)

@@ -103,7 +103,7 @@ def test_followed_logs_arrive_as_they_are_written(api: RunningApi) -> None:
         assert process.stdout.read() == b""
 
 
-def test_the_container_must_be_clear_and_known(api: RunningApi) -> None:
+def test_the_container_must_be_unambiguous_and_exist(api: RunningApi) -> None:
     status, answer = api.json("GET", f"{PODS}/two/log")
     assert status == 400
     assert (
@@ -118,6 +118,6 @@ def test_the_kubelets_refusal_is_passed_on(api: RunningApi) -> None:
     assert (status, json.loads(answer)["message"]) == (404, "first")
 
 
-def test_logs_that_break_off_do_not_look_complete(api: RunningApi) -> None:
+def test_interrupted_logs_do_not_look_complete(api: RunningApi) -> None:
     with pytest.raises((http.client.IncompleteRead, ConnectionError)):
         api.raw("GET", f"{PODS}/broken/log")

@@ -39,7 +39,7 @@ async def named(store: MemoryStore, wanted: set[str]) -> None:
         await asyncio.sleep(0.02)
 
 
-def test_endpoints_name_the_servers_that_live(tmp_path: Path) -> None:
+def test_endpoints_list_the_live_servers(tmp_path: Path) -> None:
     tls = Authority(tmp_path).issue("kube-apiserver", server=True)
 
     async def main() -> None:
@@ -68,7 +68,7 @@ async def _die(server: Any) -> None:
     await server.stop()
 
 
-def test_servers_of_one_machine_share_the_control_plane_endpoint(tmp_path: Path) -> None:
+def test_servers_on_one_host_share_the_control_plane_endpoint(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     tls, admin = authority.issue("kube-apiserver", server=True), authority.issue("admin")
     with socket.create_server(("127.0.0.1", 0), reuse_port=True) as found:

@@ -76,7 +76,7 @@ def test_an_apply_configuration_is_merged_into_the_object(api: Any) -> None:
     assert "MutatingAdmissionPolicy" not in managers
 
 
-def test_a_json_patch_may_use_what_the_object_says(api: Any) -> None:
+def test_a_json_patch_may_use_values_of_the_object(api: Any) -> None:
     text = """[JSONPatch{op: "add", path: "/metadata/annotations/" + jsonpatch.escapeKey("a/b"),
                          value: object.metadata.name}]"""
     code, answer = policy(api, json_patch(text))
@@ -87,7 +87,7 @@ def test_a_json_patch_may_use_what_the_object_says(api: Any) -> None:
     assert made["metadata"]["annotations"] == {"x": "y", "a/b": "j"}
 
 
-def test_a_policy_is_asked_again_when_a_later_one_has_changed_the_object(api: Any) -> None:
+def test_a_policy_is_reinvoked_after_a_later_one_changes_the_object(api: Any) -> None:
     count = 'Object{metadata: Object.metadata{labels: {"keys": string(object.data.size())}}}'
     policy(api, apply(count), name="a", reinvocationPolicy="IfNeeded")
     policy(api, json_patch('[JSONPatch{op: "add", path: "/data/z", value: "1"}]'), name="b")
@@ -96,7 +96,7 @@ def test_a_policy_is_asked_again_when_a_later_one_has_changed_the_object(api: An
     assert made["metadata"]["labels"] == {"keys": "2"}
 
 
-def test_failures_are_judged_by_the_failure_policy(api: Any) -> None:
+def test_failures_follow_the_failure_policy(api: Any) -> None:
     missing = json_patch('[JSONPatch{op: "remove", path: "/data/missing"}]')
     policy(api, missing)
     code, answer = api.json("POST", MAPS, {"metadata": {"name": "f"}, "data": {"x": "y"}})
@@ -108,7 +108,7 @@ def test_failures_are_judged_by_the_failure_policy(api: Any) -> None:
     assert api.json("POST", MAPS, {"metadata": {"name": "f"}, "data": {"x": "y"}})[0] == 201
 
 
-def test_what_does_not_compile_is_not_stored(api: Any) -> None:
+def test_a_policy_that_does_not_compile_is_not_stored(api: Any) -> None:
     code, answer = policy(api, apply("Object{"), json_patch("'text'"))
     assert code == 422
     fields = [cause["field"] for cause in answer["details"]["causes"]]

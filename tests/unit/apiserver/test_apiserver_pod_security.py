@@ -44,7 +44,7 @@ def pod(name: str = "p", security: Any = None, **spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"containers": [container], **spec}}
 
 
-def test_baseline_refuses_what_reaches_the_host(api: Any) -> None:
+def test_baseline_rejects_host_access(api: Any) -> None:
     path = space(api, "baseline", enforce="baseline")
     volume = {"name": "v", "hostPath": {"path": "/"}}
     body = pod("p", {"privileged": True}, hostNetwork=True, volumes=[volume])
@@ -58,7 +58,7 @@ def test_baseline_refuses_what_reaches_the_host(api: Any) -> None:
     assert api.json("POST", f"{path}/pods", pod())[0] == 201
 
 
-def test_restricted_asks_for_every_precaution(api: Any) -> None:
+def test_restricted_requires_every_hardening_setting(api: Any) -> None:
     path = space(api, "restricted", enforce="restricted")
     code, answer = api.json("POST", f"{path}/pods", pod())
     assert code == 403
@@ -73,7 +73,7 @@ def test_restricted_asks_for_every_precaution(api: Any) -> None:
     assert api.json("POST", f"{path}/pods", pod("q", SAFE))[0] == 201
 
 
-def test_workloads_are_let_in_with_a_warning(api: Any) -> None:
+def test_workloads_are_admitted_with_a_warning(api: Any) -> None:
     path = space(api, "warned", enforce="baseline", warn="baseline", warn_version="v1.33")
     labels = {"matchLabels": {"a": "b"}}
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod(hostPID=True)["spec"]}
@@ -88,7 +88,7 @@ def test_workloads_are_let_in_with_a_warning(api: Any) -> None:
     assert 'would violate PodSecurity \\"baseline:v1.33\\": host namespaces' in headers["warning"]
 
 
-def test_versions_have_the_rules_of_their_time(api: Any) -> None:
+def test_each_policy_version_has_its_own_rules(api: Any) -> None:
     sysctls = {"sysctls": [{"name": "net.ipv4.tcp_rmem", "value": "1"}]}
     old = space(api, "old", enforce="baseline", enforce_version="v1.31")
     new = space(api, "new", enforce="baseline", enforce_version="v1.34")
@@ -100,7 +100,7 @@ def test_versions_have_the_rules_of_their_time(api: Any) -> None:
     assert api.json("POST", f"{new}/pods", probed)[0] == 403
 
 
-def test_labels_must_be_valid_and_tell_of_pods_that_run(api: Any) -> None:
+def test_labels_are_validated_and_warn_about_existing_pods(api: Any) -> None:
     path = space(api, "changing")
     assert api.json("POST", f"{path}/pods", pod("bad", {"privileged": True}))[0] == 201
     wrong = b'{"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "safe"}}}'
@@ -112,13 +112,13 @@ def test_labels_must_be_valid_and_tell_of_pods_that_run(api: Any) -> None:
     assert '"bad: privileged"' in headers["warning"]
 
 
-def test_who_is_exempt_is_not_asked(api: Any) -> None:
+def test_exempt_requests_are_not_checked(api: Any) -> None:
     path = space(api, "trusted", enforce="restricted")
     assert api.json("POST", f"{path}/pods", pod(hostNetwork=True))[0] == 201
 
 
 @pytest.mark.skipif(KUBECTL is None, reason="kubectl is not on PATH")
-def test_kubectl_says_what_has_to_change(api: Any) -> None:
+def test_kubectl_shows_the_violations(api: Any) -> None:
     space(api, "strict", enforce="restricted")
     told = api.kubectl("run", "web", "--image=web", "-n", "strict", ok=False)
     assert 'pods "web" is forbidden: violates PodSecurity "restricted:latest"' in told

@@ -38,36 +38,36 @@ def request(query: str = "", headers: dict[str, str] | None = None) -> Request:
         (":web:http", ProxyTarget("", "web", "http")),
     ],
 )
-def test_names_of_proxies(text: str, named: ProxyTarget) -> None:
+def test_proxy_target_names_are_parsed(text: str, named: ProxyTarget) -> None:
     assert parse_name(text) == named
 
 
 @pytest.mark.parametrize("text", ["ftp:web:1", "a:b:c:d"])
-def test_other_names_are_refused(text: str) -> None:
+def test_invalid_proxy_target_names_are_rejected(text: str) -> None:
     with pytest.raises(ApiError, match="invalid proxy name"):
         parse_name(text)
 
 
 @pytest.mark.parametrize("below", ["", "/", "/a/b//c", "/namespaces/x/pods/y/exec"])
-def test_whatever_is_below_a_proxy_is_its_own_matter(below: str) -> None:
+def test_paths_below_a_proxy_are_not_interpreted(below: str) -> None:
     path = f"{PODS}/p:80/proxy{below}"
     found = routing.parse("PUT", path, lambda _: True)
     assert found == Target("update", "", "v1", "pods", "ns", "p:80", "proxy")
 
 
-def test_a_name_called_proxy_is_a_name() -> None:
+def test_an_object_may_be_named_proxy() -> None:
     found = routing.parse("GET", "/api/v1/namespaces/ns/pods/proxy", lambda _: False)
     assert found == Target("get", "", "v1", "pods", "ns", "proxy")
 
 
-def test_a_command_needs_permission_to_create_whatever_its_method() -> None:
+def test_exec_needs_create_permission_for_any_method() -> None:
     asked = Attributes(User("jane"), "get", "", "", "v1", "pods", "exec", "ns", "p")
     assert [each.verb for each in demanded(asked)] == ["get", "create"]
     assert [each.verb for each in demanded(asked._replace(verb="create"))] == ["create"]
     assert [each.verb for each in demanded(asked._replace(subresource="log"))] == ["get"]
 
 
-def test_who_asks_is_not_told_to_backends() -> None:
+def test_the_client_identity_is_not_forwarded_to_backends() -> None:
     sent = {
         "authorization": "Bearer secret",
         "impersonate-user": "root",
@@ -102,7 +102,7 @@ def test_an_upgrade_is_passed_on_only_where_both_headers_ask_for_it() -> None:
         ("relative", "relative"),
     ],
 )
-def test_redirects_of_a_backend_lead_through_the_proxy_again(location: str, wanted: str) -> None:
+def test_backend_redirects_are_rewritten_to_the_proxy(location: str, wanted: str) -> None:
     answered = {"location": location, "transfer-encoding": "chunked", "x-own": "1"}
     kept = messages.answer_headers(answered, "/our/proxy", "10.0.0.1:80")
     assert kept == {"Location": wanted, "X-Own": "1"}
@@ -132,14 +132,14 @@ def test_options_of_logs_are_passed_on() -> None:
         ("stream=Stdout&tailLines=1", 422, "mutually exclusive"),
     ],
 )
-def test_options_of_logs_that_cannot_be(query: str, code: int, text: str) -> None:
+def test_invalid_log_options_are_rejected(query: str, code: int, text: str) -> None:
     with pytest.raises(ApiError) as refused:
         log_options.read(request(query))
     assert refused.value.code == code
     assert text in refused.value.message
 
 
-def test_the_container_is_the_only_one_the_default_or_asked_for() -> None:
+def test_the_container_is_the_only_the_default_or_the_requested_one() -> None:
     def pod(*names: str, **metadata: Any) -> dict[str, Any]:
         spec = {
             "containers": [{"name": name} for name in names],

@@ -42,7 +42,7 @@ def pod(name: str, **resources: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"containers": [container]}}
 
 
-def test_no_more_is_created_than_the_quota_has(api: Any, space: str) -> None:
+def test_creates_beyond_the_quota_are_rejected(api: Any, space: str) -> None:
     limit(api, space, count__configmaps="2")
     assert api.json("POST", f"{space}/configmaps", {"metadata": {"name": "a"}})[0] == 201
     api.json("POST", f"{space}/configmaps", {"metadata": {"name": "b"}})
@@ -55,7 +55,7 @@ def test_no_more_is_created_than_the_quota_has(api: Any, space: str) -> None:
     assert used(api, space) == {"count/configmaps": "2"}
 
 
-def test_what_is_deleted_is_free_at_once(api: Any, space: str) -> None:
+def test_deletion_frees_quota_at_once(api: Any, space: str) -> None:
     limit(api, space, secrets="1")
     for _ in range(3):
         assert api.json("POST", f"{space}/secrets", {"metadata": {"name": "s"}})[0] == 201
@@ -63,7 +63,7 @@ def test_what_is_deleted_is_free_at_once(api: Any, space: str) -> None:
     assert used(api, space) == {"secrets": "0"}
 
 
-def test_what_was_there_before_the_quota_counts(api: Any, space: str) -> None:
+def test_objects_older_than_the_quota_are_counted(api: Any, space: str) -> None:
     for name in ("a", "b"):
         api.json("POST", f"{space}/services", {"metadata": {"name": name},
                  "spec": {"type": "NodePort", "ports": [{"port": 80}]}})  # fmt: skip
@@ -101,7 +101,7 @@ def test_finished_pods_and_pods_of_other_scopes_are_not_counted(api: Any, space:
     assert api.json("POST", f"{space}/pods", pod("b"))[0] == 201
 
 
-def test_racing_creators_get_exactly_what_is_left(api: Any, space: str) -> None:
+def test_concurrent_creates_get_exactly_the_remaining_quota(api: Any, space: str) -> None:
     limit(api, space, configmaps="7")
 
     def create(number: int) -> int:
@@ -132,7 +132,7 @@ def test_a_quota_that_counts_itself_can_be_deleted(api: Any, space: str) -> None
     assert api.json("DELETE", f"{space}/resourcequotas/q")[0] == 200
 
 
-def test_a_pod_that_gets_a_deadline_moves_to_the_quota_of_such_pods(api: Any, space: str) -> None:
+def test_a_pod_that_gets_a_deadline_moves_to_the_terminating_scope(api: Any, space: str) -> None:
     limit(api, space, "short", scopes=["Terminating"], pods="1")
     limit(api, space, "long", scopes=["NotTerminating"], pods="1")
     assert api.json("POST", f"{space}/pods", pod("a"))[0] == 201
@@ -145,7 +145,7 @@ def test_a_pod_that_gets_a_deadline_moves_to_the_quota_of_such_pods(api: Any, sp
     assert api.json("POST", f"{space}/pods", other)[0] == 403
 
 
-def test_a_claim_counts_for_the_class_it_has_and_the_one_it_is_to_get(api: Any, space: str) -> None:
+def test_a_claim_counts_for_its_current_and_target_class(api: Any, space: str) -> None:
     for name in ("gold", "silver"):
         term = {"scopeName": "VolumeAttributesClass", "operator": "In", "values": [name]}
         spec = {
@@ -171,7 +171,7 @@ def test_a_claim_counts_for_the_class_it_has_and_the_one_it_is_to_get(api: Any, 
     assert counts == ["1", "1"]
 
 
-def test_the_devices_that_claims_can_get_are_counted_by_their_class(api: Any, space: str) -> None:
+def test_requested_devices_are_counted_by_class(api: Any, space: str) -> None:
     limited = "gold.deviceclass.resource.k8s.io/devices"
     body = {"metadata": {"name": "q"}, "spec": {"hard": {limited: "4"}}}
     assert api.json("POST", f"{space}/resourcequotas", body)[0] == 201

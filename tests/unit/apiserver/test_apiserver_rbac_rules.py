@@ -29,7 +29,7 @@ def rule(verbs: str, groups: str = "", resources: str = "", names: str = "") -> 
         (rule("*", "*", "*"), ("anything", "any.group", "things", "sub"), True),
     ],
 )
-def test_what_a_rule_permits(given: Any, asked: tuple[str, ...], permitted: bool) -> None:
+def test_resource_rule_matching(given: Any, asked: tuple[str, ...], permitted: bool) -> None:
     assert rules.parse(given).permits(*asked) is permitted
 
 
@@ -43,7 +43,7 @@ def test_what_a_rule_permits(given: Any, asked: tuple[str, ...], permitted: bool
         ("*", "/anything", True),
     ],
 )
-def test_what_a_rule_of_paths_permits(pattern: str, path: str, permitted: bool) -> None:
+def test_non_resource_rule_matching(pattern: str, path: str, permitted: bool) -> None:
     found = rules.parse({"verbs": ["get"], "nonResourceURLs": [pattern]})
     assert found.permits_path("get", path) is permitted
     assert not found.permits_path("post", path)
@@ -61,7 +61,7 @@ def test_a_rule_is_covered_piece_by_piece() -> None:
     ]
 
 
-def test_the_roles_of_every_cluster_are_valid_and_stay_as_they_are() -> None:
+def test_the_bootstrap_roles_are_valid_and_stable() -> None:
     found = bootstrap.policy()
     names = [(o["kind"], o["metadata"].get("namespace"), o["metadata"]["name"]) for o in found]
     assert len(set(names)) == len(names)
@@ -70,7 +70,7 @@ def test_the_roles_of_every_cluster_are_valid_and_stay_as_they_are() -> None:
         assert bootstrap.reconciled(obj, obj) is None
 
 
-def test_reconciling_adds_what_is_missing_and_takes_nothing_away() -> None:
+def test_reconciling_adds_missing_rules_and_removes_none() -> None:
     wanted = next(o for o in bootstrap.policy() if o["metadata"]["name"] == "system:basic-user")
     extra = rule("get", "", "pods")
     held = {**wanted, "rules": [extra]}

@@ -86,7 +86,7 @@ METADATA = ",".join(  # what the metadata client of client-go sends
         (METADATA, ResponseFormat("PartialObjectMetadata", encoding=PROTOBUF)),
     ],
 )
-def test_the_best_answer_that_can_be_given(accept: str, answer: ResponseFormat) -> None:
+def test_the_best_acceptable_media_type_is_chosen(accept: str, answer: ResponseFormat) -> None:
     assert wanted(accept) == answer
 
 
@@ -139,7 +139,7 @@ def test_users_are_read_from_the_subject() -> None:
         (None, 'forbidden: User "u" cannot get path "/metrics"'),
     ],
 )
-def test_refusals_have_upstreams_words(target: Target | None, message: str) -> None:
+def test_rejections_have_upstream_messages(target: Target | None, message: str) -> None:
     request = Request("GET", "/metrics", {}, {}, b"", None, lambda *_: None)  # type: ignore
     error = refusal(of_request(User("u"), request, target))
     assert (error.code, error.reason, error.message) == (403, "Forbidden", message)

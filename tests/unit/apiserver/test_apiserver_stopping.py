@@ -54,7 +54,7 @@ def in_background(work: Any) -> threading.Thread:
     return thread
 
 
-def test_a_connection_in_use_is_told_that_its_answer_is_the_last(api: RunningApi) -> None:
+def test_an_active_connection_gets_connection_close(api: RunningApi) -> None:
     with connected(api) as link:
         assert "connection" not in ask(link, MAPS)[1]
         stopping = in_background(api.stop)
@@ -67,7 +67,7 @@ def test_a_connection_in_use_is_told_that_its_answer_is_the_last(api: RunningApi
     api.start()
 
 
-def test_an_idle_connection_is_told_that_nothing_was_carried_out(api: RunningApi) -> None:
+def test_an_idle_connection_gets_408_and_is_closed(api: RunningApi) -> None:
     with connected(api) as link:
         ask(link, MAPS)
         in_background(api.stop).join()
@@ -83,7 +83,7 @@ def test_an_idle_connection_is_told_that_nothing_was_carried_out(api: RunningApi
 
 
 @pytest.mark.parametrize("asked", ["Connection: close", "Connection: Upgrade\r\nUpgrade: none"])
-def test_a_client_that_keeps_a_connection_whose_end_it_was_told_holds_up_nothing(
+def test_a_client_that_keeps_a_closing_connection_does_not_delay_shutdown(
     api: RunningApi, asked: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With these limits, a server that waited for the client would make `stop` time out."""
@@ -103,7 +103,9 @@ def test_a_client_that_keeps_a_connection_whose_end_it_was_told_holds_up_nothing
     assert api.json("GET", "/version")[0] == 200
 
 
-def test_watches_end_in_order_and_in_turn(api: RunningApi, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watches_are_closed_cleanly_and_staggered(
+    api: RunningApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(watching, "DRAINED_WITHIN_S", 0.5)
     ends: list[float] = []
     bodies: list[bytes] = []
@@ -137,7 +139,7 @@ def test_readiness_fails_first(api: RunningApi) -> None:
     api.start()
 
 
-def test_a_server_goes_on_for_a_while_after_it_has_said_that_it_ends(tmp_path: Path) -> None:
+def test_a_server_keeps_serving_during_the_shutdown_delay(tmp_path: Path) -> None:
     """The delay gives load balancers time to remove the server."""
     api = RunningApi(tmp_path, shutdown_delay_s=1.0)
     stopping = in_background(api.stop)
@@ -167,7 +169,7 @@ class SlowStore(MemoryStore):
         return await super().range(*args, **options)
 
 
-def test_a_server_that_knows_nothing_yet_says_so(tmp_path: Path) -> None:
+def test_a_starting_server_returns_503(tmp_path: Path) -> None:
     """Without roles and CRDs, it would reject allowed requests and report objects as missing."""
     api = RunningApi(tmp_path)
     api.json("POST", MAPS, {"metadata": {"name": "there"}})
@@ -199,7 +201,7 @@ def test_a_server_that_knows_nothing_yet_says_so(tmp_path: Path) -> None:
     api.close()
 
 
-def test_watches_go_on_at_a_server_that_has_just_begun(api: RunningApi) -> None:
+def test_watches_resume_on_a_restarted_server(api: RunningApi) -> None:
     before = api.json("POST", MAPS, {"metadata": {"name": "a"}})[1]
     for name in ("b", "c"):
         api.json("POST", MAPS, {"metadata": {"name": name}})
@@ -213,7 +215,7 @@ def test_watches_go_on_at_a_server_that_has_just_begun(api: RunningApi) -> None:
     assert (status, seen) == (200, [("ADDED", "b"), ("ADDED", "c"), ("DELETED", "b")])
 
 
-def test_after_compaction_a_new_server_begins_where_the_store_does(api: RunningApi) -> None:
+def test_after_compaction_a_new_server_starts_at_the_compact_revision(api: RunningApi) -> None:
     first = api.json("POST", MAPS, {"metadata": {"name": "a"}})[1]["metadata"]["resourceVersion"]
     second = api.json("POST", MAPS, {"metadata": {"name": "b"}})[1]["metadata"]["resourceVersion"]
     api.call(api.store.compact(int(second)))

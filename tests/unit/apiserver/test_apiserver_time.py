@@ -42,7 +42,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
     running.close()
 
 
-def test_a_request_takes_no_longer_than_it_asks_for(api: RunningApi) -> None:
+def test_the_request_timeout_parameter_is_enforced(api: RunningApi) -> None:
     api.store.slow = True
     headers = {"Content-Type": "application/json"}
     body = b'{"metadata": {"name": "late"}}'
@@ -53,9 +53,7 @@ def test_a_request_takes_no_longer_than_it_asks_for(api: RunningApi) -> None:
     assert "retry-after" not in answered  # its outcome is not known: to repeat it is not safe
 
 
-def test_a_request_takes_no_longer_than_the_server_allows(
-    api: RunningApi, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_server_timeout_is_enforced(api: RunningApi, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(deadlines, "REQUEST_TIMEOUT_S", 0.05)
     api.store.slow = True
     for asked in ("", "?timeout=1h", "?timeout=0", "?timeout=-1s"):
@@ -64,7 +62,7 @@ def test_a_request_takes_no_longer_than_the_server_allows(
 
 
 @pytest.mark.parametrize("text", ["soon", "5", "1d", "10s5"])
-def test_what_is_no_duration_is_refused(api: RunningApi, text: str) -> None:
+def test_an_invalid_timeout_is_rejected(api: RunningApi, text: str) -> None:
     status, answer = api.json("GET", f"{MAPS}?timeout={text}")
     assert status == 400
     assert answer["message"] == (

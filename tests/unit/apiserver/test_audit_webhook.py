@@ -101,9 +101,7 @@ def audited(
     return RunningApi(folder, audit={"policy": str(policy), "webhook": webhook})
 
 
-def test_events_are_sent_in_batches_and_again_if_they_are_refused(
-    collector: Collector, tmp_path: Path
-) -> None:
+def test_events_are_batched_and_retried(collector: Collector, tmp_path: Path) -> None:
     collector.refused = 2
     api = audited(collector, tmp_path, ["RequestReceived"], batch_max_size=5, batch_max_wait_s=0.1)
     try:
@@ -120,20 +118,20 @@ def test_events_are_sent_in_batches_and_again_if_they_are_refused(
     assert collector.events[-1]["requestURI"].endswith("/last")  # what waited went out at the end
 
 
-def test_what_comes_when_too_much_waits_is_dropped_and_counted(collector: Collector) -> None:
+def test_events_beyond_the_buffer_are_dropped_and_counted(collector: Collector) -> None:
     webhook = AuditWebhook(system_seams(), {"kubeconfig": collector.kubeconfig, "buffer_size": 3})
     for number in range(5):
         webhook.put({"number": number})
     assert webhook.dropped == 2
 
 
-def test_a_mode_that_there_is_not_is_refused(collector: Collector) -> None:
+def test_an_unknown_mode_is_rejected(collector: Collector) -> None:
     with pytest.raises(ValueError, match="mode must be batch, blocking or blocking-strict"):
         Backends(system_seams(), {"webhook": {"kubeconfig": collector.kubeconfig, "mode": "soon"}})
 
 
 @pytest.mark.parametrize("mode", ["blocking", "blocking-strict"])
-def test_a_request_is_answered_when_its_events_have_been_taken(
+def test_blocking_mode_responds_after_events_are_delivered(
     collector: Collector, tmp_path: Path, mode: str
 ) -> None:
     api = audited(collector, tmp_path, mode=mode)
@@ -149,7 +147,7 @@ def test_a_request_is_answered_when_its_events_have_been_taken(
 
 
 @pytest.mark.parametrize(("mode", "answer"), [("blocking", 404), ("blocking-strict", 500)])
-def test_only_the_strict_mode_refuses_what_it_cannot_note(
+def test_only_strict_mode_rejects_requests_that_it_cannot_audit(
     collector: Collector, tmp_path: Path, mode: str, answer: int
 ) -> None:
     api = audited(collector, tmp_path, mode=mode)

@@ -33,7 +33,7 @@ def test_a_certificate_names_one_uid_at_most(uids: list[str], known: bool) -> No
         asyncio.run(authenticator.identify(request))
 
 
-def test_a_connection_outlives_its_certificate_and_is_refused_then() -> None:
+def test_a_connection_is_rejected_once_its_certificate_expires() -> None:
     now_s = [ENDS_S - 1]
     authenticator = CertificateAuthenticator(lambda: now_s[0])
     request: Any = SimpleNamespace(peer_certificate=certificate())
@@ -49,7 +49,7 @@ def test_a_connection_outlives_its_certificate_and_is_refused_then() -> None:
     assert identify().name == "jane"
 
 
-def test_metrics_tell_how_long_the_certificates_of_requests_are_still_valid() -> None:
+def test_metrics_report_the_remaining_validity_of_client_certificates() -> None:
     authenticator = CertificateAuthenticator(lambda: ENDS_S - 5000)
     request: Any = SimpleNamespace(peer_certificate=certificate())
     for _ in range(2):

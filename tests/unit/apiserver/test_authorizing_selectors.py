@@ -25,7 +25,7 @@ def listing(**query: str) -> Attributes:
     return of_request(User("tom"), request, routing.parse("GET", PODS, lambda _: False))
 
 
-def test_a_webhook_is_told_of_the_selectors() -> None:
+def test_a_webhook_receives_the_selectors() -> None:
     asked = listing(
         fieldSelector="spec.nodeName=n1,status.phase!=Failed", labelSelector="app in (a,b),!old,x>1"
     )
@@ -40,7 +40,7 @@ def test_a_webhook_is_told_of_the_selectors() -> None:
     ]
 
 
-def test_a_selector_that_cannot_be_read_selects_everything() -> None:
+def test_an_unparsable_selector_selects_everything() -> None:
     attributes = webhook.review(listing(labelSelector="a=b=c"))["spec"]["resourceAttributes"]
     assert "labelSelector" not in attributes
 

@@ -92,7 +92,7 @@ def test_a_quota_of_the_main_store_counts_leases(api: RunningApi) -> None:
     assert create(api, leases, "c") == 201
 
 
-def test_a_term_that_is_over_writes_to_neither_store(api: RunningApi) -> None:
+def test_an_expired_term_writes_to_neither_store(api: RunningApi) -> None:
     leases, maps = LEASES.format("default"), f"{CORE}/default/configmaps"
     old, new = "default/leader/0/old", "default/leader/1/new"
     create(api, leases, "leader", spec={"holderIdentity": "old", "leaseTransitions": 0})

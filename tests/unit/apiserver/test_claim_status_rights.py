@@ -53,14 +53,14 @@ def as_ann(api: Any, path: str, status: dict[str, Any]) -> tuple[int, Any]:
     return answer
 
 
-def test_only_who_may_bind_claims_allocates_them(api: Any) -> None:
+def test_allocating_a_claim_requires_binding_permission(api: Any) -> None:
     path = claim(api, "bound")
     code, answer = as_ann(api, path, {"allocation": ALLOCATION})
     assert code == 422
     assert 'User "ann" cannot patch resource "resourceclaims/binding"' in answer["message"]
 
 
-def test_only_who_may_speak_for_a_driver_tells_of_its_devices(api: Any) -> None:
+def test_device_status_requires_permission_for_the_driver(api: Any) -> None:
     path = claim(api, "told")
     allocated = {"status": {"allocation": ALLOCATION}}
     assert api.json("PATCH", path, allocated, Content_Type=MERGE)[0] == 200

@@ -55,7 +55,7 @@ def test_one_member_is_found_by_its_name(api: Any) -> None:
     assert api.json("GET", f"{STATUSES}/etcd-3")[0] == 404
 
 
-def test_a_store_that_tells_nothing_is_one_entry_with_its_error(
+def test_an_unresponsive_store_is_one_entry_with_its_error(
     api: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(api.store, "failure", Unavailable("no leader"))

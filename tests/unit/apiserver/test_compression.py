@@ -11,7 +11,7 @@ from api_fixture import RunningApi
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def test_long_answers_are_compressed_for_clients_that_take_it(tmp_path: Path) -> None:
+def test_large_responses_are_compressed_for_clients_that_accept_it(tmp_path: Path) -> None:
     api = RunningApi(tmp_path)
     large = {"metadata": {"name": "large"}, "data": {"a": "0123456789" * 20_000}}
     assert api.json("POST", MAPS, large)[0] == 201

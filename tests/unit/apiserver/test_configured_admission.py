@@ -104,7 +104,7 @@ def must(api: RunningApi, path: str, body: Any, code: int = 201) -> Any:
     return answer
 
 
-def test_a_namespace_comes_with_the_first_object_in_it(api: RunningApi) -> None:
+def test_a_namespace_is_created_with_its_first_object(api: RunningApi) -> None:
     settings = {"metadata": {"name": "settings"}}
     must(api, f"{CORE}/dry/configmaps?dryRun=All", settings, 404)
     assert api.json("GET", f"{CORE}/dry")[0] == 404
@@ -113,7 +113,7 @@ def test_a_namespace_comes_with_the_first_object_in_it(api: RunningApi) -> None:
     must(api, f"{CORE}/fresh/secrets", {"metadata": {"name": "second"}})
 
 
-def test_pods_tolerate_what_their_namespace_says(api: RunningApi) -> None:
+def test_pods_get_the_tolerations_of_their_namespace(api: RunningApi) -> None:
     plain = must(api, f"{CORE}/default/pods", pod("plain"))["spec"]["tolerations"]
     assert GPU in plain
     memory = namespace_tolerations.MEMORY_PRESSURE
@@ -171,9 +171,7 @@ def test_events_are_limited_by_namespace_and_by_object(api: RunningApi) -> None:
     assert refused["message"] == "limit reached on type Namespace for key events"
 
 
-def test_a_server_outside_judges_images_and_is_asked_once(
-    api: RunningApi, outside: Outside
-) -> None:
+def test_the_image_policy_webhook_decides_and_is_cached(api: RunningApi, outside: Outside) -> None:
     refused = must(api, f"{CORE}/default/pods", pod("bad", "evil/image"), 403)
     assert "denied one or more images: it is evil" in refused["message"]
     body = pod("good", "good/image")
@@ -194,7 +192,7 @@ def test_a_server_outside_judges_images_and_is_asked_once(
     ("kind", "shown"),
     [("validating", ("Bearer secret", "")), ("mutating", ("", "the-api-server"))],
 )
-def test_webhooks_are_shown_who_asks(
+def test_webhooks_receive_the_credentials_of_the_server(
     api: RunningApi, outside: Outside, kind: str, shown: tuple[str, str]
 ) -> None:
     outside.server.answers[kind] = lambda _request: {"allowed": True}
@@ -216,6 +214,6 @@ def test_webhooks_are_shown_who_asks(
 
 
 @pytest.mark.parametrize("name", ["EventRateLimit", "ImagePolicyWebhook"])
-def test_a_plugin_that_needs_a_configuration_is_refused_without(tmp_path: Path, name: str) -> None:
+def test_a_plugin_without_its_required_configuration_is_rejected(tmp_path: Path, name: str) -> None:
     with pytest.raises(ValueError, match=f"{name}: the configuration has no"):
         RunningApi(tmp_path, enable_admission_plugins=[name])

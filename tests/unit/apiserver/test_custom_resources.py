@@ -125,7 +125,7 @@ def run(body: Awaitable[None]) -> None:
 
 
 @pytest.mark.parametrize("rest_s", [0.0, 0.3], ids=["at rest", "busy"])
-def test_what_one_server_established_every_server_serves_at_once(
+def test_an_established_definition_is_served_by_every_server_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rest_s: float
 ) -> None:
     """A busy server notifies its watchers in batches."""
@@ -146,7 +146,7 @@ def test_what_one_server_established_every_server_serves_at_once(
     run(main())
 
 
-def test_the_most_stable_version_of_a_group_is_preferred_whoever_came_first(
+def test_the_most_stable_version_is_preferred_regardless_of_creation_order(
     tmp_path: Path,
 ) -> None:
     async def main() -> None:
@@ -160,7 +160,7 @@ def test_the_most_stable_version_of_a_group_is_preferred_whoever_came_first(
     run(main())
 
 
-def test_a_definition_that_cannot_be_used_holds_up_no_other(tmp_path: Path) -> None:
+def test_an_invalid_definition_does_not_block_others(tmp_path: Path) -> None:
     async def main() -> None:
         async with servers(tmp_path) as (api,):
             await api.established(definition("goods"))
@@ -182,7 +182,7 @@ def test_a_definition_that_cannot_be_used_holds_up_no_other(tmp_path: Path) -> N
     run(main())
 
 
-def test_a_list_is_called_what_the_definition_says(tmp_path: Path) -> None:
+def test_the_list_kind_comes_from_the_definition(tmp_path: Path) -> None:
     async def main() -> None:
         async with servers(tmp_path) as (api,):
             crd = definition()
@@ -218,7 +218,7 @@ def test_two_servers_never_give_one_name_to_two_definitions(tmp_path: Path) -> N
     run(main())
 
 
-def test_nothing_is_created_behind_a_deletion_that_another_server_carries_out(
+def test_no_object_is_created_while_another_server_deletes_the_definition(
     tmp_path: Path,
 ) -> None:
     async def main() -> None:
@@ -248,7 +248,7 @@ def test_nothing_is_created_behind_a_deletion_that_another_server_carries_out(
     run(main())
 
 
-def test_an_object_with_a_finalizer_holds_the_deletion_of_its_definition(tmp_path: Path) -> None:
+def test_an_object_with_a_finalizer_blocks_deletion_of_its_definition(tmp_path: Path) -> None:
     async def main() -> None:
         async with servers(tmp_path) as (api,):
             await api.established(definition())
@@ -330,7 +330,7 @@ def converted(obj: dict[str, Any], wanted: str) -> dict[str, Any]:
     return {**obj, "apiVersion": wanted, "spec": {"both": f"{spec['first']}-{spec['second']}"}}
 
 
-def test_what_asks_for_one_version_sees_the_writes_to_all_in_that_one(tmp_path: Path) -> None:
+def test_admission_receives_objects_converted_to_its_requested_version(tmp_path: Path) -> None:
     """With matchPolicy Equivalent, webhooks and policies receive the version that they name."""
     v2 = THINGS.replace("v1", "v2")
     rule = {"operations": ["CREATE"], "apiGroups": ["example.com"], "apiVersions": ["v2"],
@@ -441,7 +441,7 @@ async def watched(api: Server, path: str, revision: str) -> list[Any]:
     return [json.loads(line) for line in answer.body.splitlines()]
 
 
-def test_a_webhook_that_fails_is_named_and_holds_up_its_version_alone(tmp_path: Path) -> None:
+def test_a_failing_webhook_is_named_and_blocks_only_its_version(tmp_path: Path) -> None:
     v2 = THINGS.replace("v1", "v2")
 
     async def main() -> None:
@@ -548,7 +548,7 @@ def test_the_storage_version_can_be_moved_and_old_objects_stay_readable(tmp_path
 # -- controllers ---------------------------------------------------------------------------------
 
 
-def test_owners_and_namespaces_take_custom_resources_with_them(tmp_path: Path) -> None:
+def test_custom_resources_are_deleted_with_their_owner_or_namespace(tmp_path: Path) -> None:
     async def main() -> None:
         async with servers(tmp_path) as (api,):
             await api.established(definition())

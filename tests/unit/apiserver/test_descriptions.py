@@ -24,13 +24,13 @@ def test_nearly_every_field_of_the_api_is_described() -> None:
     assert len(untold) < len(fields) / 50, untold
 
 
-def test_texts_keep_their_paragraphs_and_lose_their_line_ends() -> None:
+def test_descriptions_keep_paragraphs_and_drop_line_breaks() -> None:
     text = Descriptions().of("k8s.io.api.core.v1.Container").fields["args"]
     assert text.startswith("Arguments to the entrypoint. The container image's CMD is used if this")
     assert "\n" not in text.strip()
 
 
-def test_types_of_other_groups_have_no_text() -> None:
+def test_types_of_other_groups_have_no_description() -> None:
     assert Descriptions().of("example.com.v1.Widget").text == ""
 
 

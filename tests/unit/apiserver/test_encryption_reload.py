@@ -27,7 +27,7 @@ def provider(kind: str, name: str) -> Any:
     return {kind: {"keys": [{"name": name, "secret": secret}]}}
 
 
-def test_a_new_key_comes_into_use_and_a_file_with_mistakes_does_not(tmp_path: Path) -> None:
+def test_a_new_key_is_loaded_and_an_invalid_file_is_ignored(tmp_path: Path) -> None:
     path = tmp_path / "encryption.yaml"
     write(path, provider("aesgcm", "old"))
     api = RunningApi(tmp_path, encryption=str(path), config_reload_s=0.05)

@@ -104,7 +104,7 @@ def who(api: Any, token: str) -> Any:
     return json.loads(answer)["status"]["userInfo"]["username"] if code == 201 else code
 
 
-def test_its_tokens_are_believed_and_live_as_long_as_it_allows(api: Any) -> None:
+def test_signer_tokens_are_accepted_and_limited_to_its_maximum_lifetime(api: Any) -> None:
     code, headers, answer = ask(api, expirationSeconds=3600)
     token = answer["status"]["token"]
     assert (code, jwt.header_unverified(token)["kid"]) == (201, "one")
@@ -117,14 +117,14 @@ def test_its_tokens_are_believed_and_live_as_long_as_it_allows(api: Any) -> None
     assert (key["kid"], key["crv"]) == ("one", "P-384")
 
 
-def test_a_new_key_is_looked_for_when_a_token_names_it(api: Any, program: Program) -> None:
+def test_keys_are_refetched_for_an_unknown_key_id(api: Any, program: Program) -> None:
     program.known, program.key_id = ["one", "two"], "two"
     token = eventually(lambda: ask(api)[2]["status"]["token"])
     assert jwt.header_unverified(token)["kid"] == "two"
     assert who(api, token) == "system:serviceaccount:default:robot"
 
 
-def test_a_token_that_others_could_not_verify_is_not_given(api: Any, program: Program) -> None:
+def test_an_unverifiable_token_is_not_issued(api: Any, program: Program) -> None:
     program.known, program.key_id, program.published = ["one", "two"], "two", False
 
     def refused() -> Any:

@@ -77,7 +77,7 @@ def run(
         ),
     ],
 )
-def test_who_does_not_finish_a_request_in_time_is_sent_away(sent: bytes) -> None:
+def test_an_incomplete_request_times_out(sent: bytes) -> None:
     seen: list[Request] = []
 
     async def body(client: Client) -> None:
@@ -89,7 +89,7 @@ def test_who_does_not_finish_a_request_in_time_is_sent_away(sent: bytes) -> None
     assert seen == []
 
 
-def test_bytes_that_trickle_in_do_not_win_time() -> None:
+def test_trickled_bytes_do_not_extend_the_timeout() -> None:
     async def body(client: Client) -> None:
         async def trickle() -> None:
             client.writer.write(HEAD)
@@ -104,7 +104,7 @@ def test_bytes_that_trickle_in_do_not_win_time() -> None:
     run(body)
 
 
-def test_a_request_behind_others_has_no_more_time_than_the_first() -> None:
+def test_a_pipelined_request_gets_no_extra_time() -> None:
     async def body(client: Client) -> None:
         client.writer.write(HEAD + b"Content-Length: 0\r\n\r\n" + HEAD)
         assert await client.status() == 200
@@ -124,9 +124,7 @@ def test_a_request_behind_others_has_no_more_time_than_the_first() -> None:
         (HEAD + b"Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400),
     ],
 )
-def test_what_is_too_large_or_no_request_is_refused_before_it_is_read(
-    sent: bytes, status: int
-) -> None:
+def test_oversized_and_malformed_requests_are_rejected_early(sent: bytes, status: int) -> None:
     seen: list[Request] = []
 
     async def body(client: Client) -> None:
@@ -157,7 +155,7 @@ def test_requests_that_pile_up_behind_a_slow_one_are_not_read_without_bound() ->
     assert len(seen) == 1
 
 
-def test_a_long_answer_comes_whole_to_a_client_that_reads_slowly() -> None:
+def test_a_slow_reader_gets_a_large_response_completely() -> None:
     parts = [bytes([65 + number % 26]) * (number * 37 % 5000) for number in range(3000)]
     sent = Response(200, b"head", rest=parts)
 
@@ -181,7 +179,7 @@ def test_a_long_answer_comes_whole_to_a_client_that_reads_slowly() -> None:
     asyncio.run(asyncio.wait_for(main(), seconds()))
 
 
-def test_pieces_are_the_same_bytes() -> None:
+def test_a_response_in_pieces_has_the_same_bytes() -> None:
     parts = [b"", b"a" * PIECE_BYTES, b"b" * (PIECE_BYTES + 1), b"", b"c", b"d" * PIECE_BYTES, b""]
     pieces = list(joined(parts))
     assert b"".join(pieces) == b"".join(parts)

@@ -92,7 +92,7 @@ def test_the_first_of_several_names_counts(tmp_path: Path) -> None:
     assert vouched_for(tmp_path, "X-Remote-User: ann", "X-Remote-User: bob") == User("ann")
 
 
-def test_each_impersonated_group_and_extra_value_is_asked_for_as_it_was_sent() -> None:
+def test_each_impersonated_group_and_extra_value_is_authorized_verbatim() -> None:
     user, asked = impersonated(
         "Impersonate-User: tom",
         "Impersonate-Group: cn=dev,ou=x",
@@ -109,7 +109,7 @@ def test_each_impersonated_group_and_extra_value_is_asked_for_as_it_was_sent() -
     assert user.extra == (("example.com/scopes", ("a,b",)),)
 
 
-def test_nobody_is_impersonated_by_an_empty_name() -> None:
+def test_an_empty_name_impersonates_no_user() -> None:
     assert not impersonation.wanted(received("Impersonate-User:"))
     with pytest.raises(ApiError, match="without impersonating a user"):
         impersonated("Impersonate-Group: crew")

@@ -24,7 +24,7 @@ def found(api: Any) -> list[Any]:
     return list(api.json("GET", OF_SERVERS)[1]["items"])
 
 
-def test_a_server_that_starts_again_takes_its_lease_up_and_removes_those_that_are_over(
+def test_a_restarted_server_reuses_its_lease_and_removes_expired_ones(
     api: Any,
 ) -> None:
     (first,) = eventually(lambda: found(api))

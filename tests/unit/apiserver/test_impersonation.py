@@ -81,7 +81,7 @@ def test_a_constrained_permission_is_for_one_verb_on_one_resource(api: Any) -> N
     assert ask(api, helper, PODS)[0] == 403, "by itself it may not"
 
 
-def test_who_may_impersonate_at_all_needs_no_more(api: Any) -> None:
+def test_unconstrained_impersonation_needs_no_other_permission(api: Any) -> None:
     allow(api, "proxy", rule("impersonate", "users", group=""))
     proxy = api.authority.issue("proxy")
     assert who(api, proxy, User="ann")["username"] == "ann"
@@ -89,7 +89,7 @@ def test_who_may_impersonate_at_all_needs_no_more(api: Any) -> None:
     assert message.startswith('groups "ops" is forbidden: User "proxy" cannot impersonate ')
 
 
-def test_a_node_is_impersonated_as_a_member_of_the_nodes(api: Any) -> None:
+def test_an_impersonated_node_is_in_the_nodes_group(api: Any) -> None:
     reviews = rule("impersonate-on:arbitrary-node:create", "selfsubjectreviews")
     allow(api, "agent", rule("impersonate:arbitrary-node", "nodes", "n1"), reviews)
     agent = api.authority.issue("agent")
@@ -115,7 +115,7 @@ def token_of_pod(api: Any, account: str, node: str) -> str:
     return str(answer["status"]["token"])
 
 
-def test_a_pod_may_act_as_its_own_node_alone(api: Any) -> None:
+def test_a_pod_may_impersonate_only_its_own_node(api: Any) -> None:
     reviews = rule("impersonate-on:associated-node:create", "selfsubjectreviews")
     account = "system:serviceaccount:default:agent"
     allow(api, account, rule("impersonate:associated-node", "nodes"), reviews)
@@ -129,7 +129,7 @@ def test_a_pod_may_act_as_its_own_node_alone(api: Any) -> None:
     assert become("system:node:n2")["reason"] == "Forbidden"
 
 
-def test_nobody_becomes_a_superuser_by_a_constrained_permission(api: Any) -> None:
+def test_constrained_impersonation_cannot_give_superuser_access(api: Any) -> None:
     everything = rule("*", "*", group="*")
     allow(api, "almost", rule("impersonate:user-info", "*"), everything | {
         "verbs": ["impersonate-on:user-info:create"]})  # fmt: skip
@@ -139,7 +139,7 @@ def test_nobody_becomes_a_superuser_by_a_constrained_permission(api: Any) -> Non
     assert message.endswith("impersonating the system:masters group is not allowed")
 
 
-def test_the_audit_log_and_the_metrics_tell_by_which_permission(api: Any) -> None:
+def test_the_audit_log_and_metrics_record_the_impersonation_mode(api: Any) -> None:
     who(api, api.admin, User="carl")
 
     def told() -> Any:

@@ -49,7 +49,7 @@ def test_a_pod_that_gets_a_node_has_its_zone_as_a_label(api: Any) -> None:
     assert made["metadata"]["labels"] == {ZONE: "zone-old"}
 
 
-def test_a_pod_that_has_its_node_is_nominated_for_none(api: Any) -> None:
+def test_a_bound_pod_has_no_nominated_node(api: Any) -> None:
     assert api.json("POST", PODS, pod("expected"))[0] == 201
     found = api.json("GET", f"{PODS}/expected")[1]
     found["status"] = {**(found.get("status") or {}), "nominatedNodeName": "new"}
@@ -72,7 +72,7 @@ def test_a_pod_cannot_grow_beyond_its_node(api: Any) -> None:
     assert resized(api, "growing", "2")[0] == 200
 
 
-def test_a_change_that_the_kubelet_of_a_pod_does_not_know_is_refused(api: Any) -> None:
+def test_a_change_that_the_kubelet_does_not_support_is_rejected(api: Any) -> None:
     assert api.json("POST", PODS, pod("dated", "old"))[0] == 201
     code, answer = resized(api, "dated", "1500m")
     assert code == 403

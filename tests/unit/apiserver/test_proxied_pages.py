@@ -39,11 +39,11 @@ def shown(page: str, encoding: str = "") -> str:
         ("<a href='/x'", "<a href='/x'"),
     ],
 )  # fmt: skip
-def test_a_link_within_the_backend_leads_through_the_proxy(page: str, wanted: str) -> None:
+def test_backend_links_are_rewritten_to_the_proxy(page: str, wanted: str) -> None:
     assert shown(page) == wanted
 
 
-def test_packed_pages_are_packed_again() -> None:
+def test_compressed_pages_are_recompressed() -> None:
     page = gzip.compress(b"<a href=/x>")
     assert (
         gzip.decompress(pages.rewritten(page, "gzip", through)) == f"<a href={PREFIX}/x>".encode()
@@ -53,7 +53,7 @@ def test_packed_pages_are_packed_again() -> None:
 
 
 @pytest.mark.parametrize("text", [b"<a ", b"<!--", b"<a '", b"<script>", b"<", b"<a href='"])
-def test_a_page_that_never_ends_its_tags_costs_no_more_than_others(text: bytes) -> None:
+def test_unterminated_tags_do_not_increase_the_cost(text: bytes) -> None:
     page = text * (pages.MAX_BYTES // len(text))
     began = time.process_time()
     assert pages.rewritten(page, "", through) == page

@@ -54,7 +54,7 @@ def create_pod(api: Any, space: str, name: str, gpus: int) -> tuple[int, Any]:
     return found
 
 
-def test_claims_and_pods_share_what_a_quota_has(api: Any, space: str) -> None:
+def test_claims_and_pods_share_the_device_quota(api: Any, space: str) -> None:
     path = CLAIMS.format(space)
     assert api.json("POST", path, claim("a", 2))[0] == 201
     assert used(api, space) == {GPUS: "2", OF_CLASS: "2"}
@@ -67,9 +67,7 @@ def test_claims_and_pods_share_what_a_quota_has(api: Any, space: str) -> None:
     assert used(api, space) == {GPUS: "1", OF_CLASS: "0"}
 
 
-def test_a_claim_that_stands_for_a_pods_resources_does_not_count_twice(
-    api: Any, space: str
-) -> None:
+def test_an_extended_resource_claim_is_not_counted_twice(api: Any, space: str) -> None:
     _, pod = create_pod(api, space, "p", 2)
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": pod["metadata"]["uid"]}
     made: dict[str, Any] = {

@@ -79,7 +79,7 @@ def test_warnings_about_the_body_are_repeated(api: RunningApi) -> None:
         assert "already set" in headers["warning"]
 
 
-def test_webhooks_judge_every_repetition(api: RunningApi) -> None:
+def test_webhooks_are_called_for_every_repeated_apply(api: RunningApi) -> None:
     repeated(api, "hooked")
     hooks = WebhookServer(api.authority)
     rule = {"operations": ["UPDATE"], "apiGroups": [""], "apiVersions": ["v1"]}

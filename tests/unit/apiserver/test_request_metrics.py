@@ -37,7 +37,7 @@ def labels(method: str, url: str, **headers: str) -> Labels:
         ("BREW", "/version", Labels("other")),
     ],
 )  # fmt: skip
-def test_requests_are_told_apart_as_kube_apiserver_does(
+def test_requests_are_classified_as_in_kube_apiserver(
     method: str, url: str, expected: Labels
 ) -> None:
     assert labels(method, url) == expected
@@ -48,7 +48,7 @@ def test_a_server_side_apply_is_not_a_patch() -> None:
     assert labels("PATCH", f"{NS}/pods/p", content_type=request_labels.APPLY).verb == "APPLY"
 
 
-def test_the_servers_own_time_has_no_waiting_and_no_dry_runs() -> None:
+def test_sli_latency_excludes_waiting_and_dry_runs() -> None:
     metrics = Metrics()
     metrics.observe(labels("POST", f"{NS}/pods"), 201, 2.5, 2.0)
     metrics.observe(labels("POST", f"{NS}/pods?dryRun=All"), 201, 2.5, 2.0)

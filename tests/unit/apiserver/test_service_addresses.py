@@ -39,7 +39,7 @@ def addresses(api: Any) -> dict[str, str]:
     return {a["metadata"]["name"]: a["spec"]["parentRef"]["name"] for a in found}
 
 
-def test_an_address_is_an_object_for_as_long_as_its_service_is_there(api: Any) -> None:
+def test_an_ip_address_object_exists_as_long_as_its_service(api: Any) -> None:
     assert addresses(api) == {"127.98.0.1": "kubernetes"}
     made = must(api, SERVICES, service("web"))["spec"]["clusterIP"]
     found = api.json("GET", f"{ADDRESSES}/{made}")[1]
@@ -58,7 +58,7 @@ def test_an_address_is_an_object_for_as_long_as_its_service_is_there(api: Any) -
     must(api, SERVICES, service("other", clusterIP=made))
 
 
-def test_a_full_network_is_helped_by_another_one_once_that_is_ready(api: Any) -> None:
+def test_a_new_service_cidr_extends_a_full_one_once_ready(api: Any) -> None:
     cidr = api.json("GET", f"{NETWORKING}/servicecidrs/kubernetes")[1]
     assert cidr["spec"]["cidrs"] == ["127.98.0.0/29"]
     assert cidr["status"]["conditions"][0]["status"] == "True"
@@ -107,7 +107,7 @@ def test_a_dual_stack_service_has_an_address_of_each_family(
         api.close()
 
 
-def test_claims_that_were_tampered_with_are_put_right(api: Any) -> None:
+def test_missing_and_stray_address_claims_are_repaired(api: Any) -> None:
     made = must(api, SERVICES, service("web", type="NodePort"))["spec"]
     port = made["ports"][0]["nodePort"]
     assert api.json("DELETE", f"{ADDRESSES}/{made['clusterIP']}")[0] == 200

@@ -30,7 +30,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     running.close()
 
 
-def test_a_token_is_for_the_account_that_was_meant(api: Any) -> None:
+def test_a_token_is_issued_only_for_the_intended_account(api: Any) -> None:
     uid = api.json("GET", f"{SPACE}/serviceaccounts/robot")[1]["metadata"]["uid"]
     code, answer = api.json("POST", PATH, {"metadata": {"uid": uid}})
     assert (code, answer["metadata"]["uid"]) == (201, uid)
@@ -54,7 +54,7 @@ def test_the_token_of_a_pod_names_its_node_even_if_that_is_gone(api: Any) -> Non
     assert claims["kubernetes.io"]["node"] == {"name": "gone"}
 
 
-def test_programs_that_read_their_token_once_can_be_let_go_on(api: Any) -> None:
+def test_extended_tokens_keep_working_for_programs_that_read_them_once(api: Any) -> None:
     containers = [{"name": "c", "image": "i"}]
     pod = {"metadata": {"name": "old"}, "spec": {"containers": containers}}
     pod["spec"]["serviceAccountName"] = "robot"
@@ -76,13 +76,13 @@ def test_programs_that_read_their_token_once_can_be_let_go_on(api: Any) -> None:
     assert life_s(boundObjectRef=bound, expirationSeconds=3600) == (3600, 3600)
 
 
-def test_tokens_of_pods_live_as_long_as_they_ask_for_unless_they_are_extended() -> None:
+def test_pod_tokens_have_the_requested_lifetime_unless_extended() -> None:
     issuer = Issuer(system_seams(), {}, OwnKeys(jwt.new_signing_key(), ()))
     of_pod = Binding("Pod", "p", "u")
     assert issuer.life_s(INJECTED_S, issuer.audiences, of_pod) == INJECTED_S
 
 
-def test_a_certificate_is_known_by_its_digest(api: Any) -> None:
+def test_a_certificate_is_identified_by_its_digest(api: Any) -> None:
     _, answer = api.json("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {})
     shown = x509.load_pem_x509_certificate(Path(api.admin["cert"]).read_bytes())
     digest = hashlib.sha256(shown.public_bytes(Encoding.DER)).hexdigest()

@@ -61,7 +61,7 @@ def create(api: Any, name: str, headers: dict[str, str]) -> None:
     assert api.raw("POST", MAPS, body, headers)[0] == 201
 
 
-def test_webhooks_are_told_the_trace_of_the_request(tmp_path: Path) -> None:
+def test_the_trace_context_is_propagated_to_webhooks(tmp_path: Path) -> None:
     api = RunningApi(tmp_path)
     hooks = watch_creations(api)
     create(api, "traced", HEADERS)
@@ -95,7 +95,7 @@ def collected() -> Iterator[tuple[str, list[Any]]]:
     server.stop(None).wait()
 
 
-def test_requests_that_are_traced_become_spans_of_a_collector(
+def test_traced_requests_are_exported_as_spans(
     tmp_path: Path, collected: tuple[str, list[Any]]
 ) -> None:
     endpoint, found = collected
@@ -120,7 +120,7 @@ def test_requests_that_are_traced_become_spans_of_a_collector(
 
 
 @pytest.mark.parametrize("header", ["", "x", f"00-{'0' * 32}-{SPAN}-01", f"00-{TRACE}-{SPAN}"])
-def test_a_header_that_names_no_trace_is_ignored(header: str) -> None:
+def test_an_invalid_trace_header_is_ignored(header: str) -> None:
     assert context.parse(header) is None
 
 

@@ -56,7 +56,7 @@ def test_an_event_is_a_text_message(api: RunningApi) -> None:
     socket.close()
 
 
-def test_what_is_there_comes_first_and_a_watch_ends_in_time(api: RunningApi) -> None:
+def test_existing_objects_come_first_and_the_watch_times_out(api: RunningApi) -> None:
     made(api, "there")
     socket = opened(api, "fieldSelector=metadata.name%3Dthere&timeoutSeconds=1")
     assert seen(json.loads(socket.recv())) == ("ADDED", "there")
@@ -76,7 +76,7 @@ def test_events_in_base64_and_in_protobuf(api: RunningApi) -> None:
     socket.close()
 
 
-def test_a_slow_client_loses_nothing_and_one_that_left_is_forgotten(api: RunningApi) -> None:
+def test_a_slow_client_loses_nothing_and_a_closed_one_is_removed(api: RunningApi) -> None:
     start = made(api, "large")
     watchers = api.server._context.metrics.watchers
     socket = opened(api, f"resourceVersion={start}")

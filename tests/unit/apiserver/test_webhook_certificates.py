@@ -82,7 +82,7 @@ def called(hooks: WebhookServer, times: int = 1, name: str = "hook", ca: str = "
     return asyncio.run(call())
 
 
-def test_a_certificate_with_the_name_of_its_authority_is_believed(tmp_path: Path) -> None:
+def test_a_certificate_with_the_same_name_as_its_ca_is_trusted(tmp_path: Path) -> None:
     hooks = WebhookServer(Namesake(tmp_path / "ca"))
     try:
         assert called(hooks, times=3) == {"uid": "1", "allowed": True}
@@ -92,7 +92,7 @@ def test_a_certificate_with_the_name_of_its_authority_is_believed(tmp_path: Path
         hooks.close()
 
 
-def test_a_namesake_that_another_has_signed_is_not(tmp_path: Path) -> None:
+def test_a_same_named_certificate_from_another_ca_is_not_trusted(tmp_path: Path) -> None:
     hooks = WebhookServer(Namesake(tmp_path / "ca"))
     other = WebhookServer(Namesake(tmp_path / "other"))
     expired = WebhookServer(Namesake(tmp_path / "expired", days=-1))

@@ -34,14 +34,14 @@ def answer(path: str, accept: str = "", **settings: Any) -> Response:
 
 
 @pytest.mark.parametrize("accept", ["", "*/*", "text/plain", "application/json, */*"])
-def test_people_get_a_text(accept: str) -> None:
+def test_the_default_response_is_text(accept: str) -> None:
     text = answer("/statusz", accept).body.decode()
     assert text.startswith("\nkube-scheduler statusz\nWarning: This endpoint is not meant to be ")
     assert "\nUp: 1 hr 01 min 01 sec\n" in text
     assert "\nPaths: /flagz /metrics /statusz\n" in text
 
 
-def test_programs_get_an_object_of_the_version_that_they_name() -> None:
+def test_the_response_has_the_requested_version() -> None:
     found = answer("/statusz", OBJECT.format("Statusz", "v1beta1"))
     told = json.loads(found.body)
     assert (told["apiVersion"], told["metadata"]) == (
@@ -57,13 +57,13 @@ def test_programs_get_an_object_of_the_version_that_they_name() -> None:
 @pytest.mark.parametrize(
     "accept", ["application/json", "image/png", OBJECT.format("Flagz", "v1beta1")]
 )
-def test_what_a_client_does_not_name_it_does_not_get(accept: str) -> None:
+def test_unrequested_formats_are_not_served(accept: str) -> None:
     with pytest.raises(ApiError, match="only the following media types are accepted") as caught:
         answer("/statusz", accept)
     assert caught.value.code == 406
 
 
-def test_settings_are_told_without_secrets() -> None:
+def test_settings_are_shown_without_secrets() -> None:
     client = {"servers": ["https://a"], "token": "t0p", "key": "-----BEGIN PRIVATE KEY-----"}
     accept = OBJECT.format("Flagz", "v1beta1").replace("json", "yaml")
     flags = yaml.safe_load(answer("/flagz", accept, client=client, name="a", port=7).body)["flags"]
@@ -82,7 +82,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     running.close()
 
 
-def test_the_api_server_tells_who_may_monitor_it(api: Any) -> None:
+def test_the_api_server_serves_zpages_to_monitoring_users(api: Any) -> None:
     assert "\nevent_ttl_s: 77\n" in api.raw("GET", "/flagz")[2].decode()
     assert (
         "Paths: /flagz /healthz /livez /metrics /readyz " in api.raw("GET", "/statusz")[2].decode()
@@ -91,7 +91,7 @@ def test_the_api_server_tells_who_may_monitor_it(api: Any) -> None:
     assert api.raw("GET", "/statusz", user=api.authority.issue("tom"))[0] == 403
 
 
-def test_managers_and_schedulers_have_them_beside_their_metrics() -> None:
+def test_managers_and_schedulers_serve_zpages_next_to_metrics() -> None:
     pages = Pages(system_seams(), "kube-scheduler", {"/metrics": lambda: "m 1\n"}, {"name": "s-0"})
 
     def ask(path: str, accept: str = "") -> Response:

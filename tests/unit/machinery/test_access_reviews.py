@@ -34,12 +34,12 @@ def wrong(kind: str = "SubjectAccessReview", metadata: Any = None, **spec: Any) 
             {"operator": "In", "values": ["x"]}]}}), "requirements[0].key: Required value"),
     ],
 )  # fmt: skip
-def test_a_question_that_cannot_be_answered_is_refused(found: list[str], said: str) -> None:
+def test_an_invalid_review_is_rejected(found: list[str], said: str) -> None:
     (error,) = found
     assert said in error
 
 
-def test_a_question_may_select_and_use_operators_that_are_not_known_yet() -> None:
+def test_a_review_may_have_selectors_with_unknown_operators() -> None:
     selector = {"requirements": [{"key": "spec.nodeName", "operator": "Newer", "values": ["a"]}]}
     asked = PODS | {"fieldSelector": selector}
     assert wrong("SelfSubjectAccessReview", resourceAttributes=asked) == []

@@ -21,7 +21,7 @@ def test_a_pool_has_addresses_of_both_families_and_never_mixes_them() -> None:
         pool.choose(IPV6, {"2001:db8::8", "2001:db8::9"})
 
 
-def test_a_pool_gives_the_address_that_a_service_asks_for_or_says_why_not() -> None:
+def test_a_pool_gives_the_requested_address_or_the_reason() -> None:
     pool = Pool("192.0.2.8/30")
     assert pool.choose(IPV4, {"192.0.2.8"}, "192.0.2.10") == "192.0.2.10"
     with pytest.raises(LookupError, match=r"192\.0\.2\.8 is taken"):
@@ -30,7 +30,7 @@ def test_a_pool_gives_the_address_that_a_service_asks_for_or_says_why_not() -> N
         pool.choose(IPV4, (), "192.0.2.1")
 
 
-def test_an_empty_pool_says_what_to_do() -> None:
+def test_an_empty_pool_reports_a_remedy() -> None:
     with pytest.raises(LookupError, match="enlarge --load-balancer-pool"):
         Pool("192.0.2.8").choose(IPV4, {"192.0.2.8"})
 
@@ -39,6 +39,6 @@ def test_an_empty_pool_says_what_to_do() -> None:
     "text",
     ["", "web", "192.0.2.9-192.0.2.8", "192.0.2.1/24", "2001:db8::1/64", "192.0.2.1-2001:db8::1"],
 )
-def test_what_is_no_range_of_addresses_is_refused(text: str) -> None:
+def test_an_invalid_address_range_is_rejected(text: str) -> None:
     with pytest.raises(ValueError):  # noqa: PT011
         Pool(text)

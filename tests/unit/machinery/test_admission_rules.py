@@ -71,7 +71,7 @@ RESOURCES = "webhooks[0].rules[0].resources"
         (bound(parameterNotFoundAction="Deny"), "spec.paramRef", "one of name or selector"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -> None:
+def test_an_invalid_field_is_rejected_with_its_path(obj: Object, field: str, told: str) -> None:
     errors = [error for error in validate_create(obj) if error.field == field]
     assert any(told in error.message for error in errors)
 
@@ -86,5 +86,5 @@ def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -
         bound(name="c", parameterNotFoundAction="Allow"),
     ],
 )
-def test_what_fits_is_taken(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert validate_create(obj) == []

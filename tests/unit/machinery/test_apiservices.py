@@ -6,7 +6,7 @@ from cluster.machinery.apiservices import automanaged, order, service
 from cluster.machinery.apiservices.order import Priority
 
 
-def test_a_group_is_as_high_as_its_highest_version() -> None:
+def test_a_group_has_the_priority_of_its_highest_version() -> None:
     found = [
         ("low", "v1", Priority(100, 1)),
         ("b", "v1", Priority(500, 1)),
@@ -24,7 +24,7 @@ def test_versions_of_one_priority_are_ordered_by_how_stable_and_new_they_are() -
     assert order.versions([*same, ("foo", Priority(1, 6))])[0] == "foo"
 
 
-def test_custom_resources_come_after_all_of_kubernetes() -> None:
+def test_custom_resources_come_after_built_in_groups() -> None:
     assert order.of("example.com", "v1") == Priority(1000, 100)
     assert order.of("", "v1") > order.of("apps", "v1") > order.of("example.com", "v1")
     assert order.of("autoscaling", "v2").version > order.of("autoscaling", "v1").version
@@ -34,7 +34,7 @@ def held(obj: automanaged.Object, **spec: object) -> automanaged.Object:
     return {**obj, "spec": obj["spec"] | spec}
 
 
-def test_what_is_missing_is_made_and_what_is_gone_is_deleted() -> None:
+def test_missing_apiservices_are_created_and_stale_ones_deleted() -> None:
     apps = automanaged.local("apps", "v1", automanaged.ON_START)
     new = automanaged.local("example.com", "v1", automanaged.ALWAYS)
     old = automanaged.local("old.example.com", "v1", automanaged.ALWAYS)
@@ -44,7 +44,7 @@ def test_what_is_missing_is_made_and_what_is_gone_is_deleted() -> None:
     assert found.delete == ("v1.old.example.com",)
 
 
-def test_what_is_built_in_is_left_alone_once_the_server_has_started() -> None:
+def test_built_in_apiservices_are_not_synced_after_startup() -> None:
     apps = automanaged.local("apps", "v1", automanaged.ON_START)
     changed = held(apps, versionPriority=1)
     nothing = automanaged.Changes((), (), ())
@@ -54,7 +54,7 @@ def test_what_is_built_in_is_left_alone_once_the_server_has_started() -> None:
     assert automanaged.changes({}, {"v1.apps": apps}, starting=False) == nothing
 
 
-def test_an_apiservice_of_somebody_else_is_never_touched() -> None:
+def test_a_user_managed_apiservice_is_never_modified() -> None:
     new = automanaged.local("example.com", "v1", automanaged.ALWAYS)
     foreign = held(new, versionPriority=1)
     foreign["metadata"] = {"name": "v1.example.com"}

@@ -134,7 +134,7 @@ def test_apply_is_idempotent(live: dict[str, Any], spec: dict[str, Any]) -> None
 
 
 @given(SPECS, SPECS, SPECS)
-def test_what_is_applied_is_there_and_owned(
+def test_applied_fields_are_present_and_owned(
     live: dict[str, Any], earlier: dict[str, Any], spec: dict[str, Any]
 ) -> None:
     start = put(put(None, live, "other"), earlier, "me")
@@ -156,7 +156,9 @@ def _merged_onto(live: dict[str, Any], spec: dict[str, Any]) -> Any:
 
 
 @given(SPECS, SPECS)
-def test_what_an_only_applier_drops_is_gone(earlier: dict[str, Any], spec: dict[str, Any]) -> None:
+def test_a_field_dropped_by_its_only_applier_is_removed(
+    earlier: dict[str, Any], spec: dict[str, Any]
+) -> None:
     after = put(put(None, earlier, "me"), spec, "me")
     gone = said(earlier) - said(spec)
     assert not {p for p in gone if p in present(after) and not _holds(p, said(spec))}
@@ -167,7 +169,7 @@ def _holds(path: tuple[str, ...], among: set[tuple[str, ...]]) -> bool:
 
 
 @given(SPECS, SPECS, SPECS)
-def test_what_another_applier_owns_stays_when_one_drops_it(
+def test_a_dropped_field_stays_if_another_applier_owns_it(
     mine: dict[str, Any], theirs: dict[str, Any], spec: dict[str, Any]
 ) -> None:
     start = put(put(None, mine, "me"), theirs, "other")
@@ -232,9 +234,7 @@ def _unordered(spec: Any) -> Any:
 
 
 @given(SPECS, SPECS)
-def test_who_apply_disjoint_fields_may_come_in_any_order(
-    one: dict[str, Any], other: dict[str, Any]
-) -> None:
+def test_applies_of_disjoint_fields_commute(one: dict[str, Any], other: dict[str, Any]) -> None:
     two = _without(other, one)
     ahead = put(put(None, one, "one"), two, "two", force=False)
     after = put(put(None, two, "two"), one, "one", force=False)
@@ -244,7 +244,7 @@ def test_who_apply_disjoint_fields_may_come_in_any_order(
 
 
 @given(SPECS, SPECS)
-def test_an_update_takes_what_it_changes_and_no_more(
+def test_an_update_owns_only_the_fields_that_it_changes(
     first: dict[str, Any], second: dict[str, Any]
 ) -> None:
     start = put(None, first, "me")
@@ -396,7 +396,7 @@ def test_items_keep_the_appliers_order_and_others_stay_behind_their_neighbours()
     assert "".join(p["name"] for p in after["spec"]["parts"]) == "xbyna"
 
 
-def test_before_the_first_apply_everything_belongs_to_who_came_before() -> None:
+def test_existing_fields_get_an_owner_at_the_first_apply() -> None:
     live = thing({"one": "a", "two": "b"})
     with pytest.raises(ApplyConflict, match='"before-first-apply" using'):
         put(live, {"one": "c"}, "me", force=False)
@@ -424,7 +424,7 @@ def test_a_client_resets_managed_fields_with_an_empty_entry() -> None:
     assert tracked(live, new, writer("you"), CUSTOM) == []
 
 
-def test_unsound_managed_fields_of_a_client_are_replaced_by_the_live_ones() -> None:
+def test_invalid_managed_fields_are_replaced_by_the_live_ones() -> None:
     live = put(None, {"one": "a"}, "me")
     for wrong in ([{"operation": "Steal"}], ["x"], "x", [{"operation": "Apply", "fieldsV1": 1}]):
         new = copy.deepcopy(live)
@@ -448,7 +448,7 @@ def test_at_most_ten_updaters_are_remembered_by_name() -> None:
     assert {("f:spec", "f:labels", f"f:l{n}") for n in range(14)} <= everything
 
 
-def test_fields_are_in_the_order_in_which_go_clients_write_them_again() -> None:
+def test_fields_are_in_the_order_that_go_clients_serialize() -> None:
     def in_order(entries: list[dict[str, Any]]) -> bool:
         texts = [json.dumps(entry["fieldsV1"]) for entry in entries]
         return texts == [json.dumps(json.loads(text), sort_keys=True) for text in texts]
@@ -460,7 +460,7 @@ def test_fields_are_in_the_order_in_which_go_clients_write_them_again() -> None:
         assert in_order(obj["metadata"]["managedFields"])
 
 
-def test_times_move_only_with_changes() -> None:
+def test_timestamps_change_only_with_the_fields() -> None:
     live = put(None, {"one": "a"}, "me")
     later = applied(live, thing({"one": "a"}), writer("me", "2030-01-01T00:00:00Z"), CUSTOM,
                     force=False)  # fmt: skip
@@ -471,14 +471,14 @@ def test_times_move_only_with_changes() -> None:
     assert other == live
 
 
-def test_entries_of_versions_that_are_gone_are_dropped() -> None:
+def test_entries_of_removed_versions_are_dropped() -> None:
     live = put(None, {"one": "a"}, "me")
     live["metadata"]["managedFields"][0]["apiVersion"] = "test.example.com/v0"
     after = update(live, {"one": "b"}, "you")
     assert [e["manager"] for e in after["metadata"]["managedFields"]] == ["you"]
 
 
-def test_fields_that_a_kind_has_not_are_told_by_the_keys_of_their_lists() -> None:
+def test_unknown_fields_are_reported_with_their_list_keys() -> None:
     container = {"name": "c", "ports": [{"containerPort": 80, "colour": "red"}], "imagine": 1}
     config = {"spec": {"containers": [container], "nodeselector": {}}}
     found = strict.check(config, "k8s.io.api.core.v1.Pod")

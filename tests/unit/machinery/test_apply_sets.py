@@ -27,7 +27,7 @@ def paths_of(tree: sets.Tree) -> set[tuple[str, ...]]:
 
 
 @given(PATHS)
-def test_a_set_survives_its_text(paths: set[tuple[str, ...]]) -> None:
+def test_a_set_round_trips_through_text(paths: set[tuple[str, ...]]) -> None:
     tree = tree_of(paths)
     assert sets.is_valid(tree)
     assert paths_of(json.loads(json.dumps(tree))) == paths

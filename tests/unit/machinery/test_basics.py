@@ -47,7 +47,7 @@ def test_a_percentage_is_rounded_as_asked(value: int | str, up: bool, result: in
     assert intstr.resolve(value, 3, up) == result
 
 
-def test_text_that_is_no_percentage_is_refused() -> None:
+def test_an_invalid_percentage_is_rejected() -> None:
     with pytest.raises(ValueError, match="percentage"):
         intstr.resolve("3", 3, True)
 
@@ -66,7 +66,7 @@ def test_a_quantity_is_printed_in_canonical_form(text: str, canonical: str) -> N
 
 
 @pytest.mark.parametrize("text", ["", "1x", "1.2.3", "Gi", "1 Gi", "1e999999999", "--1", "1GiB"])
-def test_what_is_no_quantity_is_refused(text: str) -> None:
+def test_an_invalid_quantity_is_rejected(text: str) -> None:
     with pytest.raises(quantity.QuantityError):
         quantity.parse(text)
 

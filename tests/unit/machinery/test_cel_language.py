@@ -169,12 +169,12 @@ def expressions(text: str) -> list[str]:
 
 
 @pytest.mark.parametrize("source", expressions(TRUE))
-def test_it_is_true(source: str) -> None:
+def test_expression_is_true(source: str) -> None:
     assert value(source) is True
 
 
 @pytest.mark.parametrize("source", expressions(FALSE))
-def test_it_is_false(source: str) -> None:
+def test_expression_is_false(source: str) -> None:
     assert value(source) is False
 
 
@@ -190,7 +190,7 @@ def test_it_is_false(source: str) -> None:
         ("optional.of('x')", OptionalValue("x", True)),
     ],
 )
-def test_it_has_this_value(source: str, wanted: Any) -> None:
+def test_expression_has_the_expected_value(source: str, wanted: Any) -> None:
     found = value(source)
     assert found == wanted
     assert type(found) is type(wanted)
@@ -232,7 +232,7 @@ def test_it_has_this_value(source: str, wanted: Any) -> None:
         ("timestamp(0).getHours('Mars')", "unknown time zone Mars"),
     ],
 )
-def test_there_is_no_value(source: str, said: str) -> None:
+def test_expression_fails_to_evaluate(source: str, said: str) -> None:
     with pytest.raises(EvaluationError) as caught:
         value(source)
     assert str(caught.value) == said
@@ -283,13 +283,13 @@ def test_there_is_no_value(source: str, said: str) -> None:
         ('"\\q"', 'ERROR: <input>:1:1: unable to unescape string\n | "\\q"\n | ^'),
     ],
 )  # fmt: skip
-def test_the_compiler_says_what_is_wrong_and_where(source: str, said: str) -> None:
+def test_compile_errors_have_a_message_and_position(source: str, said: str) -> None:
     with pytest.raises(CompileError) as caught:
         ENV.compile(source)
     assert str(caught.value) == said
 
 
-def test_every_mistake_of_an_expression_is_told_at_once() -> None:
+def test_all_errors_of_an_expression_are_reported_at_once() -> None:
     with pytest.raises(CompileError) as caught:
         ENV.compile("y + z > self.nope")
     assert len(caught.value.issues) == 3
@@ -309,7 +309,7 @@ def test_every_mistake_of_an_expression_is_told_at_once() -> None:
         ("d.anything", "dyn"),
     ],
 )
-def test_types_are_known_before_anything_runs(source: str, shown: str) -> None:
+def test_types_are_checked_before_evaluation(source: str, shown: str) -> None:
     assert str(ENV.compile(source).result_type) == shown
 
 
@@ -348,7 +348,7 @@ SHARED = "[[1]]" + ".map(a, [a, a])" * 60
         ),
     ],
 )
-def test_values_that_share_their_parts_are_not_walked_for_ever(source: str, said: str) -> None:
+def test_values_with_shared_parts_are_traversed_in_bounded_time(source: str, said: str) -> None:
     with pytest.raises(EvaluationError) as caught:
         ENV.compile(source).evaluate({}, Meter(1_000_000))
     assert str(caught.value) == said
@@ -371,7 +371,7 @@ def test_the_cost_limit_stops_a_hostile_expression(name: str) -> None:
     assert len(asked) <= 2
 
 
-def test_a_lazy_variable_is_computed_once_and_paid_for_where_it_is_used() -> None:
+def test_a_lazy_variable_is_computed_once_and_charged_where_used() -> None:
     inner = ENV.compile("self.tags.map(t, t + '!')")
     outer = Environment({"v": types.list_of(types.STRING)})
     used, unused = Meter(1000), Meter(1000)

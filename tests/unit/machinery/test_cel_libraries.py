@@ -94,24 +94,24 @@ WRONG = {
 
 
 @pytest.mark.parametrize("source", TRUE.strip().split("\n"))
-def test_it_is_true(source: str) -> None:
+def test_expression_is_true(source: str) -> None:
     assert ENV.compile(source).evaluate({}) is True
 
 
 @pytest.mark.parametrize(("source", "said"), WRONG.items())
-def test_there_is_no_value(source: str, said: str) -> None:
+def test_expression_fails_to_evaluate(source: str, said: str) -> None:
     with pytest.raises(EvaluationError) as caught:
         ENV.compile(source).evaluate({})
     assert str(caught.value) == said
 
 
 @pytest.mark.parametrize("source", ["['a'].sum()", "[dyn(1)].map(x, x).nope()", "1.isSorted()"])
-def test_types_keep_functions_from_what_they_cannot_take(source: str) -> None:
+def test_type_checking_rejects_invalid_arguments(source: str) -> None:
     with pytest.raises(CompileError):
         ENV.compile(source)
 
 
-def test_the_authorizer_is_asked_what_the_expression_says_and_each_check_is_dear() -> None:
+def test_authorizer_checks_follow_the_expression_and_are_costly() -> None:
     asked: list[Query] = []
 
     def decide(query: Query) -> Decision:

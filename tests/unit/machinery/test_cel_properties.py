@@ -110,7 +110,7 @@ SOUP = st.lists(
 @pytest.mark.more
 @given(SOUP)
 @settings(max_examples=2000, deadline=None)
-def test_any_heap_of_tokens_is_an_expression_or_a_cel_error(source: str) -> None:
+def test_any_token_sequence_is_an_expression_or_a_cel_error(source: str) -> None:
     run(source)
 
 
@@ -167,7 +167,7 @@ TREES = st.recursive(LEAVES, nodes, max_leaves=12)
 @pytest.mark.more
 @given(TREES)
 @settings(max_examples=300, deadline=None)
-def test_a_tree_that_is_written_down_is_read_again(tree: Node) -> None:
+def test_a_syntax_tree_round_trips_through_text(tree: Node) -> None:
     assert shape(parser.parse(written(tree))) == shape(tree)
 
 

@@ -48,7 +48,7 @@ BOUND: Object = {"phase": "Bound", "volumeName": "v"}
     ],
     ids=["is bound", "gets a class", "grows", "asks for less than it hoped for", "is modified"],
 )
-def test_a_claim_may_change_when_it(old: Object, new: Object) -> None:
+def test_allowed_claim_updates_are_accepted(old: Object, new: Object) -> None:
     assert changed(old, new) == []
 
 
@@ -61,7 +61,7 @@ def test_a_claim_may_change_when_it(old: Object, new: Object) -> None:
         (claim(), claim(volumeMode="Block"), ["spec", "volumeMode"]),
     ],
 )
-def test_a_claim_may_not_change_otherwise(old: Object, new: Object, fields: list[str]) -> None:
+def test_other_claim_updates_are_rejected(old: Object, new: Object, fields: list[str]) -> None:
     assert changed(old, new) == fields
 
 
@@ -84,7 +84,7 @@ def test_attributes_that_are_in_effect_cannot_be_unset() -> None:
     assert changed(old, claim(**BOUND)) == ["spec.volumeAttributesClassName"]
 
 
-def test_the_status_knows_storage_and_how_far_its_growth_is() -> None:
+def test_allocated_resources_and_resize_status_are_validated() -> None:
     new = claim()
     new["status"] |= {
         "allocatedResources": {"cpu": "1", "storage": "-1"},
@@ -111,7 +111,7 @@ FOREIGN = {"apiGroup": "example.org", "kind": "Backup", "name": "a"}
     ],
     ids=["old field", "new field", "what the old field never knew", "another namespace"],
 )
-def test_either_field_names_the_first_data(given: Object, kept: Object) -> None:
+def test_data_source_and_data_source_ref_are_synchronized(given: Object, kept: Object) -> None:
     obj = claim(**copy.deepcopy(given))
     STRATEGY.prepare_create(obj)
     assert {k: v for k, v in obj["spec"].items() if k.startswith("data")} == kept
@@ -121,7 +121,7 @@ def test_either_field_names_the_first_data(given: Object, kept: Object) -> None:
         assert again["spec"] == obj["spec"]
 
 
-def test_a_volume_says_since_when_it_is_in_its_phase() -> None:
+def test_a_volume_records_its_phase_transition_time() -> None:
     strategy = persistent_volume.PersistentVolumeStrategy()
     volume: Object = {"metadata": {"creationTimestamp": "2027-01-15T08:00:00Z"}, "spec": {}}
     strategy.prepare_create(volume)
@@ -134,7 +134,7 @@ def test_a_volume_says_since_when_it_is_in_its_phase() -> None:
     assert same["status"] == bound["status"]
 
 
-def test_where_the_data_of_a_volume_is_never_changes() -> None:
+def test_the_source_of_a_volume_is_immutable() -> None:
     def spec(zone: str = "failure-domain.beta.kubernetes.io/zone", **csi: Any) -> Object:
         term = {"matchExpressions": [{"key": zone, "operator": "In", "values": ["a"]}]}
         nodes = {"required": {"nodeSelectorTerms": [term]}}

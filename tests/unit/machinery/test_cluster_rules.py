@@ -91,7 +91,7 @@ HAND = "spec.limited.limitResponse.queuing.handSize"
         (signing("kubernetes.io/legacy-unknown"), "spec.signerName", "is not allowed via this"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -> None:
+def test_an_invalid_field_is_rejected_with_its_path(obj: Object, field: str, told: str) -> None:
     errors = [error for error in validate_create(obj) if error.field == field]
     assert any(told in error.message for error in errors)
 
@@ -107,25 +107,25 @@ def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -
         signing("example.com/a"),
     ],
 )
-def test_what_fits_is_taken(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert validate_create(obj) == []
 
 
-def test_the_flows_that_the_server_relies_on_stay() -> None:
+def test_mandatory_flow_control_objects_are_immutable() -> None:
     changed = schema(name="catch-all", verbs=["*"])
     (error,) = validate_update(changed, schema(name="catch-all"))
     assert "spec of 'catch-all' must equal the fixed value" in error.message
     assert validate_update(schema(verbs=["*"]), schema()) == []
 
 
-def test_what_was_signed_is_a_certificate() -> None:
+def test_the_signed_status_must_be_a_certificate() -> None:
     old = signing("example.com/a")
     new = old | {"status": {"certificate": REQUEST}}
     (error,) = validate_update(new, old, subresource="status")
     assert "only CERTIFICATE PEM blocks are allowed" in error.message
 
 
-def test_the_generation_of_a_priority_class_stays_the_first() -> None:
+def test_the_generation_of_a_priority_class_stays_1() -> None:
     strategy = priority_class.KINDS["scheduling.k8s.io/v1/priorityclasses"].strategy
     assert strategy is not None
     old = made("scheduling.k8s.io/v1", "PriorityClass", value=1)

@@ -15,7 +15,7 @@ FOUND = {"kind": "Policy", "names": ["é", "東"]}
 @pytest.mark.parametrize(
     "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]
 )
-def test_a_file_is_read_whatever_form_of_unicode_it_is_saved_in(encoding: str) -> None:
+def test_a_file_is_read_in_any_unicode_encoding(encoding: str) -> None:
     assert config_files.parse(TEXT.encode(encoding), "f") == FOUND
 
 
@@ -36,7 +36,7 @@ def test_a_file_is_read_whatever_form_of_unicode_it_is_saved_in(encoding: str) -
         (b"a: &self [*self]", "f: the YAML is nested too deeply, or in itself"),
     ],
 )
-def test_what_cannot_be_read_is_told_with_its_place_and_cause(data: bytes, told: str) -> None:
+def test_an_unreadable_file_is_reported_with_location_and_cause(data: bytes, told: str) -> None:
     with pytest.raises(ValueError, match="^" + re.escape(told)):
         config_files.parse(data, "f")
 
@@ -50,7 +50,7 @@ def test_a_file_of_another_kind_is_refused_by_name() -> None:
         config_files.of_kind(b"kind: Policy\napiVersion: v1\n", "f", "AuditSink", ["v1"])
 
 
-def test_a_file_that_loses_nothing_is_accepted() -> None:
+def test_empty_documents_and_equal_duplicate_keys_are_accepted() -> None:
     assert config_files.parse(b"---\na: 1\na: 1\n---\n# end\n", "f") == {"a": 1}
 
 

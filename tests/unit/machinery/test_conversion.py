@@ -129,6 +129,6 @@ def test_an_event_survives_its_other_version(obj: Object) -> None:
     assert conversion.convert(new, "v1") == obj
 
 
-def test_there_is_no_way_to_versions_that_are_not_served() -> None:
+def test_conversion_to_an_unserved_version_fails() -> None:
     with pytest.raises(KeyError):
         conversion.convert({"apiVersion": "v1", "kind": "Pod"}, "v2")

@@ -66,7 +66,7 @@ def endpoints(address: Object, port: Object | None = None) -> Object:
         (made("Namespace", spec={"finalizers": ["a"]}), "spec.finalizers", "name is neither"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -> None:
+def test_an_invalid_field_is_rejected_with_its_path(obj: Object, field: str, told: str) -> None:
     (error,) = validate_create(obj)
     assert error.field == field
     assert told in error.message
@@ -84,7 +84,7 @@ def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -
         endpoints({"ip": "127.0.0.1"}),
     ],
 )
-def test_what_fits_is_taken(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert validate_create(obj) == []
 
 
@@ -95,7 +95,7 @@ def test_a_limit_range_without_a_name_gets_one() -> None:
     assert obj["metadata"]["name"] == "u"
 
 
-def test_a_new_namespace_keeps_its_finalizers_beside_that_of_kubernetes() -> None:
+def test_a_new_namespace_keeps_its_finalizers_and_gets_the_kubernetes_one() -> None:
     obj = made("Namespace", spec={"finalizers": ["a/b"]})
     NamespaceStrategy().prepare_create(obj)
     assert obj["spec"]["finalizers"] == ["a/b", "kubernetes"]
@@ -132,11 +132,11 @@ def event(**more: Any) -> Object:
         (event(reportingController="a b"), "reportingController"),
     ],
 )
-def test_events_of_the_new_group_are_held_to_more(obj: Object, field: str) -> None:
+def test_events_of_the_new_group_are_validated_more_strictly(obj: Object, field: str) -> None:
     assert [error.field for error in validate_create(obj)] == [field]
 
 
-def test_an_event_may_go_on_but_not_tell_something_else() -> None:
+def test_an_event_update_may_change_only_its_series() -> None:
     series = {"count": 2, "lastObservedTime": "2026-01-01T00:00:01.000000Z"}
     assert validate_update(event(series=series), event()) == []
     (error,) = validate_update(event(note="else"), event())

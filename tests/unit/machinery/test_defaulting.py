@@ -43,7 +43,7 @@ def test_the_pull_policy_follows_the_tag(image: str, policy: str) -> None:
     assert container["imagePullPolicy"] == policy
 
 
-def test_what_is_set_stays_even_if_it_is_zero_or_false() -> None:
+def test_explicit_zero_and_false_values_are_kept() -> None:
     spec = pod({"containers": [], "terminationGracePeriodSeconds": 0, "enableServiceLinks": False,
                 "restartPolicy": "Never"})  # fmt: skip
     assert spec["terminationGracePeriodSeconds"] == 0
@@ -65,7 +65,7 @@ def test_a_negative_grace_period_is_one_second() -> None:
     [({"serviceAccount": "old"}, "old"), ({"serviceAccountName": "new"}, "new"),
      ({"serviceAccount": "old", "serviceAccountName": "new"}, "new")],
 )  # fmt: skip
-def test_a_service_account_has_two_names_and_one_value(given: dict[str, str], name: str) -> None:
+def test_both_service_account_fields_are_synchronized(given: dict[str, str], name: str) -> None:
     spec = pod({"containers": [], **given})
     assert (spec["serviceAccountName"], spec["serviceAccount"]) == (name, name)
 
@@ -80,7 +80,7 @@ def test_a_service_account_has_two_names_and_one_value(given: dict[str, str], na
         ({}, {}),
     ],
 )  # fmt: skip
-def test_amounts_of_a_pod_as_a_whole_follow_from_its_containers(
+def test_pod_level_resources_default_from_the_containers(
     whole: dict[str, Any], expected: dict[str, Any]
 ) -> None:
     own = {"limits": {"hugepages-2Mi": "2Mi"}, "requests": {"cpu": "250m"}}
@@ -88,7 +88,7 @@ def test_amounts_of_a_pod_as_a_whole_follow_from_its_containers(
     assert pod({"containers": containers, "resources": whole})["resources"] == expected
 
 
-def test_claims_of_a_stateful_set_say_what_they_are() -> None:
+def test_claim_templates_of_a_stateful_set_get_their_type() -> None:
     claims = [{"metadata": {"name": "a"}}, {"metadata": {"name": "b"}, "kind": "X"}]
     spec = {"template": {}, "volumeClaimTemplates": claims}
     found = defaulted({"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": spec})
@@ -96,7 +96,7 @@ def test_claims_of_a_stateful_set_say_what_they_are() -> None:
         assert (claim["apiVersion"], claim["kind"]) == ("v1", "PersistentVolumeClaim")
 
 
-def test_probes_ports_and_references_inside_containers_get_theirs() -> None:
+def test_probes_ports_and_references_in_containers_get_defaults() -> None:
     container = pod({"containers": [{
         "name": "c", "image": "a", "ports": [{"containerPort": 80}],
         "env": [{"name": "E", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
@@ -116,7 +116,7 @@ def test_probes_ports_and_references_inside_containers_get_theirs() -> None:
     assert container["resources"]["requests"] == {"cpu": "500m", "memory": "1Gi"}
 
 
-def test_volumes_get_their_modes_and_a_bare_one_is_an_empty_folder() -> None:
+def test_volumes_get_default_modes_and_a_bare_one_is_an_empty_dir() -> None:
     volumes = pod({"containers": [], "volumes": [
         {"name": "a"}, {"name": "b", "configMap": {"name": "m"}}, {"name": "c", "emptyDir": {}},
         {"name": "d", "secret": {"secretName": "s", "defaultMode": 256}},
@@ -167,7 +167,7 @@ def test_a_service_gets_type_affinity_policies_and_target_ports() -> None:
     }  # fmt: skip
 
 
-def test_a_balanced_service_with_affinity_gets_more() -> None:
+def test_a_load_balancer_with_affinity_gets_more_defaults() -> None:
     spec = defaulted({"apiVersion": "v1", "kind": "Service", "spec": {
         "type": "LoadBalancer", "sessionAffinity": "ClientIP"}})["spec"]  # fmt: skip
     assert spec["sessionAffinityConfig"] == {"clientIP": {"timeoutSeconds": 10800}}
@@ -206,7 +206,7 @@ def test_a_namespace_is_labelled_with_its_name() -> None:
     assert obj["metadata"]["labels"] == {"kubernetes.io/metadata.name": "n"}
 
 
-def test_what_a_secret_gives_as_text_is_stored_as_data() -> None:
+def test_string_data_of_a_secret_is_stored_as_data() -> None:
     obj = defaulted(
         {"apiVersion": "v1", "kind": "Secret", "data": {"a": "eA=="}, "stringData": {"b": "y"}}
     )

@@ -71,7 +71,7 @@ WRONG: list[tuple[list[str], str]] = [
 
 
 @pytest.mark.parametrize(("found", "cause"), WRONG)
-def test_a_claim_that_no_driver_could_serve_is_refused(found: list[str], cause: str) -> None:
+def test_an_invalid_claim_is_rejected(found: list[str], cause: str) -> None:
     assert len(found) == 1
     assert cause in found[0]
 
@@ -94,7 +94,7 @@ def test_a_template_has_labels_and_no_name() -> None:
         ),
     ],
 )
-def test_a_class_says_which_devices_it_has(spec: Object, field: str) -> None:
+def test_device_class_selectors_are_validated(spec: Object, field: str) -> None:
     assert [cause.field for cause in validate_create(made("DeviceClass", spec=spec))] == [field]
 
 
@@ -120,7 +120,7 @@ def changed(new: Object, old: Object) -> list[str]:
     return [cause.field for cause in validate_update(copy.deepcopy(new), old)]
 
 
-def test_a_claim_gets_devices_users_and_what_its_drivers_say() -> None:
+def test_a_claim_status_takes_devices_consumers_and_driver_data() -> None:
     network = {"ips": ["10.9.8.7/24", "2001:db8::1/64"]}
     given = allocated(reservedFor=[USER], devices=[{**TOLD, "networkData": network}])
     assert changed(claim(given), claim()) == []
@@ -138,11 +138,11 @@ def test_a_claim_gets_devices_users_and_what_its_drivers_say() -> None:
          "status.devices[0].networkData.ips[0]"),
     ],
 )  # fmt: skip
-def test_the_status_of_a_claim_fits_what_it_asked_for(status: Object, field: str) -> None:
+def test_the_status_of_a_claim_must_match_its_requests(status: Object, field: str) -> None:
     assert changed(claim(status), claim()) == [field]
 
 
-def test_devices_are_not_exchanged_and_a_dying_claim_gets_no_new_users() -> None:
+def test_an_allocation_is_immutable_and_a_deleted_claim_gets_no_consumers() -> None:
     other = allocated({**RESULT, "device": "g1"})
     assert changed(claim(other), claim(allocated())) == ["status.allocation"]
     dying = {"deletionTimestamp": "2027-01-15T08:00:00Z"}
@@ -207,12 +207,12 @@ SLICES: list[tuple[list[str], str]] = [
 
 
 @pytest.mark.parametrize(("found", "cause"), SLICES)
-def test_what_a_driver_may_not_say_of_its_devices_is_named(found: list[str], cause: str) -> None:
+def test_invalid_device_fields_are_named(found: list[str], cause: str) -> None:
     assert len(found) == 1
     assert cause in found[0]
 
 
-def test_an_amount_that_a_driver_does_not_say_is_none_and_its_name_is_lowercase() -> None:
+def test_an_omitted_capacity_is_zero_and_the_driver_name_is_lowercase() -> None:
     devices = [{"name": "a", "capacity": {"memory": {}}}]
     found = made("ResourceSlice", spec={"driver": "D", "devices": devices})
     assert found["spec"]["devices"][0]["capacity"] == {"memory": {"value": "0"}}
@@ -220,7 +220,7 @@ def test_an_amount_that_a_driver_does_not_say_is_none_and_its_name_is_lowercase(
     assert "driver names should be lowercase" in warning
 
 
-def test_a_slice_stays_with_its_driver_and_node() -> None:
+def test_the_driver_and_node_of_a_slice_are_immutable() -> None:
     old = made("ResourceSlice", spec={"driver": "d", "pool": POOL, "nodeName": "n"})
     new = made("ResourceSlice", spec={"driver": "e", "pool": POOL, "nodeName": "m"})
     assert changed(new, old) == ["spec.driver", "spec.nodeName"]

@@ -37,7 +37,7 @@ from cluster.machinery.validation.field import ErrorList
         (formats.env_name, "", "environment variable name must be non-empty"),
     ],
 )
-def test_a_value_is_taken_or_told_what_is_wrong(
+def test_a_value_is_accepted_or_gets_an_error_message(
     check: Callable[[str], list[str]], value: str, told: str
 ) -> None:
     found = check(value)
@@ -58,7 +58,7 @@ _EVENT = {"apiVersion": "v1", "kind": "Event", "name": "e", "uid": "u"}
          'metadata.ownerReferences.kind: Invalid value: "": must not be empty'),
     ],
 )  # fmt: skip
-def test_metadata_of_any_kind_keep_to_the_same_rules(more: dict[str, Any], told: str) -> None:
+def test_metadata_rules_are_the_same_for_every_kind(more: dict[str, Any], told: str) -> None:
     errors = ErrorList()
     obj = {"apiVersion": "v1", "kind": "ConfigMap"}
     metadata.validate(obj | {"metadata": {"name": "a", "namespace": "n", **more}}, errors)

@@ -56,9 +56,7 @@ SUCCESS = "spec.successPolicy.rules[0]"
          "spec.maxFailedIndexes", "must be specified when completions is above 100000"),
     ],
 )  # fmt: skip
-def test_a_job_is_refused_for_what_does_not_fit_together(
-    obj: Object, field: str, told: str
-) -> None:
+def test_a_job_with_inconsistent_fields_is_rejected(obj: Object, field: str, told: str) -> None:
     (error,) = validate_create(obj)
     assert error.field == field
     assert told in error.message
@@ -71,7 +69,7 @@ def test_a_job_selects_its_own_pods_and_shows_their_labels() -> None:
     assert made["metadata"]["labels"].items() >= {"a": "b", "job-name": "j"}.items()
 
 
-def test_a_job_that_claims_to_be_another_is_refused() -> None:
+def test_a_job_with_the_labels_of_another_job_is_rejected() -> None:
     fields = {error.field for error in validate_create(job({"job-name": "other"}))}
     assert fields == {"spec.template.metadata.labels[job-name]"}
 
@@ -92,7 +90,7 @@ def changed(obj: Object, **pod: Any) -> list[str]:
     return [error.field for error in validate_update(new, obj)]
 
 
-def test_the_pods_of_a_job_that_waits_may_get_other_places_and_resources() -> None:
+def test_a_suspended_job_may_change_placement_and_resources() -> None:
     waiting, place = job(suspend=True), {"nodeSelector": {"a": "b"}}
     container = waiting["spec"]["template"]["spec"]["containers"][0]
     larger = [container | {"resources": {"requests": {"cpu": "1"}}}]
@@ -139,7 +137,7 @@ DONE = status("SuccessCriteriaMet", "Complete", startTime=STARTED, completionTim
         (status("FailureTarget"), {}, ["cannot disable the terminal FailureTarget=True condition"]),
     ],
 )  # fmt: skip
-def test_the_status_of_a_job_goes_on_in_steps(
+def test_job_status_transitions_are_validated(
     before: Object, after: Object, told: list[str]
 ) -> None:
     old = job() | {"status": before}
@@ -153,7 +151,7 @@ def test_the_status_of_a_job_goes_on_in_steps(
     [("", 0), ("1,3-5", 4), ("3-1", "non-increasing"), ("1-2-3", "at most two parts"),
      ("x", "cannot convert"), ("1" * 30, "cannot convert"), ("10", "too large")],
 )  # fmt: skip
-def test_indexes_are_counted_or_told_what_is_wrong(text: str, expected: int | str) -> None:
+def test_indexes_are_counted_or_reported_invalid(text: str, expected: int | str) -> None:
     if isinstance(expected, int):
         assert job_index_text.count(text, 10) == expected
     else:

@@ -33,7 +33,7 @@ def encoded(value: object) -> str:
 
 
 @pytest.mark.parametrize("key", [EC, RSA])
-def test_what_is_signed_is_verified_with_the_published_key(key: jwt.SigningKey) -> None:
+def test_a_signed_token_verifies_with_the_published_key(key: jwt.SigningKey) -> None:
     published = jwt.from_jwk(jwt.to_jwk(key.public))
     assert published is not None
     assert jwt.verify(key.sign(CLAIMS), [EC.public, RSA.public]) == CLAIMS
@@ -42,7 +42,7 @@ def test_what_is_signed_is_verified_with_the_published_key(key: jwt.SigningKey) 
 
 @pytest.mark.parametrize("key", [EC, RSA])
 @given(data=st.data())
-def test_a_changed_token_is_not_believed(key: jwt.SigningKey, data: st.DataObject) -> None:
+def test_a_modified_token_is_rejected(key: jwt.SigningKey, data: st.DataObject) -> None:
     token = key.sign(CLAIMS)
     at = data.draw(st.integers(0, len(token) - 2))  # the last letter may hold unused bits
     letter = data.draw(st.sampled_from("AZaz09-_."))
@@ -96,7 +96,7 @@ def test_a_key_of_another_id_is_not_tried() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "a.b", "a.b.c", "....", "e30.e30.", "e30.W10.AA", "x" * 99])
-def test_what_is_no_token_is_told(text: str) -> None:
+def test_a_malformed_token_is_reported(text: str) -> None:
     with pytest.raises(BadRequest):
         jwt.verify(text, [EC.public])
 

@@ -68,7 +68,7 @@ BLOCK = "spec.ingress[0].from[0].ipBlock"
         (made("ServiceCIDR", cidrs=["10.0.0.1/8"]), "spec.cidrs[0]", "bits set beyond the prefix"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -> None:
+def test_an_invalid_field_is_rejected_with_its_path(obj: Object, field: str, told: str) -> None:
     (error,) = validate_create(obj)
     assert error.field == field
     assert told in error.message
@@ -83,11 +83,11 @@ def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -
         made("ServiceCIDR", cidrs=["10.0.0.0/8", "fd00::/64"]),
     ],
 )
-def test_what_fits_is_taken(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert validate_create(obj) == []
 
 
-def test_a_service_network_may_get_one_of_the_other_family() -> None:
+def test_a_service_cidr_may_gain_the_other_family() -> None:
     old = made("ServiceCIDR", cidrs=["10.0.0.0/8"])
     assert validate_update(made("ServiceCIDR", cidrs=["10.0.0.0/8", "fd00::/64"]), old) == []
     (error,) = validate_update(made("ServiceCIDR", cidrs=["10.0.0.0/16"]), old)

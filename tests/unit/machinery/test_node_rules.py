@@ -59,12 +59,12 @@ WRONG: list[tuple[Object, str]] = [
 
 
 @pytest.mark.parametrize(("fields", "cause"), WRONG)
-def test_what_a_node_says_wrongly_is_named(fields: Object, cause: str) -> None:
+def test_invalid_node_fields_are_named(fields: Object, cause: str) -> None:
     (found,) = causes(made("Node", **fields))
     assert cause in found
 
 
-def test_a_node_has_each_address_once_and_keeps_its_networks() -> None:
+def test_node_addresses_are_unique_and_pod_cidrs_immutable() -> None:
     old = made("Node", spec={"podCIDRs": ["10.0.0.0/24"]})
     address = {"type": "InternalIP", "address": "10.0.0.1"}
     new = made("Node", spec={"podCIDRs": ["10.1.0.0/24"]}, status={"addresses": [address] * 2})
@@ -72,19 +72,19 @@ def test_a_node_has_each_address_once_and_keeps_its_networks() -> None:
     assert found == ["status.addresses[1]", "spec.podCIDRs"]
 
 
-def test_a_kubelet_may_say_that_it_has_no_swap() -> None:
+def test_a_kubelet_may_report_zero_swap() -> None:
     new = made("Node", status={"nodeInfo": {"swap": {"capacity": 0}}})
     assert validate_update(new, made("Node")) == []
 
 
-def test_the_configuration_that_kubelets_no_longer_read_is_dropped() -> None:
+def test_the_obsolete_config_source_is_dropped() -> None:
     node = made("Node", spec={"configSource": {}}, status={"config": {}})
     NodeStrategy().prepare_create(node)
     assert (node["spec"], node["status"]) == ({}, {})
 
 
 @pytest.mark.parametrize("given", [{"podCIDR": "10.0.0.0/24"}, {"podCIDRs": ["10.0.0.0/24"]}])
-def test_the_first_network_of_a_node_is_in_both_fields(given: Object) -> None:
+def test_the_first_pod_cidr_is_in_both_fields(given: Object) -> None:
     both = {"podCIDR": "10.0.0.0/24", "podCIDRs": ["10.0.0.0/24"]}
     assert made("Node", spec=given)["spec"] == both
 
@@ -105,7 +105,7 @@ def docker(text: str) -> Object:
         ("[]", "json: cannot unmarshal array into Go value of type map[string]interface {}"),
     ],
 )
-def test_a_secret_for_a_registry_says_what_is_wrong_with_its_json(text: str, why: str) -> None:
+def test_a_registry_secret_reports_invalid_json(text: str, why: str) -> None:
     assert causes(docker('{"auths": {}}')) == []
     (found,) = causes(docker(text))
     assert found.endswith(f'"<secret contents redacted>": {why}')
@@ -124,10 +124,10 @@ def test_a_private_key_is_not_empty() -> None:
 
 
 @pytest.mark.parametrize(("text", "at"), [("é", 0), ("YQ=é", 2), ("YWJjZ", 4)])
-def test_what_is_no_base64_is_told_with_its_place(text: str, at: int) -> None:
+def test_invalid_base64_is_reported_with_its_location(text: str, at: int) -> None:
     found = strict.check_types({"data": {"k": text}}, "k8s.io.api.core.v1.Secret")
     assert found == [f"illegal base64 data at input byte {at}"]
 
 
-def test_a_null_in_a_map_is_no_bytes() -> None:
+def test_a_null_in_a_map_is_empty_bytes() -> None:
     assert strict.check_types({"data": {"k": None}}, "k8s.io.api.core.v1.Secret") == []

@@ -27,14 +27,14 @@ def test_a_condition_without_a_type_has_an_empty_one() -> None:
     ]
 
 
-def test_numbers_that_must_be_there_are_zero_and_pointers_stay_away() -> None:
+def test_required_numbers_default_to_zero_and_pointers_stay_unset() -> None:
     status = {"conditions": [{"type": "Ready", "status": "True"}]}
     workload = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "status": status}
     assert settled(workload)["status"] == {**status, "replicas": 0}
     assert "replicas" not in settled({"apiVersion": "v1", "kind": "Pod", "spec": {}})["spec"]
 
 
-def test_a_template_that_is_stored_without_the_text_of_a_header_stays_the_same() -> None:
+def test_an_omitted_header_value_stays_omitted() -> None:
     probe = {"httpGet": {"port": 80, "httpHeaders": [{"name": "X-Asked"}]}}
     container = {"name": "c", "image": "i", "livenessProbe": probe}
     pod = settled({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [container]}})

@@ -39,7 +39,7 @@ def test_every_reference_of_version_2_resolves(v2: Document) -> None:
     assert references(v2) <= {f"#/definitions/{name}" for name in v2["definitions"]}
 
 
-def test_every_parameter_of_a_request_says_what_it_is_for(v2: Document) -> None:
+def test_every_request_parameter_has_a_description(v2: Document) -> None:
     operations = [part for item in v2["paths"].values() for part in item.values()]
     given = [p for part in operations if isinstance(part, dict) for p in part["parameters"]]
     asked = [parameter for parameter in given if parameter["in"] == "query"]
@@ -82,7 +82,7 @@ def entries(data: bytes, number: int) -> list[bytes]:
     return [v for n, _, v in wire.fields(data) if n == number and isinstance(v, bytes)]
 
 
-def test_fields_say_which_values_they_can_have(v2: Document) -> None:
+def test_fields_list_their_enum_values(v2: Document) -> None:
     fields = v2["definitions"]["io.k8s.api.core.v1.PersistentVolumeClaimSpec"]["properties"]
     assert fields["volumeMode"]["enum"] == ["Block", "Filesystem"]
     assert "ReadWriteOncePod" in fields["accessModes"]["items"]["enum"]

@@ -49,7 +49,7 @@ def test_a_root_that_keeps_unknown_fields_is_open_to_old_clients() -> None:
     assert list(third["properties"]) == ["spec", "apiVersion", "kind", "metadata"]
 
 
-def test_what_version_2_cannot_say_it_leaves_open() -> None:
+def test_constraints_that_version_2_cannot_express_are_omitted() -> None:
     struct = {"type": "object", "properties": {"y": TEXT}}
     assert below({**struct, **OPEN, "description": "Any"}) == (
         {"description": "Any", **OPEN}, {**struct, **OPEN, "description": "Any"},
@@ -61,7 +61,7 @@ def test_what_version_2_cannot_say_it_leaves_open() -> None:
     assert below(either) == (either, {**either, "anyOf": [{"type": "integer"}, TEXT]})
 
 
-def test_an_embedded_object_has_the_fields_of_one() -> None:
+def test_an_embedded_object_has_the_standard_object_fields() -> None:
     embedded = {"type": "object", "x-kubernetes-embedded-resource": True, "properties": {"a": TEXT}}
     for document in below(embedded):
         assert list(document["properties"]) == ["a", "apiVersion", "kind", "metadata"]
@@ -78,7 +78,7 @@ def empties(value: Any, *path: str) -> Iterator[tuple[str, ...]]:
         yield from empties(item, *path)
 
 
-def test_clients_in_go_can_write_a_document_as_they_have_read_it() -> None:
+def test_a_document_round_trips_through_go_clients() -> None:
     """Go clients omit empty values."""
     custom = [openapi.CustomSchema(FOO, {"type": "object", "required": [], "properties": {}})]
     document = openapi.v3_document([FOO], "v1", custom)

@@ -15,7 +15,7 @@ def document(path: str, **definitions: object) -> dict[str, object]:
             "definitions": dict(definitions)}  # fmt: skip
 
 
-def test_only_what_lies_under_the_roots_is_taken_with_what_it_needs() -> None:
+def test_only_paths_under_the_roots_are_merged_with_their_references() -> None:
     given = document("/apis/g/v1/a", A={"properties": {"b": {"$ref": REF + "B"}}}, B={}, C={})
     given["paths"] |= {"/apis/g/v10/a": {}, "/healthz": {}}  # type: ignore[operator]
     found = openapi.trimmed(given, ["/apis/g/v1"])
@@ -23,7 +23,7 @@ def test_only_what_lies_under_the_roots_is_taken_with_what_it_needs() -> None:
     assert sorted(found["definitions"]) == ["A", "B"]
 
 
-def test_definitions_of_one_name_that_differ_are_told_apart() -> None:
+def test_conflicting_definitions_are_renamed() -> None:
     own = document("/apis/a/v1", Same={"type": "object"}, Other={"type": "string"})
     more = document("/apis/b/v1", Other={"type": "integer"}, Same={"type": "object"})
     found = openapi.merged(own, [more])
@@ -34,13 +34,13 @@ def test_definitions_of_one_name_that_differ_are_told_apart() -> None:
     assert sorted(found["definitions"]) == ["Other", "Other_v2", "Same"]
 
 
-def test_types_of_kubernetes_itself_stay_ours() -> None:
+def test_built_in_types_are_not_overridden() -> None:
     name = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
     found = openapi.merged(document("/a", **{name: {"x": 1}}), [document("/b", **{name: {}})])
     assert found["definitions"] == {name: {"x": 1}}
 
 
-def test_version_2_can_be_told_as_version_3() -> None:
+def test_version_2_converts_to_version_3() -> None:
     given = document("/apis/g/v1/a", A={"properties": {"b": {"$ref": REF + "A"}}})
     operation = given["paths"]["/apis/g/v1/a"]["get"]  # type: ignore[index]
     operation["parameters"] = [

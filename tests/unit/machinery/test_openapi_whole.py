@@ -76,11 +76,11 @@ def test_both_versions_have_the_same_schemas_and_paths(
         assert operations == {n: o["operationId"] for n, o in other.items() if n != "parameters"}
 
 
-def test_every_reference_leads_somewhere(v2: dict[str, Any]) -> None:
+def test_every_reference_resolves(v2: dict[str, Any]) -> None:
     assert set(references(v2)) <= v2["definitions"].keys()
 
 
-def test_every_operation_says_what_it_does_to_what(v3: dict[str, Any]) -> None:
+def test_every_operation_has_its_action_and_kind(v3: dict[str, Any]) -> None:
     seen = set()
     for item in v3["paths"].values():
         for name, operation in item.items():
@@ -92,7 +92,7 @@ def test_every_operation_says_what_it_does_to_what(v3: dict[str, Any]) -> None:
     assert len(seen) == count, "operation ids are unique"
 
 
-def test_lists_say_how_they_merge(v3: dict[str, Any]) -> None:
+def test_lists_have_merge_markers(v3: dict[str, Any]) -> None:
     spec = v3["components"]["schemas"]["io.k8s.api.core.v1.PodSpec"]["properties"]
     containers = spec["containers"]
     assert containers["x-kubernetes-patch-merge-key"] == "name"

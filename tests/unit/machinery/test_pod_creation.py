@@ -37,7 +37,7 @@ def test_keys_of_labels_become_part_of_selectors() -> None:
     assert away["labelSelector"] == {"matchExpressions": [entry | {"operator": "NotIn"}]}
 
 
-def test_a_profile_that_only_an_annotation_names_gets_into_the_field() -> None:
+def test_a_profile_annotation_is_copied_to_the_field() -> None:
     containers = [{"name": "c"}, {"name": "d"}, {"name": "e"}]
     of_pod = {"type": "Unconfined"}
     pod = created(
@@ -66,7 +66,7 @@ def test_the_address_of_a_pod_is_the_first_of_its_addresses() -> None:
         assert new["status"]["podIPs"] == [{"ip": first}]
 
 
-def test_a_gated_pod_tells_since_when() -> None:
+def test_the_gated_condition_has_a_transition_time() -> None:
     (condition,) = created(schedulingGates=[{"name": "a"}])["status"]["conditions"]
     assert condition["reason"] == "SchedulingGated"
     assert condition["lastTransitionTime"] == "2027-01-15T08:00:00Z"

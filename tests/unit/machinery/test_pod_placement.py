@@ -54,7 +54,7 @@ def away(**term: Any) -> Object:
             "type": "Localhost", "localhostProfile": "a/b.json"}}},
     ],
 )  # fmt: skip
-def test_what_is_right_passes(spec: Object) -> None:
+def test_valid_objects_are_accepted(spec: Object) -> None:
     assert validate_create(pod(**spec)) == []
 
 
@@ -120,7 +120,7 @@ def test_what_is_right_passes(spec: Object) -> None:
          "be set until all schedulingGates have been cleared"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_told_as_upstream_tells_it(spec: Object, text: str) -> None:
+def test_errors_match_upstream(spec: Object, text: str) -> None:
     assert text in [str(cause) for cause in validate_create(pod(**spec))]
 
 
@@ -137,7 +137,7 @@ def deployment(replicas: int = 1, **spec: Any) -> Object:
     return obj
 
 
-def test_templates_are_held_to_the_same() -> None:
+def test_templates_have_the_same_rules() -> None:
     (cause,) = validate_create(deployment(affinity=away(labelSelector={})))[:1]
     place = AWAY.replace("spec.", "spec.template.spec.", 1)
     assert str(cause) == f"{place}[0].topologyKey: Required value: can not be empty"
@@ -145,7 +145,7 @@ def test_templates_are_held_to_the_same() -> None:
     assert "ephemeral containers not allowed in pod template" in str(cause)
 
 
-def test_what_was_stored_under_older_rules_can_still_be_updated_but_not_made_worse() -> None:
+def test_legacy_invalid_objects_can_be_updated_but_not_made_worse() -> None:
     old = deployment(affinity=away(labelSelector={}))
     assert validate_create(old)
     scaled = deployment(replicas=2, affinity=away(labelSelector={}))
@@ -172,7 +172,7 @@ SSD_IN_ZONE = {"matchExpressions": [where("disk", "In", "ssd"), where("zone", "I
         (GATES | {"nodeSelector": {"a": "b"}}, GATES | {"nodeSelector": {"a": "b", "c": "d"}}),
     ],
 )
-def test_the_nodes_of_a_gated_pod_can_become_fewer(before: Object, after: Object) -> None:
+def test_the_node_selection_of_a_gated_pod_can_be_narrowed(before: Object, after: Object) -> None:
     assert validate_update(pod(**after), pod(**before)) == []
 
 
@@ -190,6 +190,8 @@ def test_the_nodes_of_a_gated_pod_can_become_fewer(before: Object, after: Object
         ({}, {"affinity": nodes(SSD)}, "pod updates may not change fields"),
     ],
 )  # fmt: skip
-def test_but_not_more_nor_others(before: Object, after: Object, text: str) -> None:
+def test_the_node_selection_of_a_gated_pod_cannot_be_widened_or_replaced(
+    before: Object, after: Object, text: str
+) -> None:
     (cause,) = validate_update(pod(**after), pod(**before))
     assert text in str(cause)

@@ -73,7 +73,7 @@ CLAIM = {"name": "gpu", "resourceClaimName": "g"}
         template(one(image=" ")),
     ],
 )  # fmt: skip
-def test_what_is_right_passes(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert texts(obj) == []
 
 
@@ -152,12 +152,12 @@ def test_what_is_right_passes(obj: Object) -> None:
          "false"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_told_as_upstream_tells_it(obj: Object, text: str) -> None:
+def test_errors_match_upstream(obj: Object, text: str) -> None:
     found = texts(obj)
     assert any(text in each for each in found), found
 
 
-def test_an_ephemeral_container_carries_nothing_of_the_pods_work() -> None:
+def test_an_ephemeral_container_cannot_have_workload_fields() -> None:
     plain = {"name": "e", "image": "i"}
     old, new = pod(), pod(ephemeralContainers=[plain | {"targetContainerName": "c"}])
     assert validate_update(new, old, subresource="ephemeralcontainers") == []
@@ -172,7 +172,7 @@ def test_an_ephemeral_container_carries_nothing_of_the_pods_work() -> None:
     ]
 
 
-def test_some_annotations_stay_as_the_pod_was_made() -> None:
+def test_some_pod_annotations_are_immutable() -> None:
     old, new = pod({APP_ARMOR: "unconfined"}), pod({MIRROR: "a"}, nodeName="n")
     old["spec"]["nodeName"] = "n"
     assert [str(cause) for cause in validate_update(new, old)] == [
@@ -183,6 +183,6 @@ def test_some_annotations_stay_as_the_pod_was_made() -> None:
     assert validate_update(pod({"a": "b"}), pod()) == []
 
 
-def test_who_changes_what_is_fixed_is_told_where() -> None:
+def test_a_change_to_an_immutable_field_is_reported_with_its_path() -> None:
     (cause,) = validate_update(one(command=["b"]), one(command=["a"]))
     assert cause.message.endswith('@@ spec.containers[0].command[0] @@\n-"a"\n+"b"\n')

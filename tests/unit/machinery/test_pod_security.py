@@ -26,7 +26,7 @@ GOOD: dict[str, Any] = {
         (35, False, "baseline", ()),
     ],
 )
-def test_a_pod_with_users_of_its_own_may_be_root_since_1_35(
+def test_a_user_namespace_pod_may_run_as_root_since_1_35(
     version: int, host_users: bool, level: str, words: tuple[str, ...]
 ) -> None:
     context = GOOD | {"runAsUser": 0, "procMount": "Unmasked"}

@@ -81,6 +81,6 @@ def test_a_pod_has_one_address_of_each_family() -> None:
          "must match one of the container's resource requests"),
     ],
 )  # fmt: skip
-def test_a_mistake_is_told_as_upstream_tells_it(status: Object, text: str) -> None:
+def test_errors_match_upstream(status: Object, text: str) -> None:
     (found,) = texts(status, nodeName="n")
     assert text in found

@@ -107,7 +107,7 @@ def test_a_table_has_a_cell_for_each_column():
     ]  # fmt: skip
 
 
-def test_a_deployment_shows_ready_of_wanted():
+def test_a_deployment_shows_ready_and_desired_replicas():
     obj = {
         "metadata": {"name": "web", "creationTimestamp": EARLIER},
         "spec": {

@@ -143,5 +143,5 @@ ROWS: list[tuple[str, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("key", "parts", "shown"), ROWS)
-def test_a_row_shows_what_there_is(key: str, parts: dict[str, Any], shown: str) -> None:
+def test_a_row_shows_the_fields_of_its_object(key: str, parts: dict[str, Any], shown: str) -> None:
     assert cells(key, **parts) == shown

@@ -75,7 +75,7 @@ POD: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("name", sorted(DECODED))
-def test_what_kubectl_sends_is_understood(name: str) -> None:
+def test_protobuf_bodies_from_kubectl_are_decoded(name: str) -> None:
     assert protobuf.decode((VECTORS / f"{name}.bin").read_bytes()) == DECODED[name]
 
 

@@ -66,7 +66,7 @@ TARGET = "spec.metrics[0].external.target"
          '"-1m": must be greater than or equal to 0'),
     ],
 )  # fmt: skip
-def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -> None:
+def test_an_invalid_field_is_rejected_with_its_path(obj: Object, field: str, told: str) -> None:
     errors = [error for error in validate_create(obj) if error.field == field]
     assert any(told in error.message for error in errors)
 
@@ -82,11 +82,11 @@ def test_a_mistake_is_refused_at_its_place(obj: Object, field: str, told: str) -
         scaled(scaleTargetRef={"kind": "ReplicationController", "name": "r", "apiVersion": "v1"}),
     ],
 )
-def test_what_fits_is_taken(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert validate_create(obj) == []
 
 
-def test_slices_have_no_topology_any_more() -> None:
+def test_deprecated_topology_is_dropped_from_slices() -> None:
     old = sliced("10.0.0.1", deprecatedTopology={"a": "b"})
     SliceStrategy().prepare_create(old)
     assert old["endpoints"] == [{"addresses": ["10.0.0.1"], "conditions": {}}]
@@ -105,7 +105,7 @@ GOOD = {"type": "a", "status": "True", "reason": "B", "lastTransitionTime": "202
         ({"lastTransitionTime": None}, "Required value"),
     ],
 )
-def test_a_condition_says_since_when_and_why(change: Object, told: str | None) -> None:
+def test_a_condition_needs_a_transition_time_and_a_reason(change: Object, told: str | None) -> None:
     old = made("policy/v1", "PodDisruptionBudget", spec={"minAvailable": 1})
     new = old | {"status": {"conditions": [GOOD | change]}}
     found = [error.message for error in validate_update(new, old, subresource="status")]

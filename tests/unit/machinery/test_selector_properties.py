@@ -56,7 +56,7 @@ def holds(term: Term, labels: dict[str, str]) -> bool:
 @given(st.lists(TERMS, max_size=4), SPACE, LABELS)
 @example([("a", ">", ["5"])], "", {"a": "1_0"})
 @example([("a", ">", ["5"])], "", {"a": "9" * 19})
-def test_labels_match_as_the_oracle_says_and_so_does_what_is_printed(
+def test_label_matching_agrees_with_the_oracle_also_after_printing(
     terms: list[Term], space: str, labels: dict[str, str]
 ) -> None:
     selector = selectors.parse_labels(f"{space},{space}".join(written(t, space) for t in terms))
@@ -93,7 +93,7 @@ def test_selector_objects_match_as_the_same_selectors_in_text(
 
 
 @given(st.text("ab=!<>(),in \\-_./1", max_size=12))
-def test_any_text_is_a_selector_that_prints_as_one_or_is_refused(text: str) -> None:
+def test_any_text_is_a_printable_selector_or_is_rejected(text: str) -> None:
     try:
         selector = selectors.parse_labels(text)
     except BadRequest:

@@ -47,9 +47,7 @@ def port(**more: Any) -> Object:
         (service({HINTS: "Auto", MODE: "b"}), f"metadata.annotations[{MODE}]", "must match annota"),
     ],
 )  # fmt: skip
-def test_a_service_is_refused_for_what_does_not_fit_together(
-    obj: Object, field: str, told: str
-) -> None:
+def test_a_service_with_inconsistent_fields_is_rejected(obj: Object, field: str, told: str) -> None:
     (error,) = validate_create(obj)
     assert error.field == field
     assert told in error.message
@@ -83,13 +81,13 @@ def test_the_address_that_a_load_balancer_got_is_checked(
     assert told in error.message
 
 
-def test_only_load_balancers_have_such_addresses() -> None:
+def test_only_load_balancers_have_ingress_addresses() -> None:
     new = service() | {"status": balanced(ip="1.2.3.4")["status"]}
     (error,) = validate_update(new, service(), subresource="status")
     assert "may only be used when `spec.type` is 'LoadBalancer'" in error.message
 
 
-def test_the_class_and_the_health_port_of_a_load_balancer_stay() -> None:
+def test_load_balancer_class_and_health_check_port_are_immutable() -> None:
     old = service(**BALANCED, externalTrafficPolicy="Local", healthCheckNodePort=31000)
     new = copy.deepcopy(old)
     new["spec"] |= {"loadBalancerClass": "a/b", "healthCheckNodePort": 31001}
@@ -105,7 +103,7 @@ def updated(old: Object, **spec: Any) -> Object:
     return new
 
 
-def test_a_change_of_type_takes_along_what_the_old_type_needed() -> None:
+def test_a_type_change_drops_the_fields_of_the_old_type() -> None:
     old = balanced(ip="1.2.3.4")
     old["spec"] |= {"loadBalancerClass": "a/b", "clusterIP": "10.0.0.1", "ipFamilies": ["IPv4"]}
     old["spec"]["ports"][0]["nodePort"] = 30001

@@ -94,12 +94,12 @@ def changed(old: Object, new: Object) -> list[str]:
     return [cause.field for cause in validate_update(copy.deepcopy(new), old)]
 
 
-def test_what_volumes_came_from_does_not_change() -> None:
+def test_provisioning_fields_are_immutable() -> None:
     assert changed(class_(), class_(reclaimPolicy="Retain")) == ["reclaimPolicy"]
     assert changed(driver(), driver(attachRequired=False)) == ["spec.attachedRequired"]
 
 
-def test_a_driver_of_a_node_changes_nothing_but_how_many_volumes_it_takes() -> None:
+def test_a_csi_node_driver_may_change_only_its_volume_limit() -> None:
     assert changed(node(), node(allocatable={"count": 5})) == []
     assert changed(node(), node(nodeID="j")) == ["spec.drivers"]
     assert changed(node(), node(name="other", nodeID="j")) == []

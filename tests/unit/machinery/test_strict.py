@@ -29,7 +29,7 @@ def test_pruning_drops_exactly_the_unknown_fields() -> None:
                    "spec": {"containers": [{"name": "a"}]}}  # fmt: skip
 
 
-def test_content_that_is_anybodys_is_left_alone() -> None:
+def test_free_form_content_is_left_alone() -> None:
     revision = {"data": {"any": {"thing": 1}}, "revision": 1}
     assert strict.check(revision, "k8s.io.api.apps.v1.ControllerRevision") == []
 
@@ -60,7 +60,7 @@ def test_duplicate_keys_are_named_with_their_paths() -> None:
         b'{"a": ":", "a": 1}',
     ],
 )
-def test_duplicates_are_found_beside_what_the_text_was_decoded_to(body: bytes) -> None:
+def test_duplicates_are_found_alongside_the_decoded_value(body: bytes) -> None:
     found = strict.duplicate_fields(body)
     assert len(found) == 1
     assert strict.duplicate_fields(body, json.loads(body)) == found
@@ -72,7 +72,7 @@ def test_strings_that_look_like_keys_are_no_duplicates() -> None:
 
 
 @pytest.mark.parametrize("body", [b"{", b"[" * 100_000])
-def test_duplicates_of_what_is_no_json_are_a_bad_request(body: bytes) -> None:
+def test_duplicate_detection_on_invalid_json_is_a_bad_request(body: bytes) -> None:
     with pytest.raises(BadRequest):
         strict.duplicate_fields(body)
 
@@ -103,7 +103,7 @@ def test_duplicates_of_what_is_no_json_are_a_bad_request(body: bytes) -> None:
         ("k8s.io.api.core.v1.Secret", {"data": {"a": "?"}}, "illegal base64 data at input byte 0"),
     ],
 )  # fmt: skip
-def test_a_value_of_the_wrong_type_is_told_as_go_tells_it(
+def test_a_wrong_type_gets_the_go_error_message(
     type_name: str, obj: dict[str, Any], message: str
 ) -> None:
     assert strict.check_types(obj, type_name) == [message]
@@ -143,7 +143,7 @@ def test_nulls_are_resolved_as_in_go() -> None:
                    "spec": {"containers": [{}, {"name": "a"}]}}  # fmt: skip
 
 
-def test_nulls_in_content_that_is_anybodys_stay() -> None:
+def test_nulls_in_free_form_content_are_kept() -> None:
     revision: dict[str, Any] = {"data": {"a": None}, "revision": 1, "metadata": None}
     strict.prune(revision, "k8s.io.api.apps.v1.ControllerRevision")
     assert revision == {"data": {"a": None}, "revision": 1}

@@ -36,7 +36,7 @@ INT, TEXT = {"type": "integer"}, {"type": "string"}
 LIMITS = {"min": INT, "max": INT}
 
 
-def test_a_rule_that_does_not_hold_is_reported_where_it_stands() -> None:
+def test_a_failed_rule_is_reported_at_its_path() -> None:
     raw = schema(LIMITS, {"rule": "self.min <= self.max"})
     assert causes(raw, {"min": 1, "max": 2}) == []
     assert causes(raw, {"min": 3, "max": 2}) == [
@@ -106,7 +106,7 @@ def test_items_of_map_lists_are_compared_by_their_keys() -> None:
     assert [f[0] for f in found] == ["spec.l[1]"]
 
 
-def test_what_has_not_changed_is_not_judged_again() -> None:
+def test_unchanged_values_are_not_revalidated() -> None:
     raw = schema({"n": INT | {"x-kubernetes-validations": [{"rule": "self > 10"}]}, "o": INT})
     assert causes(raw, {"n": 1, "o": 2}, {"n": 1, "o": 1}) == []
     assert causes(raw, {"n": 2, "o": 2}, {"n": 1, "o": 1})[0][0] == "spec.n"
@@ -151,7 +151,7 @@ def test_the_root_reaches_the_name_of_an_object() -> None:
     assert len(errors) == 1
 
 
-def test_an_object_with_worse_errors_is_not_given_to_the_rules() -> None:
+def test_rules_are_skipped_for_an_object_with_schema_errors() -> None:
     errors = ErrorList()
     errors.required("spec.x")
     raw = schema(LIMITS, {"rule": "self.min <= self.max"})
@@ -188,7 +188,7 @@ def test_rules_on_one_object_share_a_budget() -> None:
         ({"rule": "true", "fieldPath": ".nope"}, "must be a valid path"),
     ],
 )
-def test_a_rule_that_cannot_be_used_is_refused(rule: dict[str, Any], said: str) -> None:
+def test_an_invalid_rule_is_rejected(rule: dict[str, Any], said: str) -> None:
     [found] = refused(schema(LIMITS, rule))
     assert found.startswith(f"{PATH}.properties[spec].x-kubernetes-validations[0]")
     assert said in found
@@ -205,7 +205,7 @@ def test_a_refusal_quotes_the_rule_as_upstream_does() -> None:
     )
 
 
-def test_old_values_cannot_be_used_in_lists_whose_items_nothing_identifies() -> None:
+def test_old_self_is_rejected_in_lists_without_keys() -> None:
     item = INT | {"x-kubernetes-validations": [{"rule": "self > oldSelf"}]}
     [found] = refused(schema({"l": {"type": "array", "maxItems": 5, "items": item}}))
     assert "oldSelf cannot be used on the uncorrelatable portion of the schema" in found

@@ -115,7 +115,7 @@ def test_a_schema_that_is_not_structural_is_refused(schema: Any, said: str) -> N
     assert said in refused(schema)
 
 
-def test_a_struct_may_allow_other_fields_in_words() -> None:
+def test_additional_properties_true_is_allowed_with_properties() -> None:
     struct = {"type": "object", "properties": {"b": TEXT}, "additionalProperties": True}
     assert refused(root(a=struct)) == []
 
@@ -226,7 +226,7 @@ def test_a_value_that_the_schema_allows_is_accepted(schema: Any, value: Any) -> 
     assert wrong(schema, value) == []
 
 
-def test_branches_in_branches_take_no_longer_than_they_are_long() -> None:
+def test_nested_branches_are_validated_in_linear_time() -> None:
     nested: Any = {"minimum": 10}
     for _ in range(28):
         nested = {"anyOf": [nested, {"minimum": 10}]}
@@ -238,7 +238,7 @@ def test_branches_in_branches_take_no_longer_than_they_are_long() -> None:
     assert "must not be nested more than 30 levels deep" in said
 
 
-def test_what_has_not_changed_is_not_judged_again() -> None:
+def test_unchanged_values_are_not_revalidated() -> None:
     small = INT | {"maximum": 1}
     obj = {"type": "object", "properties": {"a": small, "b": small}}
     assert wrong(obj, {"a": 5, "b": 1}, {"a": 5, "b": 0}) == []
@@ -275,7 +275,7 @@ def test_formats(name: str, good: str, bad: str) -> None:
     assert not formats.holds(name, bad)
 
 
-def test_pruning_drops_what_nobody_specified_and_keeps_what_the_schema_says() -> None:
+def test_pruning_drops_unspecified_fields_and_keeps_specified_ones() -> None:
     schema = parse(root(
         spec={"type": "object", "properties": {"a": INT, "free": ANY | {"properties": {
             "known": {"type": "object", "properties": {"b": INT}}}}}},
@@ -298,7 +298,7 @@ def test_pruning_drops_what_nobody_specified_and_keeps_what_the_schema_says() ->
     assert obj["metadata"] == {"name": "n"}
 
 
-def test_defaults_go_in_at_any_depth_and_into_defaults() -> None:
+def test_defaults_apply_at_any_depth_and_within_defaults() -> None:
     inner = {"type": "object", "properties": {"n": INT | {"default": 7}}, "default": {}}
     schema = parse(root(
         spec={"type": "object", "default": {"a": 1}, "properties": {"a": INT, "in": inner}},
@@ -316,7 +316,7 @@ def test_defaults_go_in_at_any_depth_and_into_defaults() -> None:
     }
 
 
-def test_defaults_must_be_what_the_schema_allows() -> None:
+def test_defaults_must_satisfy_the_schema() -> None:
     errors = ErrorList()
     schema = root(a=INT | {"default": "x"}, b={"type": "object", "default": {"no": 1}})
     default_values.check(parse(schema), "s", errors)
@@ -378,7 +378,7 @@ SCHEMAS = st.recursive(
 @given(st.dictionaries(st.sampled_from(["spec", "a", "b"]), SCHEMAS, max_size=3),
        st.dictionaries(st.sampled_from(["spec", "a", "b", "no"]), OBJECTS, max_size=3))  # fmt: skip
 @settings(max_examples=120, deadline=None)
-def test_any_object_is_cleaned_once_and_for_all(properties: Any, obj: Any) -> None:
+def test_cleaning_any_object_is_idempotent(properties: Any, obj: Any) -> None:
     schema = root(**properties)
     assert refused(schema) == []
     kind = CustomKind(parse(schema))

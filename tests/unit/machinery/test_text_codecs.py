@@ -32,14 +32,14 @@ PLAIN = {
 
 
 @pytest.mark.parametrize(("word", "value"), PLAIN.items())
-def test_a_plain_word_is_what_kubectl_takes_it_for(word: str, value: object) -> None:
+def test_a_plain_scalar_is_typed_as_in_kubectl(word: str, value: object) -> None:
     found = yaml_codec.decode(f"a: {word}".encode())["a"]
     assert (found, type(found)) == (value, type(value))
     assert yaml_codec.decode(yaml_codec.encode({"a": word})) == {"a": word}
 
 
 @pytest.mark.parametrize("name", ["12e4567", "0891234"])
-def test_a_random_name_is_text_also_without_quotes(name: str) -> None:
+def test_a_random_name_is_a_string_even_without_quotes(name: str) -> None:
     """The files of existing clusters contain such names without quotes."""
     assert yaml_codec.decode(f"a: {name}".encode()) == {"a": name}
     assert yaml_codec.encode({"a": name}) == f"a: '{name}'\n".encode()
@@ -61,7 +61,7 @@ def test_numbers_beyond_64_bits_are_the_same_in_yaml_and_json(number: int) -> No
 
 
 @pytest.mark.parametrize("number", [b".inf", b"-.inf", b".nan", b"1" + b"0" * 400])
-def test_a_number_that_json_has_not_is_refused(number: bytes) -> None:
+def test_a_number_that_json_cannot_represent_is_rejected(number: bytes) -> None:
     with pytest.raises(BadRequest, match="unsupported value"):
         yaml_codec.decode(b"a: " + number)
 

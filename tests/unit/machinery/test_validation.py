@@ -93,7 +93,7 @@ def texts(obj: Object) -> list[str]:
                                            "containers": [{"name": "c", "image": "i"}]}}}}}),
     ],
 )  # fmt: skip
-def test_what_is_right_passes(obj: Object) -> None:
+def test_valid_objects_are_accepted(obj: Object) -> None:
     assert texts(obj) == []
     assert validate_update(obj, copy.deepcopy(obj)) == []
 
@@ -244,7 +244,7 @@ def test_what_is_right_passes(obj: Object) -> None:
          'involvedObject.namespace: Invalid value: "other": does not match event.namespace'),
     ],
 )  # fmt: skip
-def test_a_mistake_is_told_as_upstream_tells_it(obj: Object, text: str) -> None:
+def test_errors_match_upstream(obj: Object, text: str) -> None:
     assert text in texts(obj)
 
 
@@ -276,7 +276,7 @@ def changed(obj: Object, path: str, value: Any) -> list[str]:
         ("status.phase", "Running"),
     ],
 )
-def test_some_of_a_pod_may_change(path: str, value: Any) -> None:
+def test_mutable_pod_fields_may_change(path: str, value: Any) -> None:
     assert changed(pod(), path, value) == []
 
 
@@ -285,7 +285,7 @@ def test_some_of_a_pod_may_change(path: str, value: Any) -> None:
     [("spec.containers.0.command", ["x"]), ("spec.nodeName", "n"), ("spec.restartPolicy", "Never"),
      ("spec.hostname", "h"), ("spec.containers.0.resources", {"limits": {"cpu": "1"}})],
 )  # fmt: skip
-def test_the_rest_of_a_pod_may_not(path: str, value: Any) -> None:
+def test_other_pod_fields_are_immutable(path: str, value: Any) -> None:
     (text,) = changed(pod(), path, value)
     assert text.startswith("spec: Forbidden: pod updates may not change fields other than")
 
@@ -297,7 +297,7 @@ def test_a_pod_is_bound_through_its_subresource() -> None:
     assert validate_update(new, pod(), subresource="binding") == []
 
 
-def test_an_existing_toleration_may_not_go() -> None:
+def test_an_existing_toleration_cannot_be_removed() -> None:
     old = pod(tolerations=[{"key": "a", "operator": "Exists"}])
     assert "existing toleration can not be modified" in changed(old, "spec.tolerations", [])[0]
 
@@ -320,5 +320,5 @@ def test_an_existing_toleration_may_not_go() -> None:
          'deleted, found new finalizers []string{"x/y"}'),
     ],
 )  # fmt: skip
-def test_what_may_not_change(obj: Object, path: str, value: Any, text: str) -> None:
+def test_immutable_fields_are_rejected(obj: Object, path: str, value: Any, text: str) -> None:
     assert text in changed(obj, path, value)

@@ -73,7 +73,7 @@ def causes(found: list[Any]) -> str:
 
 
 @pytest.mark.parametrize("key", SAMPLES)
-def test_the_sample_is_valid_and_may_stay_as_it_is(key: str) -> None:
+def test_the_sample_is_valid_for_create_and_update(key: str) -> None:
     assert causes(validate_create(copy.deepcopy(SAMPLES[key]))) == ""
     old = with_(SAMPLES[key], "metadata.uid", "u")
     assert causes(validate_update(copy.deepcopy(old), old)) == ""
@@ -234,11 +234,11 @@ WRONG: list[tuple[str, str, Any, str]] = [
 
 
 @pytest.mark.parametrize(("key", "path", "value", "said"), WRONG)
-def test_what_is_wrong_is_told(key: str, path: str, value: Any, said: str) -> None:
+def test_invalid_fields_are_reported(key: str, path: str, value: Any, said: str) -> None:
     assert said in causes(validate_create(with_(SAMPLES[key], path, value)))
 
 
-def test_a_request_for_a_certificate_may_be_described_before_its_text() -> None:
+def test_a_certificate_request_may_have_text_before_the_pem_block() -> None:
     described = encoded(b"# for the web server\nCertificate Request:\n" + PEM + b"\n# end\n")
     assert causes(validate_create(with_(SAMPLES[_CSR], "spec.request", described))) == ""
 
@@ -248,7 +248,7 @@ def test_a_webhook_may_be_called_without_a_path() -> None:
     assert causes(validate_create(with_(SAMPLES[_HOOKS], "webhooks.0.clientConfig", client))) == ""
 
 
-def test_an_account_of_a_role_binding_is_of_its_own_namespace() -> None:
+def test_a_role_binding_account_defaults_to_the_same_namespace() -> None:
     subjects = [{"kind": "ServiceAccount", "name": "worker"}]
     bound = with_(SAMPLES[_RBAC + "rolebindings"], "subjects", subjects)
     assert causes(validate_create(bound)) == ""
@@ -279,12 +279,14 @@ FIXED: list[tuple[str, str, Any, str]] = [
 
 
 @pytest.mark.parametrize(("key", "path", "value", "said"), FIXED)
-def test_what_must_not_change_is_told(key: str, path: str, value: Any, said: str) -> None:
+def test_changes_to_immutable_fields_are_reported(
+    key: str, path: str, value: Any, said: str
+) -> None:
     old = with_(SAMPLES[key], "metadata.uid", "u")
     assert said in causes(validate_update(with_(old, path, value), old))
 
 
-def test_a_waiting_job_may_be_placed_elsewhere_and_an_indexed_one_may_grow() -> None:
+def test_a_suspended_job_may_be_moved_and_an_indexed_one_may_grow() -> None:
     old = with_(with_(SAMPLES[_JOB], "metadata.uid", "u"), "spec.suspend", True)
     new = with_(old, "spec.template.spec.nodeSelector", {"zone": "a"})
     assert causes(validate_update(new, old)) == ""
@@ -294,7 +296,7 @@ def test_a_waiting_job_may_be_placed_elsewhere_and_an_indexed_one_may_grow() -> 
     assert "in tandem" in causes(validate_update(with_(old, "spec.completions", 3), old))
 
 
-def test_the_pods_of_a_job_at_rest_may_get_other_resources() -> None:
+def test_a_suspended_job_may_change_pod_resources() -> None:
     old = with_(with_(SAMPLES[_JOB], "metadata.uid", "u"), "spec.suspend", True)
     new = with_(old, "spec.template.spec.containers.0.resources", {"limits": {"cpu": "2"}})
     at_rest = {"startTime": "2026-01-02T03:04:05Z", "conditions": [
@@ -316,7 +318,7 @@ def test_a_claim_is_bound_and_grows() -> None:
     assert "can not be less than status.capacity" in causes(validate_update(shrunk, bound))
 
 
-def test_approvals_exclude_one_another_and_stay() -> None:
+def test_approval_and_denial_are_exclusive_and_permanent() -> None:
     def conditions(*types: str) -> list[Object]:
         return [{"type": t, "status": "True"} for t in types]
 

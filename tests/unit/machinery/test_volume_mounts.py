@@ -31,7 +31,7 @@ def device(**fields: Any) -> Object:
     return {"name": "disk", "devicePath": "/dev/xvda", **fields}
 
 
-def test_a_container_may_have_files_and_a_disk() -> None:
+def test_a_container_may_have_mounts_and_a_block_device() -> None:
     assert causes([mount(subPath="..data/a"), mount(mountPath="/more")], [device()]) == []
     assert causes([mount(mountPropagation="Bidirectional")], [], privileged=True) == []
     assert causes([mount(recursiveReadOnly="Enabled", readOnly=True)], []) == []
@@ -62,12 +62,12 @@ def test_a_mount_that_cannot_be_made_is_refused(fields: Object, cause: str) -> N
         ({"devicePath": ""}, "c.volumeDevices[0].devicePath: Required value"),
     ],
 )
-def test_only_claims_are_disks(fields: Object, cause: str) -> None:
+def test_only_claims_can_be_block_devices(fields: Object, cause: str) -> None:
     (found,) = causes([], [device(**fields)])
     assert cause in found
 
 
-def test_no_volume_is_both_and_no_place_is_taken_twice() -> None:
+def test_no_volume_is_both_mount_and_device_and_paths_are_unique() -> None:
     found = causes([mount(name="disk", mountPath="/dev/xvda")], [device()])
     assert [cause.partition(": ")[0] for cause in found] == [
         "c.volumeMounts[0].name",

@@ -101,12 +101,12 @@ WRONG: list[tuple[Object, str]] = [
 
 
 @pytest.mark.parametrize(("volume", "cause"), WRONG)
-def test_what_is_missing_or_out_of_range_is_named(volume: Object, cause: str) -> None:
+def test_missing_and_out_of_range_fields_are_named(volume: Object, cause: str) -> None:
     (found,) = of_pod(volume)
     assert cause in found
 
 
-def test_of_two_sources_the_order_of_kubernetes_says_which_is_too_many() -> None:
+def test_the_extra_volume_source_is_chosen_in_upstream_order() -> None:
     both = {"nfs": {"server": "s", "path": "/"}, "emptyDir": {}}
     assert of_pod(both) == ["nfs: Forbidden: may not specify more than 1 volume type"]
 
@@ -123,7 +123,7 @@ def test_only_valid_volumes_can_be_mounted() -> None:
     assert volumes.validate(found, "spec.volumes", ErrorList()) == {"good"}
 
 
-def test_a_template_may_leave_the_image_of_a_volume_open() -> None:
+def test_a_template_may_omit_the_image_of_a_volume() -> None:
     errors, volume = ErrorList(), {"name": "v", "image": {"pullPolicy": "Always"}}
     volumes.validate([volume], "spec.template.spec.volumes", errors)
     assert not errors

@@ -78,16 +78,16 @@ PORT_80 = {"containerPort": 80}
             "tls: failed to find any PEM data in certificate input"]),
     ],
 )  # fmt: skip
-def test_who_creates_an_object_is_told(obj: Object, texts: list[str]) -> None:
+def test_creation_returns_warnings(obj: Object, texts: list[str]) -> None:
     assert warnings.of(obj) == texts
 
 
-def test_names_that_hosts_cannot_have_are_told_on_creation() -> None:
+def test_invalid_host_names_get_warnings_on_creation() -> None:
     (text,) = warnings.of(make("batch/v1", "CronJob", {"schedule": "* * * * *"}, name="a.b"))
     assert text.startswith("metadata.name: this is used in Pod names and hostnames, which can")
 
 
-def test_an_update_of_a_workload_is_quiet_unless_its_generation_changes() -> None:
+def test_a_workload_update_warns_only_if_its_generation_changes() -> None:
     template = {"spec": TEMPLATE["spec"] | {"imagePullSecrets": [{"name": ""}]}}
     old = make("apps/v1", "Deployment", {"template": template})
     labelled = old | {"metadata": old["metadata"] | {"labels": {"a": "b"}}}

@@ -46,7 +46,7 @@ def fields(obj: Object) -> list[str]:
         ("ReplicaSet", {"matchLabels": {"a": "c"}}, [LABELS]),
     ],
 )  # fmt: skip
-def test_a_selector_is_there_and_selects_the_template(
+def test_a_selector_is_required_and_must_match_the_template(
     kind: str, selector: Object | None, expected: list[str]
 ) -> None:
     assert fields(workload(kind, selector=selector)) == expected
@@ -93,13 +93,13 @@ def test_the_partition_of_a_stateful_set_is_filled_in_unless_only_the_type_was_g
         ("Deployment", {"collisionCount": 1}, "cannot be decremented"),
     ],
 )
-def test_counters_of_a_status_are_sound(kind: str, status: Object, told: str) -> None:
+def test_status_counters_are_validated(kind: str, status: Object, told: str) -> None:
     old = workload(kind) | {"status": {"collisionCount": 2} if "collisionCount" in status else {}}
     (error,) = validate_update(old | {"status": status}, old, subresource="status")
     assert told in error.message
 
 
-def test_a_stateful_set_may_keep_all_its_revisions_and_is_told_so() -> None:
+def test_a_stateful_set_that_keeps_all_revisions_gets_a_warning() -> None:
     keeper = workload("StatefulSet", revisionHistoryLimit=-1)
     assert validate_create(keeper) == []
     (told,) = warnings.of(keeper)
@@ -125,7 +125,7 @@ def test_a_daemon_set_counts_the_changes_of_its_template() -> None:
     assert counted(new) == "2"
 
 
-def test_a_revision_holds_something_that_stays() -> None:
+def test_revision_data_is_required_and_immutable() -> None:
     old = {"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 1,
            "metadata": {"name": "x", "namespace": "n"}}  # fmt: skip
     assert fields(old) == ["data"]

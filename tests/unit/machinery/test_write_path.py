@@ -115,7 +115,7 @@ def written(obj: Object) -> Object | None:
 
 @settings(max_examples=150, deadline=None)
 @given(st.data())
-def test_no_mistake_of_a_client_raises(data: st.DataObject) -> None:
+def test_invalid_client_input_never_raises(data: st.DataObject) -> None:
     original = data.draw(st.sampled_from(OBJECTS))
     obj = copy.deepcopy(original)
     for _ in range(data.draw(st.integers(1, 3))):
