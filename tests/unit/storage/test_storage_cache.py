@@ -13,7 +13,7 @@ from cluster.machinery import resources, selectors
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding
 from cluster.storage.cache import ResourceCache
-from cluster.storage.listing import Lister, ListOptions
+from cluster.storage.listing import Lister, ListOptions, matching
 from cluster.storage.options import DeleteOptions
 from cluster.storage.selection import Selection
 from cluster.storage.watcher import MAX_BATCH, Batch
@@ -344,3 +344,20 @@ def test_only_cached_reads_work_while_the_store_is_down() -> None:
         assert (await storage.lister("configmaps").list(ListOptions(Selection(PREFIX)))).entries
 
     run(body, store=Leaving())
+
+
+def test_a_long_list_with_a_selector_is_consistent_although_it_lets_writes_run(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("cluster.storage.listing.MATCHED_AT_ONCE", 2)
+    cache, selection = filled(), Selection(PREFIX, labels=selectors.parse_labels("t=1"))
+    for revision in range(6, 12):
+        write(cache, f"m{revision}", revision, t=str(revision % 2))
+
+    async def main() -> list[str]:
+        asyncio.get_running_loop().call_soon(cache.delete, PREFIX + "d/m9", 12)
+        found = await matching(selection, cache.entries(PREFIX))
+        assert cache.get(PREFIX + "d/m9") is None
+        return [entry.key.rpartition("/")[2] for entry in found]
+
+    assert asyncio.run(main()) == ["a", "m11", "m7", "m9"]
