@@ -249,7 +249,12 @@ def test_a_wiped_directory_is_rejected_because_its_votes_are_lost(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
-        await until_named(client, *store.names)
+        async def are_all_recorded() -> bool:
+            """A directory's incarnation is recorded together with its member's addresses."""
+            return all(member.client_addresses for member in (await client.member_list()).members)
+
+        await until(are_all_recorded)
+        await client.put(b"commits", b"the configuration")
         lost = next(name for name in store.names if name != store.leader())
         before = store.id(lost)
         await store.stop(lost)
