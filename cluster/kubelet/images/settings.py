@@ -122,7 +122,8 @@ def _registry(name: str, value: Any) -> Registry:
         raise FieldError(f"{name}.mirrors", text)
     server = value.get("server") or ""
     if server and not _is_url(server):
-        raise FieldError(f"{name}.server", f"registries: {name}: server must be an http or https URL")
+        text = f"registries: {name}: server must be an http or https URL"
+        raise FieldError(f"{name}.server", text)
     plain, insecure = bool(value.get("plain_http")), bool(value.get("insecure"))
     return Registry(tuple(mirrors), server, plain, insecure, str(value.get("ca") or ""))
 
