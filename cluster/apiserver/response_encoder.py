@@ -90,7 +90,7 @@ class ResponseEncoder:
     async def many(self, page: Page) -> Response:
         """Encode a list."""
         if len(page.entries) > INLINE_ENTRIES:
-            return await offload.compute_if(True, self._many, page)
+            return await offload.in_thread(lambda: self._many(page))
         size = sum([len(entry.data) for entry in page.entries])
         if self._caches_rows and size <= JOINED_INLINE_BYTES:
             size = table_rows.uncached_bytes(page.entries, self._row_printer())

@@ -78,10 +78,7 @@ def decode(body: bytes) -> dict[str, Any]:
 
     As in Go, the last of duplicate keys wins.
     """
-    value = decode_any(body)
-    if not isinstance(value, dict):
-        raise BadRequest("the body must be a JSON object")
-    return value
+    return _as_object(decode_any(body))
 
 
 def decode_response(body: bytes) -> dict[str, Any]:
@@ -90,23 +87,27 @@ def decode_response(body: bytes) -> dict[str, Any]:
     There is no depth check, because a list or a watch event wraps objects that may already have the
     maximum depth.
     """
-    try:
-        value = loads(body)
-    except ValueError as error:
-        raise BadRequest(f"invalid JSON: {error}") from error
-    if not isinstance(value, dict):
-        raise BadRequest("the body must be a JSON object")
-    return value
+    return _as_object(_parse(body))
 
 
 def decode_any(body: bytes) -> Any:
     """Decode any JSON value, such as the list of a JSON patch. Raises BadRequest if invalid."""
-    try:
-        value = loads(body)
-    except ValueError as error:
-        raise BadRequest(f"invalid JSON: {error}") from error
+    value = _parse(body)
     if _may_be_too_deep(body) and limits.is_too_deep(value):
         raise BadRequest(f"invalid JSON: nested more than {limits.MAX_DEPTH} deep")
+    return value
+
+
+def _parse(body: bytes) -> Any:
+    try:
+        return loads(body)
+    except ValueError as error:
+        raise BadRequest(f"invalid JSON: {error}") from error
+
+
+def _as_object(value: Any) -> dict[str, Any]:
+    if not isinstance(value, dict):
+        raise BadRequest("the body must be a JSON object")
     return value
 
 
