@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import ast
+import gc
 import os
 import re
 import signal
+import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import Any
@@ -23,6 +26,25 @@ os.environ["PYTHONPATH"] = os.pathsep.join(
 # An example's duration only reflects the host's load, so there is no deadline.
 settings.register_profile("usual", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("usual")
+
+if sys.version_info < (3, 11, 5):
+    parse = ast.parse
+
+    def parse_without_collecting(*arguments: Any, **options: Any) -> Any:
+        """Avoid CPython's bug gh-106905 when pytest parses a module that a test imports.
+
+        `ast.parse` raises SystemError if the garbage collector runs a finalizer that also parses,
+        for example to log the traceback of an earlier test's task.
+        """
+        was_enabled = gc.isenabled()
+        gc.disable()
+        try:
+            return parse(*arguments, **options)
+        finally:
+            if was_enabled:
+                gc.enable()
+
+    ast.parse = parse_without_collecting
 
 # Tests in these directories share a cluster that takes seconds to start.
 TOGETHER = ("tests/behaviour/kubectl/", "tests/behaviour/cluster/")

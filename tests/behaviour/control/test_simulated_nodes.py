@@ -320,7 +320,11 @@ def test_a_terminating_namespace_deletes_pods_first_and_rejects_creates(control_
     control_plane(body)
 
 
-def test_kubectl_exec_and_attach_reach_a_simulated_container(control_plane, make):
+def test_kubectl_exec_and_attach_reach_a_simulated_container(control_plane, make, monkeypatch):
+    # Over WebSocket, kubectl 1.32 discards output that arrives before it has set up its streams,
+    # and a simulated command prints its output immediately.
+    monkeypatch.setenv("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", "false")
+
     async def body(plane):
         await plane.fleet(tls=True)
         await plane.nodes(1)
