@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any
 
 Object = dict[str, Any]
+
+SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
+"""Upstream's alphabet for generated names. It has no vowels, so it cannot spell words."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -89,6 +93,12 @@ def owner_reference(owner: Object, controller: bool = True) -> Object:
         "uid": owner["metadata"]["uid"],
     }
     return reference | {"controller": True, "blockOwnerDeletion": True} if controller else reference
+
+
+def stable_suffix(owner: Object, text: str) -> str:
+    """Return a name suffix of five letters that depends only on the owner's UID and `text`."""
+    digest = hashlib.sha256(f"{owner['metadata']['uid']} {text}".encode()).digest()
+    return "".join(SUFFIX_LETTERS[byte % len(SUFFIX_LETTERS)] for byte in digest[:5])
 
 
 def controller_of(obj: Object) -> Object | None:

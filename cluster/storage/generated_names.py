@@ -5,9 +5,7 @@ from __future__ import annotations
 import uuid
 
 from actors.seams import Seams
-
-SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
-"""Upstream's alphabet: no vowels, so no words."""
+from cluster.machinery.meta import SUFFIX_LETTERS
 
 
 def name_suffix(seams: Seams) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import hashlib
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster.client import Client
@@ -32,9 +31,7 @@ def keys_of_slice(manager: str) -> Callable[[Object], Iterable[str]]:
 
 def name(owner: Object, text: str) -> str:
     """Return a deterministic slice name, so that a slice is never created twice."""
-    digest = hashlib.sha256(f"{owner['metadata']['uid']} {text}".encode()).digest()
-    suffix = "".join("bcdfghjklmnpqrstvwxz2456789"[byte % 27] for byte in digest[:5])
-    return f"{owner['metadata']['name'][:240]}-{suffix}"
+    return f"{owner['metadata']['name'][:240]}-{meta.stable_suffix(owner, text)}"
 
 
 async def replace(client: Client, wanted: Sequence[Object], current: Iterable[Object]) -> None:

@@ -28,7 +28,6 @@ _OWN_ANNOTATIONS = {
     DESIRED,
     MAXIMUM,
 }
-_HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def wanted(obj: Object) -> int:
@@ -97,7 +96,7 @@ def template_hash(deployment: Object) -> str:
     collisions = counted(deployment, "collisionCount")
     text = json.dumps([template, collisions], sort_keys=True)
     digest = hashlib.sha256(text.encode()).digest()
-    return "".join(_HASH_ALPHABET[byte % len(_HASH_ALPHABET)] for byte in digest[:10])
+    return "".join(meta.SUFFIX_LETTERS[byte % len(meta.SUFFIX_LETTERS)] for byte in digest[:10])
 
 
 def by_age(sets: Iterable[Object]) -> list[Object]:

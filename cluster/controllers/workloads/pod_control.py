@@ -22,7 +22,6 @@ ATTEMPTS = 3
 """How many times to try creating a pod when there is no response."""
 BURST = 500
 """The most pods created or deleted in one pass, like upstream's burstReplicas."""
-ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def when_available(owner: Object, every: Iterable[Object], now_s: float) -> Result | None:
@@ -83,7 +82,7 @@ class PodControl:
 
         Choosing it here makes creation safe to retry.
         """
-        return prefix[:58] + "".join(self._choose(ALPHABET) for _ in range(5))
+        return prefix[:58] + "".join(self._choose(meta.SUFFIX_LETTERS) for _ in range(5))
 
     def names(self, prefix: str, count: int) -> list[str]:
         found: dict[str, None] = {}

@@ -104,12 +104,25 @@ class ResourceClaimController(Controller):
         try:
             if found is None:
                 raise not_found(TEMPLATES, template)
-            made = await self.client.create(CLAIMS, claim_of(pod, wanted["name"], found))
+            made = await self._create(claim_of(pod, wanted["name"], found))
         except ApiError as error:
             message = f"PodResourceClaim {wanted['name']}: {error}"
             self.events.event(pod, "Warning", "FailedResourceClaimCreation", message)
             raise
         return str(made["metadata"]["name"])
+
+    async def _create(self, claim: Object) -> Object:
+        """Create a pod's claim, or return the claim that an earlier reconciliation created."""
+        try:
+            return await self.client.create(CLAIMS, claim)
+        except ApiError as error:
+            if error.reason != "AlreadyExists":
+                raise
+        existing = await self.client.get(CLAIMS, claim["metadata"]["name"], meta.namespace(claim))
+        if _owner_uid(existing) == _owner_uid(claim):
+            return existing
+        del claim["metadata"]["name"]  # Another object has the name, so use `generateName`.
+        return await self.client.create(CLAIMS, claim)
 
     # -- claims that are not needed any more ---------------------------------------------------
 
@@ -172,13 +185,17 @@ class ResourceClaimController(Controller):
 
 
 def claim_of(pod: Object, name: str, template: Object) -> Object:
-    """Build a pod's claim from a template."""
+    """Build a pod's claim from a template.
+
+    The name is deterministic, so that a stale cache cannot cause a second claim.
+    """
     given = template["spec"].get("metadata") or {}
     base = f"{pod['metadata']['name']}-{name}"[:MAX_BASE_CHARS]
     return {
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaim",
         "metadata": {
+            "name": f"{base}-{meta.stable_suffix(pod, name)}",
             "generateName": f"{base}-",
             "namespace": meta.namespace(pod),
             "labels": dict(given.get("labels") or {}),
@@ -189,6 +206,6 @@ def claim_of(pod: Object, name: str, template: Object) -> Object:
     }
 
 
-def _owner_uid(claim: Object) -> Iterable[str]:
+def _owner_uid(claim: Object) -> list[str]:
     owner = meta.controller_of(claim)
     return [owner["uid"]] if owner is not None else []

@@ -18,7 +18,6 @@ from cluster.machinery.status import ApiError
 RESOURCE = "controllerrevisions.apps"
 HASH = "controller-revision-hash"
 DEFAULT_LIMIT = 10
-_HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def data_of(owner: Object) -> Object:
@@ -40,7 +39,7 @@ def apply(owner: Object, revision: Object) -> Object:
 
 def hash_of(data: Object, collisions: int) -> str:
     digest = hashlib.sha256(json.dumps([data, collisions], sort_keys=True).encode()).digest()
-    return "".join(_HASH_ALPHABET[byte % len(_HASH_ALPHABET)] for byte in digest[:10])
+    return "".join(meta.SUFFIX_LETTERS[byte % len(meta.SUFFIX_LETTERS)] for byte in digest[:10])
 
 
 def by_number(revisions: Sequence[Object]) -> list[Object]:

@@ -1,10 +1,14 @@
 """ResourceClaims generated for pods, and the reservations of claims."""
 
+from cluster.client import Informers
+from cluster.controllers.framework import Context
 from cluster.controllers.workloads.resource_claims import (
     CLAIMS,
     FINALIZER,
     POD_CLAIM_NAME,
     TEMPLATES,
+    ResourceClaimController,
+    claim_of,
 )
 
 SLICES = "resourceslices.resource.k8s.io"
@@ -148,5 +152,43 @@ def test_pods_are_evicted_from_tainted_devices_unless_tolerated(control_plane):
             return {p["metadata"]["name"] for p in found if p["metadata"].get("deletionTimestamp")}
 
         assert await plane.until(leaving) == {"leaves"}
+
+    control_plane(test)
+
+
+async def with_stale_caches(plane):
+    """Return a controller whose caches show pod `p` and its template, and never change."""
+    await plane.client.create(TEMPLATES, template("t"))
+    await plane.client.create("pods", pod("p", resourceClaimTemplateName="t"))
+    informers = Informers(plane.client)
+    controller = ResourceClaimController(Context(plane.client, plane.seams, informers))
+    try:
+        for watch in controller.watches():
+            await informers.of(watch.resource).synced()
+    finally:
+        await informers.stop()
+    return controller
+
+
+def test_a_stale_cache_does_not_cause_a_second_claim(control_plane):
+    async def test(plane):
+        controller = await with_stale_caches(plane)
+        await controller.reconcile("pod:default/p")
+        await controller.reconcile("pod:default/p")
+        assert len(await plane.items(CLAIMS)) == 1
+
+    control_plane(test)
+
+
+def test_a_pod_does_not_use_a_foreign_claim_that_has_the_name_of_its_own(control_plane):
+    async def test(plane):
+        controller = await with_stale_caches(plane)
+        foreign = claim_of(await plane.client.get("pods", "p", "default"), "gpu", template("t"))
+        del foreign["metadata"]["ownerReferences"]
+        await plane.client.create(CLAIMS, foreign)
+        await controller.reconcile("pod:default/p")
+        (own,) = [c for c in await plane.items(CLAIMS) if c["metadata"].get("ownerReferences")]
+        status = (await plane.client.get("pods", "p", "default"))["status"]
+        assert status["resourceClaimStatuses"][0]["resourceClaimName"] == own["metadata"]["name"]
 
     control_plane(test)
