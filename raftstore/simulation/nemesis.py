@@ -13,7 +13,7 @@ from raftstore.simulation.cluster import SimulatedCluster
 KINDS = (
     "kill", "power_loss", "power_loss_all", "torn_power", "last_words", "last_copies", "pause",
     "cut_off", "one_way", "ring", "bridge", "slow", "lossy", "reset", "overtake",
-    "slow_peers", "transfer", "disputed",
+    "slow_peers", "transfer", "disputed", "stale_leader", "lagging_quorum",
     "drift", "jump", "sync_error", "disk_full", "bit_flip", "damaged_copy",
 )  # fmt: skip
 MESSAGES = (
@@ -209,6 +209,26 @@ class Nemesis:
         """Request a leadership transfer, regardless of other faults."""
         self._cluster.transfer(name)
 
+    async def _stale_leader(self, name: str, duration_s: float) -> None:
+        """Transfer the leadership, and keep the old leader from hearing of the result.
+
+        Two members then consider themselves the leader, and clients can reach both.
+        """
+        old = next(iter(self._cluster.leaders), name)
+        others = [n for n in self._cluster.names if n != old]
+        self._cluster.transfer(self._randomness.choice(others))
+        await self._isolate([(other, old) for other in others], duration_s)
+
+    async def _lagging_quorum(self, name: str, duration_s: float) -> None:
+        """Elect a leader that can commit nothing until a follower catches up over a slow link.
+
+        That follower already confirms reads, while the leader's state is still out of date.
+        """
+        names = self._cluster.names
+        self._tasks.run("fault", self._leave_copies(name, damaged=False), "lagging_quorum")
+        await asyncio.sleep(0.6)
+        await self._delay([(a, b) for a in names for b in names if a != b], (0.1, 0.15), 4.0)
+
     async def _pause(self, name: str, duration_s: float) -> None:
         machine = self._cluster.machines[name]
         machine.pause()
@@ -264,10 +284,15 @@ class Nemesis:
 
     async def _slow_peers(self, name: str, duration_s: float) -> None:
         """Delay the links between members, but not those to clients."""
-        names, slow = self._cluster.names, self._cluster.fabric.slow
-        longest_s = self._randomness.uniform(0.02, 0.5)
+        names, longest_s = self._cluster.names, self._randomness.uniform(0.02, 0.5)
         ways = [(a, b) for a in names for b in names if a != b and self._randomness.random() < 0.8]
-        slow.update(dict.fromkeys(ways, (0.005, longest_s)))
+        await self._delay(ways, (0.005, longest_s), duration_s)
+
+    async def _delay(
+        self, ways: list[tuple[str, str]], delay_s: tuple[float, float], duration_s: float
+    ) -> None:
+        slow = self._cluster.fabric.slow
+        slow.update(dict.fromkeys(ways, delay_s))
         await asyncio.sleep(duration_s)
         for way in ways:
             slow.pop(way, None)

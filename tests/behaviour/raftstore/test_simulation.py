@@ -14,8 +14,8 @@ from patience import seconds
 from raftstore.simulation.planted import planted
 from raftstore.simulation.run import run_seed
 
-USUAL = (2, 4, 6, 9)
-"""Quick seeds that have nearly every kind of fault between them."""
+USUAL = (1, 2, 4, 29)
+"""Seeds that have every kind of fault between them."""
 SEEDS = [pytest.param(s, marks=() if s in USUAL else pytest.mark.more) for s in range(1, 51)]
 
 
@@ -73,9 +73,9 @@ def test_a_failure_prints_the_command_that_replays_it() -> None:
 @pytest.mark.more
 def test_without_our_overrides_the_library_loses_an_acknowledged_write() -> None:
     """This is the example of docs/simulation.md. Update both if a change alters the schedule."""
-    report = _simulate(["store", "--seeds", "14", "--without", "all"], hash_seed="1")
-    assert "VIOLATION B lost the acknowledged write of b'key/4' at revision 294" in report
-    assert "replay: scripts/simulate store --seeds 14 --members 3 --without all" in report
+    report = _simulate(["store", "--seeds", "2", "--without", "all"], hash_seed="1")
+    assert "VIOLATION C lost the acknowledged write of b'key/2' at revision 116" in report
+    assert "replay: scripts/simulate store --seeds 2 --members 3 --without all" in report
 
 
 def _simulate(arguments: list[str], hash_seed: str) -> str:
