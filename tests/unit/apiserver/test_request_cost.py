@@ -216,6 +216,28 @@ def test_a_table_watch_delivers_large_and_small_events_in_order(api: RunningApi)
     assert [event["rows"][0]["cells"][0] for event in events] == ["first", "second"]
 
 
+@pytest.mark.parametrize(
+    "accept",
+    [
+        "application/json",
+        "application/vnd.kubernetes.protobuf",
+        "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io",
+    ],
+)
+def test_a_long_list_is_encoded_in_a_thread_like_a_short_list(
+    api: RunningApi, monkeypatch: pytest.MonkeyPatch, accept: str
+) -> None:
+    for name in ("long-1", "long-2", "long-3"):
+        api.json("POST", MAPS, {"metadata": {"name": name, "labels": {"long": "yes"}}})
+    query = f"{MAPS}?labelSelector=long=yes"
+    version = api.json("GET", query)[1]["metadata"]["resourceVersion"]
+    query += f"&resourceVersion={version}&resourceVersionMatch=Exact"
+    short = api.raw("GET", query, None, {"Accept": accept})[2]
+    monkeypatch.setattr("cluster.apiserver.response_encoder.INLINE_ENTRIES", 2)
+    assert api.raw("GET", query, None, {"Accept": accept})[2] == short
+    assert short.count(b"long-") == 3
+
+
 def test_a_costly_selector_selects_the_same_in_lists_and_watches(api: RunningApi) -> None:
     query = f"{MAPS}?labelSelector=costly=yes," + ",".join(f"!k{n}" for n in range(100))
 
