@@ -73,6 +73,8 @@ def _set_propagation(metadata: Object, propagation: str) -> None:
         return
     rest = [f for f in metadata.get("finalizers") or () if f not in _BY_PROPAGATION.values()]
     wanted = _BY_PROPAGATION.get(propagation)
+    if {*rest, wanted} == set(metadata.get("finalizers") or ()):
+        return  # Like upstream, keep the order and any duplicates.
     finalizers = [*rest, wanted] if wanted else rest
     if finalizers:
         metadata["finalizers"] = finalizers

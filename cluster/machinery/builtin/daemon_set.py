@@ -79,7 +79,7 @@ def _daemon_rolling(rolling: Object, errors: ErrorList) -> None:
     unavailable, surge = rolling.get("maxUnavailable", 0), rolling.get("maxSurge", 0)
     validate_share(unavailable, f"{path}.maxUnavailable", errors)
     validate_share(surge, f"{path}.maxSurge", errors)
-    if number(unavailable) > 0 and number(surge) > 0:
+    if number(unavailable) != 0 and number(surge) != 0:
         errors.invalid(f"{path}.maxSurge", surge, "may not be set when maxUnavailable is non-zero")
     if number(unavailable) == 0 and number(surge) == 0:
         errors.required(f"{path}.maxUnavailable", "cannot be 0 when maxSurge is 0")

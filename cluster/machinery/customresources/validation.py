@@ -239,7 +239,8 @@ def _parts(version: Object, versions: list[Object], path: str, errors: ErrorList
             _column(column, f"{place}[{at}]", errors)
     if selectable := version.get("selectableFields"):
         place, raw = path_of("selectableFields"), definition.schema_of(version)
-        if raw or (place == "spec.selectableFields" and "schema" in version):
+        has_schema = (version.get("schema") or {}).get("openAPIV3Schema") is not None
+        if has_schema or (place == "spec.selectableFields" and "schema" in version):
             _selectables(selectable, raw, place, errors)
         else:
             errors.invalid(place, "", "may only be set when the version has a schema")

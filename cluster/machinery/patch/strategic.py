@@ -75,7 +75,7 @@ def _retain_keys(original: dict[str, Any], patch: dict[str, Any]) -> None:
     if not isinstance(keep, list):
         raise PatchError(f"{RETAIN_KEYS} must be a list")
     added = {name for name, value in patch.items() if value is not None and name[:1] != "$"}
-    if not added <= set(keep):
+    if not added <= set(map(_scalar, keep)):
         raise PatchError(f"all keys must be in {RETAIN_KEYS}: {sorted(added - set(keep))}")
     for name in [name for name in original if name not in keep]:
         del original[name]
@@ -151,8 +151,15 @@ def _merge_list(
 
 
 def _merge_primitives(original: list[Any], patch: list[Any], order: list[Any] | None) -> list[Any]:
-    merged = list(dict.fromkeys([*original, *patch]))
-    return interleave(merged, original, patch if order is None else order, lambda item: item)
+    merged = list(dict.fromkeys(map(_scalar, [*original, *patch])))
+    return interleave(merged, original, patch if order is None else order, _scalar)
+
+
+def _scalar(value: Any) -> Any:
+    """Return a value that identifies a list item. Raises PatchError for a list or a map."""
+    if isinstance(value, list | dict):
+        raise PatchError(f"expected a string or a number to identify a list item, found {value}")
+    return value
 
 
 def _key_of(field: schema.Field) -> Callable[[Any], Any]:
@@ -161,9 +168,9 @@ def _key_of(field: schema.Field) -> Callable[[Any], Any]:
     def key(item: Any) -> Any:
         if not isinstance(item, dict) or name not in item:
             raise PatchError(f"map: {item} does not contain declared merge key: {name}")
-        return item[name]
+        return _scalar(item[name])
 
-    return key if name else lambda item: item
+    return key if name else _scalar
 
 
 def _merge_keyed(
@@ -186,8 +193,8 @@ def _merge_keyed(
     return interleave(merged, original, wanted, key)
 
 
-def _key(item: dict[str, Any], field: schema.Field) -> Any:
-    return item.get(field.patch_merge_key)
+def _key(item: Any, field: schema.Field) -> Any:
+    return _scalar(item.get(field.patch_merge_key)) if isinstance(item, dict) else None
 
 
 def _split_directives(

@@ -41,7 +41,7 @@ def _whole(new: Object | None, old: Object | None, errors: ErrorList) -> None:
         errors.forbidden(path, "pod-level resources cannot be removed")
         return
     _none_removed(new or {}, old or {}, path, "pod-level resource", errors)
-    if _fixed(new) != _fixed(old):
+    if _fixed(new) != _fixed(old) or (new or {}).get("claims") != (old or {}).get("claims"):
         errors.forbidden("spec", "only cpu and memory resources are mutable at pod-level")
 
 

@@ -355,9 +355,9 @@
   ours: .*(podCIDRs|IPs)\[\d\][^]]*must be a valid (CIDR value|IP address).*
   peer: .*may specify no more than one (CIDR|IP) for each IP family.*
 - name: empty values
-  kind: Pod
+  kind: (?!Widget|Gadget).*
   aspect: cause|outcome
-  place: spec\.ephemeralContainers\[\d\]\.resources (\(20., peer 422\)|FieldValueForbidden \(only peer\))
+  place: (.*\.)?spec\.ephemeralContainers\[\d\]\.resources (\(20., peer 422\)|FieldValueForbidden \(only peer\))
   body: '.*"(requests|limits|claims)": (\{\}|\[\]).*'
 - name: follow-up causes
   kind: CustomResourceDefinition
@@ -392,8 +392,8 @@
   stored: '.*"type": "ExternalName".*'
 - name: defects of upstream
   kind: Service
-  aspect: cause
-  place: \.spec\.internalTrafficPolicy FieldManagerConflict \(only ours\)
+  aspect: cause|outcome
+  place: \.spec\.internalTrafficPolicy (FieldManagerConflict \(only ours\)|\(409, peer 200\))
   stored: '.*"type": "ExternalName".*'
 - name: defects of upstream
   kind: Pod
@@ -465,5 +465,43 @@
   ours: .*(definitions|dependencies|patternProperties|additionalItems) is not supported.*
 - name: defects of upstream
   verb: strategic-patch
-  body: '.*"finalizers": \[[^]]*null.*'
+  body: '.*"(finalizers|podCIDRs)": \[[^]]*null.*'
   peer: '500 list element types are not identical: .*<nil>.*'
+- name: empty values
+  kind: ConfigMap|Secret
+  aspect: managedFields
+  place: (binaryD|d)ata\.[^.]*
+  sent: '\[null\]'
+  stored: '.*ata": \{[^}]*": "".*'
+- name: empty values
+  kind: Pod
+  subresource: resize
+  aspect: managedFields
+  peer: <absent>
+  sent: '\[(.*, )?\[\](, .*)?\]'
+- name: empty values
+  kind: Pod
+  subresource: resize
+  aspect: cause
+  place: spec FieldValueInvalid \(only peer\)
+  peer: .*Pod QOS Class may not change.*
+  body: '.*\], "resources": \{\}.*'
+- name: lists without keys
+  kind: Widget
+  subresource: ""
+  aspect: managedFields
+  place: all
+  peer: <absent>
+  body: '.*"/status/replicas", "value": "text".*'
+- name: lists without keys
+  kind: Widget|Gadget
+  aspect: managedFields
+  place: all
+  peer: <absent>
+  body: '.*"replace", "path": "[^"]*/ownerReferences/\d/uid".*'
+- name: status of malformed patches
+  kind: ControllerRevision
+  verb: strategic-patch
+  aspect: status
+  place: 422, peer 500
+  peer: 500 unable to find api field in struct RawExtension .*

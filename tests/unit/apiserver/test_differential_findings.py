@@ -26,6 +26,7 @@ KINDS = {
     "ConfigMap": ("v1", "configmaps"),
     "ControllerRevision": ("apps/v1", "controllerrevisions"),
     "CronJob": ("batch/v1", "cronjobs"),
+    "DaemonSet": ("apps/v1", "daemonsets"),
     "Deployment": ("apps/v1", "deployments"),
     "EndpointSlice": ("discovery.k8s.io/v1", "endpointslices"),
     "HorizontalPodAutoscaler": ("autoscaling/v2", "horizontalpodautoscalers"),
@@ -532,6 +533,41 @@ def test_selectable_fields_are_checked_against_an_empty_shared_schema(api: Runni
         version |= {"schema": {}, "selectableFields": [{"jsonPath": ".a"}]}
     causes = api.json("POST", DEFINITIONS, definition)[1]["details"]["causes"]
     assert "spec.selectableFields[0].jsonPath" in [cause["field"] for cause in causes]
+
+
+def test_selectable_fields_are_checked_against_an_empty_schema_of_one_version(
+    api: RunningApi,
+) -> None:
+    definition = box_definition("foxes")
+    empty = {"schema": {"openAPIV3Schema": {}}, "selectableFields": [{"jsonPath": ".a"}]}
+    definition["spec"]["versions"][0] |= empty
+    causes = api.json("POST", DEFINITIONS, definition)[1]["details"]["causes"]
+    assert "spec.versions[0].selectableFields[0].jsonPath" in [cause["field"] for cause in causes]
+
+
+def test_a_list_among_patched_finalizers_is_invalid(api: RunningApi) -> None:
+    held = Subject(api, "ConfigMap").create(metadata={"finalizers": ["ex.test/a"]})
+    assert held.patch("strategic", {"metadata": {"finalizers": [["a"]]}}).code == 422
+
+
+def test_a_delete_does_not_reorder_finalizers_that_it_keeps(api: RunningApi) -> None:
+    finalizers = ["orphan", "ex.test/a", "orphan"]
+    held = Subject(api, "ConfigMap").create(metadata={"finalizers": finalizers})
+    held.send("DELETE", f"/{held.name}?propagationPolicy=Orphan")
+    assert held.get().body["metadata"]["finalizers"] == finalizers
+
+
+def test_a_negative_max_unavailable_also_excludes_a_surge(api: RunningApi) -> None:
+    strategy = {"rollingUpdate": {"maxUnavailable": -1, "maxSurge": 1}}
+    causes = Subject(api, "DaemonSet").create(spec=WORKLOAD | {"updateStrategy": strategy}).causes
+    assert "spec.updateStrategy.rollingUpdate.maxSurge FieldValueInvalid" in causes
+
+
+def test_a_resize_cannot_add_claims_to_the_pod(api: RunningApi) -> None:
+    pod = Subject(api, "Pod").create(spec={"containers": CONTAINERS})
+    resources = {"claims": [{"name": "a"}], "requests": {"cpu": "1"}}
+    causes = pod.patch("merge", {"spec": {"resources": resources}}, "/resize").causes
+    assert "spec FieldValueForbidden" in causes
 
 
 def test_autoscaling_v1_shows_the_cpu_utilization_next_to_its_annotation(api: RunningApi) -> None:

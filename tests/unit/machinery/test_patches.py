@@ -210,7 +210,8 @@ def test_strategic_merge(
         {"containers": [{"name": "a", "$patch": "merge"}]}, {"$retainKeys": ["a"], "b": 1},
         {"$setElementOrder/containers": "x"}, {"$deleteFromPrimitiveList/x": {}},
         {"$setElementOrder/containers": [{"name": "b"}], "containers": [{"name": "c"}]},
-        {"containers": [{"$patch": "delete"}]},
+        {"containers": [{"$patch": "delete"}]}, {"containers": [{"name": ["a"]}]},
+        {"$retainKeys": [{}]}, {"$setElementOrder/containers": [{"name": {}}]},
     ],
 )  # fmt: skip
 def test_an_impossible_strategic_patch_is_refused(patch: dict[str, Any]) -> None:
