@@ -72,6 +72,11 @@ class RayHead:
     session_id: int
     temp_folder: str
 
+    @property
+    def logs(self) -> Path:
+        """Return the directory of Ray's own logs, which does not exist until Ray has created it."""
+        return Path(self.temp_folder, "ray", "session_latest", "logs")
+
 
 def client_environment(folder: str) -> dict[str, str]:
     """Return the environment that a driver needs to connect to the cluster's private head."""

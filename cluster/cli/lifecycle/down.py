@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import tempfile
 from pathlib import Path
 
+from actors.hosts import ray_head
 from cluster.cli.directory import client_files, clusters, kubeconfig
 from cluster.cli.lifecycle import host_cleanup, shutdown
 from cluster.cli.progress import Progress
@@ -32,9 +34,12 @@ def remove(cluster: ClusterSpec, *, force: bool = False) -> None:
 
 
 def keep_logs(cluster: ClusterSpec) -> Path:
-    """Copy the cluster's logs to a temporary directory before the cluster is removed."""
+    """Copy the logs of the cluster and its private Ray head to a temporary directory."""
     target = Path(tempfile.mkdtemp(prefix=f"raykube-{cluster.name}-logs-"))
     shutil.copytree(cluster.path("logs"), target, dirs_exist_ok=True)
+    if (head := ray_head.load(cluster.folder)) is not None:
+        with contextlib.suppress(OSError):  # Ray may not have started, or may be rotating a log.
+            shutil.copytree(head.logs, target / "ray")
     return target
 
 

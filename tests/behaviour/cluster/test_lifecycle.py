@@ -87,6 +87,7 @@ def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small
     assert refused.returncode == 1
     assert "not a usable backup" in refused.stderr
     assert not small.folder.exists()
+    assert (kept_logs(refused) / "ray" / "raylet.out").read_text()
     shutil.rmtree(kept_logs(refused))
 
 
