@@ -216,8 +216,9 @@ class Nemesis:
         """
         old = next(iter(self._cluster.leaders), name)
         others = [n for n in self._cluster.names if n != old]
-        self._cluster.transfer(self._randomness.choice(others))
-        await self._isolate([(other, old) for other in others], duration_s)
+        if others:
+            self._cluster.transfer(self._randomness.choice(others))
+            await self._isolate([(other, old) for other in others], duration_s)
 
     async def _lagging_quorum(self, name: str, duration_s: float) -> None:
         """Elect a leader that can commit nothing until a follower catches up over a slow link.
