@@ -27,7 +27,7 @@ os.environ["PYTHONPATH"] = os.pathsep.join(
 settings.register_profile("usual", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("usual")
 
-if sys.version_info < (3, 11, 5):
+if sys.version_info < (3, 11, 8):
     parse = ast.parse
 
     def parse_without_collecting(*arguments: Any, **options: Any) -> Any:
@@ -111,10 +111,12 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def kubectl_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep the caches of kubectl and helm in a temporary directory instead of ~/.kube."""
+def kubectl_files(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep kubectl and helm from using the kubeconfig and the caches in ~/.kube."""
+    directory = tmp_path_factory.mktemp("kubectl")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("KUBECACHEDIR", str(tmp_path_factory.mktemp("kubectl")))
+        patch.setenv("KUBECACHEDIR", str(directory))
+        patch.setenv("KUBECONFIG", str(directory / "config"))
         yield
 
 
