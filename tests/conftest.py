@@ -111,12 +111,10 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def kubectl_files(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep kubectl and helm from using the kubeconfig and the caches in ~/.kube."""
-    directory = tmp_path_factory.mktemp("kubectl")
+def kubectl_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Keep the caches of kubectl and helm in a temporary directory instead of ~/.kube."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("KUBECACHEDIR", str(directory))
-        patch.setenv("KUBECONFIG", str(directory / "config"))
+        patch.setenv("KUBECACHEDIR", str(tmp_path_factory.mktemp("kubectl")))
         yield
 
 

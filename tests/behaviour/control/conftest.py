@@ -180,6 +180,7 @@ class Plane:
             pytest.skip("kubectl is not on PATH: scripts/test installs it")
         process = await asyncio.create_subprocess_exec(
             program,
+            "--kubeconfig=/dev/null",  # The user's credentials would conflict with these.
             f"--server={self.url}",
             f"--certificate-authority={self.client_config['ca']}",
             f"--client-certificate={self.client_config['cert']}",

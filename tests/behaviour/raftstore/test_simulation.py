@@ -48,10 +48,12 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
 @pytest.mark.parametrize(
     ("name", "first"),
     [
-        pytest.param("lost watch event", 8, marks=pytest.mark.more),
-        ("sessions do not deduplicate", 9),
-        ("lease expires early", 8),
-        ("a restored snapshot lost old values", 9),
+        pytest.param("lost watch event", 1, marks=pytest.mark.more),
+        ("sessions do not deduplicate", 1),
+        ("lease expires early", 1),
+        ("a restored snapshot lost old values", 2),
+        pytest.param("keep-alives without confirmation", 5, marks=pytest.mark.more),
+        pytest.param("reads before an entry of the own term", 36, marks=pytest.mark.more),
         pytest.param("snapshots have the founders as members", 1, marks=pytest.mark.more),
     ],
 )
