@@ -263,6 +263,11 @@ class Connector:
         self._changed = asyncio.Event()
         self._tasks = Tasks(seams.clock)
 
+    @property
+    def endpoints(self) -> list[str]:
+        """Return the configured endpoints and the endpoints of members that were added later."""
+        return [*self._endpoints, *self._learned]
+
     def start(self) -> None:
         self._position = self._seams.randomness.randrange(len(self._endpoints))
         self._tasks.keep("store connection", self._keep_connected)
@@ -325,7 +330,7 @@ class Connector:
         The leader hint comes first, and endpoints without a pending probe are preferred.
         """
         endpoint, self._hint = self._hint, ""
-        candidates = [*self._endpoints, *self._learned]
+        candidates = self.endpoints
         for _ in candidates:
             if endpoint and endpoint not in self._asked:
                 break

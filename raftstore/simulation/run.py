@@ -124,6 +124,19 @@ class _Simulation:
             await end(self.changes)
             self.cluster.violations += self.changing.broken
 
+    def update_endpoints(self) -> None:
+        """Give new endpoints to each client whose known members have all been removed.
+
+        An operator would do the same. The endpoints come from the other clients, so the run still
+        fails if no client learns of new members.
+        """
+        members = set(self.cluster.counting_endpoints)
+        connectors = [c._connector for c in self.clients if c._connector is not None]
+        known = [endpoint for connector in connectors for endpoint in connector.endpoints]
+        for connector in connectors:
+            if members and members.isdisjoint(connector.endpoints):
+                connector.learn(sorted(members.intersection(known)))
+
     async def end(self) -> None:
         """Stop the clients, and check that the members converge to the same state."""
         self.end_s = self.loop.time()
@@ -152,6 +165,7 @@ async def _run(loop: VirtualLoop, seed: int, members: int) -> Report:
     await simulation.settle()
     await nemesis.heal()
     simulation.healed_s = loop.time()
+    loop.call_later(SETTLED_S, simulation.update_endpoints)
     await asyncio.sleep(HEALED_S)
     await simulation.end()
     digest = cluster.trace.digest()

@@ -28,6 +28,12 @@ def test_invariants_hold_under_seeded_faults(seed: int) -> None:
 
 
 @pytest.mark.more
+def test_a_client_whose_members_were_all_removed_continues_with_new_endpoints() -> None:
+    """With this seed, one client misses the only member that is added before the rest leave."""
+    assert run_seed(1129).violations == []
+
+
+@pytest.mark.more
 def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
     code = "from raftstore.simulation.run import run_seed; print(run_seed(9, 5).trace_hash)"
     hashes = [
