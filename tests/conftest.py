@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import gc
 import os
 import re
 import signal
@@ -17,6 +16,7 @@ from hypothesis import HealthCheck, settings
 from patience import Limit
 
 import cluster  # noqa: F401  # Imported first, or tests/behaviour/cluster would take its name.
+from actors import collector
 
 # Subprocesses that tests start import `campaigns`.
 os.environ["PYTHONPATH"] = os.pathsep.join(
@@ -36,13 +36,8 @@ if sys.version_info < (3, 11, 8):
         `ast.parse` raises SystemError if the garbage collector runs a finalizer that also parses,
         for example to log the traceback of an earlier test's task.
         """
-        was_enabled = gc.isenabled()
-        gc.disable()
-        try:
+        with collector.paused():
             return parse(*arguments, **options)
-        finally:
-            if was_enabled:
-                gc.enable()
 
     ast.parse = parse_without_collecting
 

@@ -95,10 +95,15 @@ def owner_reference(owner: Object, controller: bool = True) -> Object:
     return reference | {"controller": True, "blockOwnerDeletion": True} if controller else reference
 
 
+def hashed(text: str, length: int) -> str:
+    """Return a hash of `text` for use in object names. Stored names depend on this algorithm."""
+    digest = hashlib.sha256(text.encode()).digest()
+    return "".join(SUFFIX_LETTERS[byte % len(SUFFIX_LETTERS)] for byte in digest[:length])
+
+
 def stable_suffix(owner: Object, text: str) -> str:
     """Return a name suffix of five letters that depends only on the owner's UID and `text`."""
-    digest = hashlib.sha256(f"{owner['metadata']['uid']} {text}".encode()).digest()
-    return "".join(SUFFIX_LETTERS[byte % len(SUFFIX_LETTERS)] for byte in digest[:5])
+    return hashed(f"{owner['metadata']['uid']} {text}", 5)
 
 
 def controller_of(obj: Object) -> Object | None:

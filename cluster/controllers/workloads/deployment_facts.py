@@ -6,7 +6,6 @@ This module does no I/O.
 from __future__ import annotations
 
 import copy
-import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -94,9 +93,7 @@ def template_hash(deployment: Object) -> str:
     """Return a ten-character hash of the template and the collision count."""
     template = template_without_hash(deployment)
     collisions = counted(deployment, "collisionCount")
-    text = json.dumps([template, collisions], sort_keys=True)
-    digest = hashlib.sha256(text.encode()).digest()
-    return "".join(meta.SUFFIX_LETTERS[byte % len(meta.SUFFIX_LETTERS)] for byte in digest[:10])
+    return meta.hashed(json.dumps([template, collisions], sort_keys=True), 10)
 
 
 def by_age(sets: Iterable[Object]) -> list[Object]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import hashlib
 import json
 from collections.abc import Collection, Sequence
 from typing import Any
@@ -38,8 +37,7 @@ def apply(owner: Object, revision: Object) -> Object:
 
 
 def hash_of(data: Object, collisions: int) -> str:
-    digest = hashlib.sha256(json.dumps([data, collisions], sort_keys=True).encode()).digest()
-    return "".join(meta.SUFFIX_LETTERS[byte % len(meta.SUFFIX_LETTERS)] for byte in digest[:10])
+    return meta.hashed(json.dumps([data, collisions], sort_keys=True), 10)
 
 
 def by_number(revisions: Sequence[Object]) -> list[Object]:
