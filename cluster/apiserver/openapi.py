@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
+from cluster.apiserver import etags
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.descriptions import Descriptions
 from cluster.apiserver.negotiation import JSON
@@ -70,13 +70,13 @@ class OpenApi:
         if path == V2_PATH:
             return await self._v2(request)
         if path == V3_PATH:
-            return self._reply(request, *await self._index(), JSON)
+            return etags.respond(request, *await self._index(), JSON)
         root = path.removeprefix(V3_PATH + "/")
         remote = self._others.document(root)
         if root == path or (root not in self._roots and remote is None):
             return None
-        body, tag = (remote, _tag(remote)) if remote is not None else await self._v3(root)
-        response = self._reply(request, body, tag, JSON)
+        body, tag = (remote, etags.of(remote)) if remote is not None else await self._v3(root)
+        response = etags.respond(request, body, tag, JSON)
         if request.parameter("hash") == tag:
             response.headers["Cache-Control"] = CACHE_FOREVER
         return response
@@ -113,10 +113,10 @@ class OpenApi:
         for clause in parse_accept(request.headers.get("accept", "") or JSON):
             if clause.name in (JSON, V2_JSON, "*/*", "application/*"):
                 made = self._v2_document(V2_JSON_FORM, json_codec.encode)
-                return self._reply(request, *await made.get(), JSON)
+                return etags.respond(request, *await made.get(), JSON)
             if clause.name == V2_PROTOBUF:
                 made = self._v2_document(V2_PROTOBUF_FORM, openapi.encode_v2_protobuf)
-                return self._reply(request, *await made.get(), V2_PROTOBUF_ANSWERED)
+                return etags.respond(request, *await made.get(), V2_PROTOBUF_ANSWERED)
         raise status.not_acceptable((JSON, V2_PROTOBUF))
 
     def _v2_document(self, name: str, encode: Callable[[dict[str, Any]], bytes]) -> Document:
@@ -156,18 +156,7 @@ class OpenApi:
             )
         return self._made[form + root]
 
-    def _reply(self, request: Request, body: bytes, tag: str, content_type: str) -> Response:
-        headers = {"ETag": f'"{tag}"', "Vary": "Accept"}
-        known = request.headers.get("if-none-match", "")
-        if f'"{tag}"' in known:
-            return Response(304, b"", content_type, headers)
-        return Response(200, body, content_type, headers)
-
 
 def _tagged(make: Callable[[], bytes]) -> tuple[bytes, str]:
     body = make()
-    return body, _tag(body)
-
-
-def _tag(body: bytes) -> str:
-    return hashlib.sha256(body).hexdigest().upper()
+    return body, etags.of(body)

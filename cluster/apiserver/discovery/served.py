@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from cluster.apiserver import etags
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.discovery import aggregated, legacy
 from cluster.apiserver.negotiation import JSON, PROTOBUF
@@ -79,7 +80,7 @@ class Discovery:
     ) -> None:
         """Build the documents. `storage` is the result of `Catalogue.storage_versions`."""
         self._paths: dict[str, bytes] = {}
-        self._aggregated: dict[tuple[str, str], bytes] = {}
+        self._aggregated: dict[tuple[str, str], tuple[bytes, str]] = {}
         own: dict[tuple[str, str], list[Resource]] = {}
         for resource in served:
             own.setdefault((resource.group, resource.version), []).append(resource)
@@ -118,8 +119,8 @@ class Discovery:
                 for name in shown
             ]
             for form in aggregated.VERSIONS:
-                document = aggregated.document(form, groups)
-                self._aggregated[path, form] = json_codec.encode(document)
+                body = json_codec.encode(aggregated.document(form, groups))
+                self._aggregated[path, form] = body, etags.of(body)
 
     def _add(self, path: str, document: Document) -> None:
         self._paths[path] = json_codec.encode(document)
@@ -137,7 +138,7 @@ class Discovery:
             return None
         clauses = parse_accept(request.headers.get("accept", "") or JSON)
         for clause in clauses:
-            response = self._offer(path, plain, clause)
+            response = self._offer(request, path, clause)
             if response is not None:
                 return response
         if MediaType(PROTOBUF) in clauses:  # The client accepts no JSON at all.
@@ -145,18 +146,20 @@ class Discovery:
             return Response(200, protobuf.encode(document), PROTOBUF)
         raise status.not_acceptable((JSON, PROTOBUF))
 
-    def _offer(self, path: str, plain: bytes, clause: MediaType) -> Response | None:
+    def _offer(self, request: Request, path: str, clause: MediaType) -> Response | None:
         if clause.name not in (JSON, "*/*", "application/*"):
             return None
         if not clause.parameter("as"):
-            return Response(200, plain)
+            return Response(200, self._paths[path])
         version, group = clause.parameter("v"), clause.parameter("g")
         found = self._aggregated.get((path, version))
         wanted = clause.parameter("as") == aggregated.LIST_KIND and group == aggregated.GROUP
         if found is None or not wanted:
             return None
         content_type = f"{JSON};g={group};v={version};as={aggregated.LIST_KIND}"
-        return Response(200, found, content_type, {"Vary": "Accept"})
+        response = etags.respond(request, *found, content_type)
+        response.headers["Cache-Control"] = "public"
+        return response
 
 
 def _entry(remote: RemoteVersion) -> Document:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from patience import Limit, seconds
+from patience import Limit, eventually, seconds
 
 _spec = importlib.util.spec_from_file_location(
     "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
@@ -629,6 +629,27 @@ def test_aggregated_discovery_echoes_its_parameters(api: Any) -> None:
         "v1",
         "Eviction",
     )
+
+
+def test_aggregated_discovery_is_sent_again_only_after_a_change(api: Any) -> None:
+    accept = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
+    _, headers, _ = api.raw("GET", "/apis", headers=accept)
+    cached = accept | {"If-None-Match": headers["etag"]}
+    status, _, body = api.raw("GET", "/apis", headers=cached)
+    assert (status, body) == (304, b"")
+    assert api.raw("GET", "/api", headers=cached)[0] == 200
+    path, name = "/apis/apiregistration.k8s.io/v1/apiservices", "v1.etags.example"
+    spec = {
+        "group": "etags.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
+        "service": {"name": "missing", "namespace": "default"}, "insecureSkipTLSVerify": True,
+    }  # fmt: skip
+    service = {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "spec": spec}
+    assert api.json("POST", path, service | {"metadata": {"name": name}})[0] == 201
+    try:
+        body = eventually(lambda: api.raw("GET", "/apis", headers=cached)[2])
+        assert "etags.example" in [item["metadata"]["name"] for item in json.loads(body)["items"]]
+    finally:
+        api.json("DELETE", f"{path}/{name}")
 
 
 def test_openapi_documents_have_etags(api: Any) -> None:
