@@ -9,6 +9,7 @@ import posixpath
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -27,6 +28,7 @@ from cluster.machinery.ip_families import host_port
 MAX_RESPONSE_BYTES = 16 << 20
 MAX_CALLS, MAX_ENDPOINTS = 100, 1000
 """Concurrent calls per endpoint, and the number of cached endpoints."""
+PARSED_CONFIGS = 32
 HTTPS_PORT = 443
 _HEADERS = (
     ("Content-Type", "application/json"),
@@ -128,10 +130,7 @@ class WebhookClient:
         ca = _ca(config.get("caBundle") or "")
         service = config.get("service")
         if not service:
-            parts = urlsplit(config["url"])
-            host = str(parts.hostname)
-            path = _clean(parts.path) + (f"?{parts.query}" if parts.query else "")
-            return Endpoint(host, parts.port or HTTPS_PORT, path, host, ca)
+            return _of_url(config["url"], ca)
         namespace, name = service["namespace"], service["name"]
         host = await self._resolve(namespace, name)
         path = _clean(service.get("path") or "")
@@ -193,11 +192,20 @@ class WebhookClient:
         return await connect(network, endpoint.host, endpoint.port, context, endpoint.server_name)
 
 
+@lru_cache(PARSED_CONFIGS)
+def _of_url(url: str, ca_pem: str) -> Endpoint:
+    parts = urlsplit(url)
+    host = str(parts.hostname)
+    path = _clean(parts.path) + (f"?{parts.query}" if parts.query else "")
+    return Endpoint(host, parts.port or HTTPS_PORT, path, host, ca_pem)
+
+
 def _clean(path: str) -> str:
     """Normalize a path as client-go does. envtest registers its webhooks at `//path`."""
     return posixpath.normpath("/" + path.lstrip("/"))
 
 
+@lru_cache(PARSED_CONFIGS)
 def _ca(bundle: str) -> str:
     try:
         return base64.b64decode(bundle).decode()
