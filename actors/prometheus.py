@@ -28,9 +28,13 @@ def header(name: str, kind: str, help_text: str = "") -> list[str]:
 
 def sample(name: str, labels: Labels, value: Value) -> str:
     """Format one sample as a line of text."""
-    pairs = ",".join(f'{key}="{_escape(str(text))}"' for key, text in labels.items())
-    series = f"{name}{{{pairs}}}" if pairs else name
-    return f"{series} {int(value) if isinstance(value, bool) else value}"
+    return f"{name}{label_set(labels)} {int(value) if isinstance(value, bool) else value}"
+
+
+def label_set(labels: Labels) -> str:
+    """Format the labels of a sample, including the braces. The result is empty without labels."""
+    pairs = ",".join([f'{key}="{_escape(str(text))}"' for key, text in labels.items()])
+    return f"{{{pairs}}}" if pairs else ""
 
 
 def family(

@@ -18,6 +18,8 @@ CONCURRENT = 128
 """Enough for 250 renewals per second while an overloaded API server takes 0.5 s to respond."""
 LIMIT = 1_000_000
 RENEWALS_PER_S = 200.0
+SLOTS = 200
+"""A fleet with more nodes than this renews their Leases in this many groups per interval."""
 _NO_RANGE = "container runtime network not ready: the Node has no spec.podCIDR"
 
 
@@ -53,6 +55,13 @@ class Periods:
         """
         bounded = max(self.lease_s / 4, nodes / RENEWALS_PER_S)
         return min(bounded, self.lease_s / 2)
+
+    def slot_s(self, due_s: float, nodes: int) -> float:
+        """Return when to send a renewal that is due at `due_s`: at the start of its time slot.
+
+        Renewals that are sent together share system calls and the store's fsync.
+        """
+        return due_s if nodes <= SLOTS else due_s - due_s % (self.renew_s(nodes) / SLOTS)
 
 
 class Heartbeats:
@@ -157,7 +166,8 @@ class Heartbeats:
             if error.code not in (404, 409):
                 raise
             beat.lease = await self._put_anyway(name, wanted)
-        beat.lease_due_s = self._next_s(self._periods.renew_s(len(self._beats)))
+        periods, count = self._periods, len(self._beats)
+        beat.lease_due_s = periods.slot_s(self._next_s(periods.renew_s(count)), count)
 
     async def _put(self, wanted: Object, known: Object | None) -> Object:
         """Create or update a Lease, and return it as stored."""

@@ -2,32 +2,40 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from actors import prometheus
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.usage import Usage
-from cluster.kubelet.stats import exposition
-from cluster.kubelet.stats.exposition import Family, Labels
+from cluster.kubelet.stats.exposition import Labels
 from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 
 LEAST_CORES, LEAST_BYTES = 0.002, 2.0 * (1 << 20)
 """The resource requests that are assumed for a container that declares none."""
+_FAMILIES = (
+    ("container_cpu_usage_seconds_total", "counter",
+     "Cumulative cpu time consumed by the container in core-seconds"),
+    ("container_memory_working_set_bytes", "gauge",
+     "Current working set of the container in bytes"),
+    ("container_start_time_seconds", "gauge",
+     "Start time of the container since unix epoch in seconds"),
+    ("node_cpu_usage_seconds_total", "counter",
+     "Cumulative cpu time consumed by the node in core-seconds"),
+    ("node_memory_working_set_bytes", "gauge", "Current working set of the node in bytes"),
+)  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class Meter:
+class Meter(NamedTuple):
     """A container's cumulative CPU seconds at a given age."""
 
     age_s: float = 0.0
     cpu_s: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerMeasurement:
+class ContainerMeasurement(NamedTuple):
     """One container's usage. `new_cpu_s` is the CPU time since the last measurement."""
 
     labels: Labels
@@ -62,8 +70,8 @@ def measure(
     now, found = {}, []
     for container in running:
         cores, size_bytes = requests(specs[container.name])
-        last, age_s = meters.get(container.container_id, Meter()), now_s - container.started_at_s
-        age_s = max(age_s, last.age_s)
+        last = meters.get(container.container_id) or Meter()
+        age_s = max(now_s - container.started_at_s, last.age_s)
         new_cpu_s = usage.cpu.until(age_s, cores) - usage.cpu.until(last.age_s, cores)
         meter = now[container.container_id] = Meter(age_s, last.cpu_s + max(0.0, new_cpu_s))
         labels = {"container": container.name, **owner}
@@ -82,32 +90,32 @@ def requests(container: Object) -> tuple[float, float]:
     return cores, quantity.value(asked["memory"]) if "memory" in asked else LEAST_BYTES
 
 
-async def page(
-    nodes: Iterable[NodeUsed], now_s: float, *, names_nodes: bool = True
-) -> tuple[bytes, str]:
-    """Render /metrics/resource, with a `node` label if it covers several nodes."""
-    families = _families(list(nodes), names_nodes)  # Slow for thousands of nodes.
-    return await asyncio.to_thread(exposition.text, families, now_s), prometheus.CONTENT_TYPE
+class UsagePage:
+    """Renders /metrics/resource one node at a time, so that the caller can yield in between.
 
+    With `names_nodes`, every sample has a `node` label.
+    """
 
-def _families(nodes: list[NodeUsed], names_nodes: bool) -> Iterator[Family]:
-    def node(name: str) -> Labels:
-        return {"node": name} if names_nodes else {}
+    def __init__(self, now_s: float, *, names_nodes: bool) -> None:
+        self._timestamp_ms, self._names_nodes = int(now_s * 1000), names_nodes
+        self._parts = [[prometheus.page(prometheus.header(*each)).encode()] for each in _FAMILIES]
 
-    every = [({**c.labels, **node(n.name)}, c) for n in nodes for c in n.containers]
-    yield Family("container_cpu_usage_seconds_total", "counter",
-                 "Cumulative cpu time consumed by the container in core-seconds",
-                 [(labels, c.cpu_s) for labels, c in every])  # fmt: skip
-    yield Family("container_memory_working_set_bytes", "gauge",
-                 "Current working set of the container in bytes",
-                 [(labels, c.memory_bytes) for labels, c in every])  # fmt: skip
-    yield Family("container_start_time_seconds", "gauge",
-                 "Start time of the container since unix epoch in seconds",
-                 [(labels, c.started_at_s) for labels, c in every])  # fmt: skip
-    yield Family("node_cpu_usage_seconds_total", "counter",
-                 "Cumulative cpu time consumed by the node in core-seconds",
-                 [(node(n.name), n.cpu_s) for n in nodes])  # fmt: skip
-    yield Family("node_memory_working_set_bytes", "gauge",
-                 "Current working set of the node in bytes",
-                 [(node(n.name), sum(c.memory_bytes for c in n.containers)) for n in nodes]
-                 )  # fmt: skip
+    def add(self, node: NodeUsed) -> None:
+        own = {"node": node.name} if self._names_nodes else {}
+        used = [
+            (prometheus.label_set(dict(sorted({**each.labels, **own}.items()))), each)
+            for each in node.containers
+        ]
+        samples = (
+            [(labels, each.cpu_s) for labels, each in used],
+            [(labels, each.memory_bytes) for labels, each in used],
+            [(labels, each.started_at_s) for labels, each in used],
+            [(prometheus.label_set(own), node.cpu_s)],
+            [(prometheus.label_set(own), sum(each.memory_bytes for each in node.containers))],
+        )
+        for (name, _, _), parts, family in zip(_FAMILIES, self._parts, samples, strict=True):
+            lines = [f"{name}{labels} {value} {self._timestamp_ms}\n" for labels, value in family]
+            parts.append("".join(lines).encode())
+
+    def body(self) -> bytes:
+        return b"".join([part for parts in self._parts for part in parts])

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 
+from actors import prometheus
 from actors.seams import Seams
 from cluster.kubelet.containers import logs
 from cluster.kubelet.runtimes.base import Container
@@ -16,7 +17,9 @@ from cluster.kubelet.simulated.nodes import USAGE_OF_ALL, USAGE_OF_ONE
 from cluster.kubelet.simulated.pods import Pods
 from cluster.kubelet.stats.pages import Page
 
-NODES_PER_TURN = 20
+NODES_PER_TURN = 10
+"""A large page is rendered in short steps on the event loop. A thread would hold the GIL for
+seconds, and the delayed heartbeats would then reach the API server all at once."""
 _BEFORE, _AFTER = USAGE_OF_ONE.split("{node}")
 
 
@@ -38,13 +41,13 @@ class SimulatedServer(KubeletServer):
 
     async def _usage_page(self, names: Sequence[str], *, names_nodes: bool) -> tuple[bytes, str]:
         now_s = int(self._clock.wall() * 1000) / 1000  # The page has millisecond precision.
-        found = []
+        page = metering.UsagePage(now_s, names_nodes=names_nodes)
         for count, name in enumerate(names, 1):
             if (used := self._usage(name, now_s)) is not None:
-                found.append(used)
-            if count % NODES_PER_TURN == 0:  # Pods and leases must not wait for a large page.
+                page.add(used)
+            if count % NODES_PER_TURN == 0:
                 await asyncio.sleep(0)
-        return await metering.page(found, now_s, names_nodes=names_nodes)
+        return page.body(), prometheus.CONTENT_TYPE
 
     def _printed(
         self, latest: Callable[[], Container], options: logs.LogOptions

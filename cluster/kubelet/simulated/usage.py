@@ -32,6 +32,8 @@ class Course:
     def at(self, age_s: float, request: float) -> float:
         """Return the resource usage at `age_s` seconds after the container started."""
         points = self._points(request)
+        if len(points) == 1:
+            return points[0][1]
         age_s = age_s % self.every_s if self.every_s else age_s
         for before, after in pairwise(points):
             if age_s < after[0]:
@@ -41,6 +43,8 @@ class Course:
     def until(self, age_s: float, request: float) -> float:
         """Return the integral of the usage from the container's start until `age_s`."""
         points = self._points(request)
+        if len(points) == 1:
+            return points[0][1] * age_s
         if not self.every_s:
             return _area(points, age_s)
         times, rest_s = divmod(age_s, self.every_s)

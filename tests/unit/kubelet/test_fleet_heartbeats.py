@@ -13,7 +13,7 @@ from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
 from actors.simulation.clock import MachineClock
 from actors.simulation.loop import VirtualLoop
-from cluster.kubelet.simulated.heartbeats import Heartbeats, Periods
+from cluster.kubelet.simulated.heartbeats import SLOTS, Heartbeats, Periods
 from cluster.kubelet.simulated.nodes import Model, new_nodes
 
 LATENCY_S = 0.4
@@ -60,3 +60,11 @@ def test_250_renewals_per_second_keep_up_with_an_overloaded_api_server() -> None
     assert all(len(renewed_s[name]) >= 3 for name in nodes)
     gaps_s = [b - a for times_s in renewed_s.values() for a, b in pairwise(times_s)]
     assert max(gaps_s) < periods.lease_s
+
+
+def test_a_large_fleet_sends_renewals_in_groups_and_never_late() -> None:
+    periods, due_s = Periods(), [1000 + number / 250 for number in range(5000)]
+    sent_s = [periods.slot_s(each, nodes=5000) for each in due_s]
+    assert all(0 <= due - sent < 0.11 for due, sent in zip(due_s, sent_s, strict=True))
+    assert len({round(each, 6) for each in sent_s}) in (SLOTS, SLOTS + 1)
+    assert [periods.slot_s(each, nodes=SLOTS) for each in due_s] == due_s
