@@ -52,11 +52,9 @@ class PodTracker:
         self.pods: list[PodTimes] = []
         self.starting: dict[str, PodTimes] = {}
         """The pods that exist and have not been Ready yet, by namespace and name."""
+        self.started = 0
+        """The number of pods that have become Ready."""
         self._requested_s: dict[str, float] = {}
-
-    @property
-    def started(self) -> int:
-        return sum(READY in pod.latencies_s for pod in self.pods)
 
     @property
     def pending(self) -> int:
@@ -85,6 +83,7 @@ class PodTracker:
         if not new:
             times.deleted_s = now_s
         if not new or READY in times.latencies_s:
+            self.started += READY in times.latencies_s
             del self.starting[key]
 
 

@@ -15,8 +15,10 @@ from importlib import metadata
 from pathlib import Path
 
 import click
+import uvloop
 from click.core import ParameterSource
 
+from actors import collector
 from cluster.chaos import report as reports
 from cluster.chaos import runs, summaries
 from cluster.chaos.verdict import PASSED, Row
@@ -85,7 +87,8 @@ def run(
             workload.use_generators(cluster.folder, generators)
         model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
         simulated_nodes.add(cluster, nodes, model, PREFIX, simulated_nodes.WAIT_S, progress)
-        result = asyncio.run(_until_stopped(cluster, run_id, workload, progress, record)) | about
+        collector.calm()  # A long garbage collection here would count as latency of the cluster.
+        result = uvloop.run(_until_stopped(cluster, run_id, workload, progress, record)) | about
         click.echo(json.dumps(result, indent=2) if output == "json" else _summary(result))
         page = reports.page(result, verdict.cards(result))
         record.finish(result, page)
