@@ -6,6 +6,7 @@ CLI tolerates errors in those imports, so this program blocks them.
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 
@@ -15,6 +16,7 @@ LEFT_OUT = ("ray.util.state.state_cli", "ray.dashboard.modules.job.cli", "ray.se
 
 if __name__ == "__main__":
     del sys.path[0]  # In this directory, `ray` is raykube's own module.
+    gc.disable()  # This process mostly imports modules, and exits within seconds.
     if ray_worker.PRELOAD in os.environ:
         ray_worker.start_early(sys.argv)
     sys.modules.update(dict.fromkeys(LEFT_OUT))  # type: ignore[arg-type]  # None: not to be had

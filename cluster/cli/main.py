@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from actors import collector
 from actors.version import VERSION
 from cluster.cli import kind_verbs, timeouts
 from cluster.cli.creation.up_options import UpOptions
@@ -52,7 +53,9 @@ _OF_THE_KERNEL = ", ".join(mode for mode in PROXY_MODES if mode != "userspace")
 
 
 def _run(module: str, **options: Any) -> None:
-    importlib.import_module(f"cluster.cli.{module}").run(**options)
+    with collector.paused():  # Imports create many objects and almost no garbage.
+        command = importlib.import_module(f"cluster.cli.{module}")
+    command.run(**options)
 
 
 @click.group(

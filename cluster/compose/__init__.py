@@ -29,9 +29,11 @@ MODULES = (
     "cluster.metrics.server",
     "cluster.scheduler.scheduler",
     "cluster.kubelet.kubelet",
+    "cluster.kubelet.runtimes.process",
     "cluster.proxy.server",
     "cluster.proxy.policies.server",
     "cluster.dns.server",
+    "cluster.ingress.server",
 )
 """The modules of the components, which worker processes can preload."""
 
