@@ -5,7 +5,7 @@ from __future__ import annotations
 from graphlib import CycleError, TopologicalSorter
 
 from grimp import ImportGraph
-from importlinter import Contract, ContractCheck, fields, output
+from importlinter import Contract, ContractCheck, output
 
 
 class AcyclicModules(Contract):
@@ -15,15 +15,12 @@ class AcyclicModules(Contract):
     whose subpackages use different parts of each other.
     """
 
-    exceptions = fields.SetField(subfield=fields.StringField())
-    """Imports to ignore, each as `importer -> imported`."""
-
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
         imports = {
             module: [
                 imported
                 for imported in graph.find_modules_directly_imported_by(module)
-                if imported != module and f"{module} -> {imported}" not in self.exceptions
+                if imported != module
             ]
             for module in graph.modules
         }

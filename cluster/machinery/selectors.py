@@ -196,7 +196,7 @@ class _Parser:
 
 def _wrong(rule: str, text: str) -> str:
     """Return the messages of a format rule for a string that violates it."""
-    from cluster.machinery.validation import formats  # avoids an import cycle
+    from cluster.machinery.validators import formats  # avoids an import cycle
 
     return "; ".join(getattr(formats, rule)(text))
 

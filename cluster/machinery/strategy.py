@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from cluster.machinery import meta, omitempty, validation
+from cluster.machinery import meta, omitempty
 from cluster.machinery.selectors import field_text
 from cluster.machinery.status import Cause
-from cluster.machinery.validation.field import Object
+from cluster.machinery.validators.field import Object
+from cluster.machinery.validators.kind_rules import KindRules
 
 ALWAYS_SELECTABLE = ("metadata.name", "metadata.namespace")
 CLIENTS_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
@@ -23,6 +24,8 @@ _STATUS = frozenset({"status"})
 class Strategy:
     """The write rules of one resource. Subclasses override the attributes and hooks."""
 
+    rules = KindRules()
+    """The validation rules, which a built-in kind's definition sets for its strategy."""
     selectable: tuple[str, ...] = ()
     """Field paths that field selectors may name, besides the two of ALWAYS_SELECTABLE."""
     has_status = False
@@ -90,11 +93,11 @@ class Strategy:
 
     def validate_create(self, obj: Object) -> list[Cause]:
         """Return all validation errors of a new object."""
-        return validation.validate_create(obj)
+        return self.rules.create_errors(obj)
 
     def validate_update(self, new: Object, old: Object, subresource: str = "") -> list[Cause]:
         """Return all validation errors of an update from `old` to `new`."""
-        return validation.validate_update(new, old, subresource=subresource)
+        return self.rules.update_errors(new, old, subresource)
 
     def prepare(self, new: Object, old: Object, subresource: str) -> None:
         """Restore the fields that a write through this subresource may not change.

@@ -16,7 +16,7 @@ from cluster.apiserver.authz.attributes import Attributes, Authorizer, refusal
 from cluster.machinery import status
 from cluster.machinery.claim_devices import identity
 from cluster.machinery.meta import Object
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 GROUP, PLURAL = "resource.k8s.io", "resourceclaims"
 NODE_NAME = "authentication.kubernetes.io/node-name"

@@ -13,7 +13,7 @@ from cluster.apiserver.admission.chain import Plugin, Review
 from cluster.machinery import status
 from cluster.machinery.conversion import beta
 from cluster.machinery.meta import Object
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 LABEL = "resource.kubernetes.io/admin-access"
 FindLabels = Callable[[str], Awaitable[Mapping[str, str]]]

@@ -18,8 +18,8 @@ from cluster.apiserver.authn.user import (
     authenticated,
 )
 from cluster.apiserver.authz.attributes import Attributes, refusal
-from cluster.machinery.validation import domains, formats
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import domains, formats
+from cluster.machinery.validators.field import ErrorList
 
 NODE = "system:node:"
 NODES, MASTERS = "system:nodes", "system:masters"

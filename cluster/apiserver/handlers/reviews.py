@@ -21,8 +21,8 @@ from cluster.http.messages import Request, Response
 from cluster.machinery import meta, resources, status
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
-from cluster.machinery.validation import access_reviews
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import access_reviews
+from cluster.machinery.validators.field import ErrorList
 from cluster.storage import offload
 
 AUTHENTICATION, AUTHORIZATION = "authentication.k8s.io/v1", "authorization.k8s.io/v1"

@@ -16,8 +16,8 @@ from cluster.machinery.apply.manager import BEFORE_FIRST_APPLY
 from cluster.machinery.codec import json_codec
 from cluster.machinery.scale import API_VERSION, KIND, at
 from cluster.machinery.strategy import keep
-from cluster.machinery.validation import metadata
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import metadata
+from cluster.machinery.validators.field import ErrorList
 from cluster.storage import encoding, offload
 from cluster.storage.registry import Validator
 

@@ -1,7 +1,7 @@
 """The built-in kinds, one module each: defaults, validation, columns and write strategy.
 
 Their fields are in `cluster.machinery.tables`. Code shared by pods and pod templates is in
-`cluster.machinery.defaulting` and `cluster.machinery.validation`. To add a kind, write its module
+`cluster.machinery.defaulting` and `cluster.machinery.validators`. To add a kind, write its module
 and list it in `table`.
 """
 
@@ -28,7 +28,7 @@ def find(obj: Mapping[str, Any]) -> BuiltIn:
 
 @cache
 def _by_kind() -> Mapping[tuple[str, str], BuiltIn]:
-    """Return the table of built-in kinds. It is imported lazily to avoid an import cycle."""
+    """Return the table of built-in kinds. The import is slow, so it happens on first use."""
     from cluster.machinery.builtin import table
 
     return table.BY_KIND

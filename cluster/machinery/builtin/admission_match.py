@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cluster.machinery.defaulting.values import default_unset, items
-from cluster.machinery.validation import formats, selectors
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats, selectors
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def default_selectors(obj: Object) -> None:

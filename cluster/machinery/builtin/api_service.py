@@ -12,8 +12,8 @@ from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- defaults ---
 

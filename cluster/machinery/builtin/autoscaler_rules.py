@@ -5,8 +5,8 @@ from __future__ import annotations
 from cluster.machinery import quantity
 from cluster.machinery.builtin.ingress_class import validate_reference
 from cluster.machinery.conversion import autoscalers
-from cluster.machinery.validation import formats, resource_names
-from cluster.machinery.validation.field import NOT_NEGATIVE, ErrorList, Object
+from cluster.machinery.validators import formats, resource_names
+from cluster.machinery.validators.field import NOT_NEGATIVE, ErrorList, Object
 
 MAX_WINDOW_S = 3600
 MAX_PERIOD_S = 1800

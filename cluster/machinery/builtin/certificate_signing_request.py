@@ -14,8 +14,8 @@ from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, P
 from cluster.machinery.printing.duration import age, human
 from cluster.machinery.status import Cause
 from cluster.machinery.strategy import Strategy, keep
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- rules ---
 

@@ -13,7 +13,7 @@ from cluster.machinery.defaulting.pods import apply_template
 from cluster.machinery.defaulting.values import default, part
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age, since
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 # --- defaults ---
 

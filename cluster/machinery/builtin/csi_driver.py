@@ -8,8 +8,8 @@ from cluster.machinery.defaulting.values import default_zero, part
 from cluster.machinery.printing.columns import AGE, NAME, UNSET, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly, versioned
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spec_of
-from cluster.machinery.validation.volume_files import lifetime
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object, spec_of
+from cluster.machinery.validators.volume_files import lifetime
 
 
 def apply_defaults(obj: Object) -> None:

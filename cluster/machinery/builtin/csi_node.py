@@ -7,9 +7,9 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ReturnedWhenDeleted, versioned
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spec_of
-from cluster.machinery.validation.volume_sources import driver_name
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object, spec_of
+from cluster.machinery.validators.volume_sources import driver_name
 
 MAX_NODE_ID = 256
 

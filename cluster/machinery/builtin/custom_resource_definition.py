@@ -10,7 +10,7 @@ from cluster.machinery.customresources import definition, validation
 from cluster.machinery.meta import Object
 from cluster.machinery.status import Cause
 from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 NAME_CLAIMS = keys.CLAIMS + "definitions/"
 NAME_SPACES = {

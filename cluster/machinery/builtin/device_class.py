@@ -7,9 +7,9 @@ from cluster.machinery.extended_resources import is_extended
 from cluster.machinery.printing.columns import AGE, NAME, Printer
 from cluster.machinery.printing.duration import name_and_age
 from cluster.machinery.strategy import SpecOnly
-from cluster.machinery.validation import devices, formats
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
-from cluster.machinery.validation.lists import within
+from cluster.machinery.validators import devices, formats
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.lists import within
 
 
 def validate(obj: Object, errors: ErrorList) -> None:

@@ -11,9 +11,9 @@ from cluster.machinery.defaulting.values import default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer, first
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import WholeObject
-from cluster.machinery.validation import domains, formats, metadata
-from cluster.machinery.validation.containers import PROTOCOLS
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import domains, formats, metadata
+from cluster.machinery.validators.containers import PROTOCOLS
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- defaults ---
 

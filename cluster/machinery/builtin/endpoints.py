@@ -8,9 +8,9 @@ from cluster.machinery.defaulting.values import default, items
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer, first
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import CreatableByUpdate
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.containers import PROTOCOLS
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.containers import PROTOCOLS
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:

@@ -14,7 +14,7 @@ from cluster.machinery.conversion import events
 from cluster.machinery.printing.columns import Cells, Column, Printer
 from cluster.machinery.printing.duration import since
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation.field import Object
+from cluster.machinery.validators.field import Object
 
 # --- columns ---
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cluster.machinery.conversion import events
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object
 
 MAX_NOTE_BYTES, MAX_WORD_BYTES = 1024, 128
 

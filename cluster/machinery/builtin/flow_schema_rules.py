@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 MAX_PRECEDENCE = 10_000
 MANDATORY = ("exempt", "catch-all")

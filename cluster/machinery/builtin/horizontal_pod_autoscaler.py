@@ -13,7 +13,7 @@ from cluster.machinery.defaulting.values import default, default_unset, default_
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import StatusOnly
-from cluster.machinery.validation.field import Object
+from cluster.machinery.validators.field import Object
 
 # --- defaults ---
 

@@ -9,8 +9,8 @@ from cluster.machinery.builtin.service_rules import balancer_address
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer, first
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecAndStatus
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 # --- rules ---
 

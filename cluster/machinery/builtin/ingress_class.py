@@ -8,8 +8,8 @@ from cluster.machinery.defaulting.values import default_unset
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly
-from cluster.machinery.validation import domains, formats, metadata
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import domains, formats, metadata
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

@@ -17,7 +17,7 @@ from cluster.machinery.builtin.workload import (
 from cluster.machinery.defaulting.values import default, default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age, elapsed
-from cluster.machinery.validation.field import Object
+from cluster.machinery.validators.field import Object
 
 # --- defaults ---
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.machinery.builtin import job_index_text
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import ErrorList, Object
 
 MAX_RULES = 20
 MAX_EXIT_CODES = 255

@@ -14,7 +14,7 @@ from cluster.machinery.fencing import Fence
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def validate(lease: Object, errors: ErrorList) -> None:

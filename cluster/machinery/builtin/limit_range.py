@@ -6,8 +6,8 @@ from cluster.machinery import quantity
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.defaulting.values import items, part
 from cluster.machinery.strategy import CreatableByUpdate
-from cluster.machinery.validation import formats, resource_names
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import formats, resource_names
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

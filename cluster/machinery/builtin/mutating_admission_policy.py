@@ -6,7 +6,7 @@ from cluster.machinery.builtin import validating_admission_policy
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.builtin.validating_admission_policy import validate_shared
 from cluster.machinery.strategy import SpecOnly, versioned
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators.field import ErrorList, Object
 
 _OPERATIONS = ("*", "CONNECT", "CREATE", "UPDATE")
 _REINVOCATION = ("IfNeeded", "Never")

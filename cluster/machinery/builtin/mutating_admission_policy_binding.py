@@ -7,7 +7,7 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.builtin.mutating_admission_policy import no_deletions
 from cluster.machinery.builtin.validating_admission_policy_binding import validate_bound
 from cluster.machinery.strategy import SpecOnly, versioned
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:

@@ -10,8 +10,8 @@ from cluster.machinery.defaulting.values import default, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import Strategy, keep, keep_all_but_managers
-from cluster.machinery.validation import formats, metadata
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import formats, metadata
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 NAME_LABEL = "kubernetes.io/metadata.name"
 

@@ -8,8 +8,8 @@ from cluster.machinery.defaulting.values import default_unset, default_zero, ite
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer, label_selector
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly
-from cluster.machinery.validation import formats, selectors
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import formats, selectors
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 # --- defaults ---
 

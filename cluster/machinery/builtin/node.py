@@ -7,8 +7,8 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import UNKNOWN, age
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation import nodes
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import nodes
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- defaults ---
 

@@ -11,8 +11,8 @@ from cluster.machinery.defaulting.values import default, part
 from cluster.machinery.printing.columns import AGE, NAME, UNSET, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation import persistent_volumes
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spec_of
+from cluster.machinery.validators import persistent_volumes
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object, spec_of
 
 # --- defaults ---
 

@@ -13,8 +13,8 @@ from cluster.machinery.builtin.persistent_volume import (
 from cluster.machinery.defaulting.values import default, part
 from cluster.machinery.printing.columns import AGE, NAME, UNSET, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.validation import claim_updates, claims
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import claim_updates, claims
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 # --- defaults ---
 

@@ -17,8 +17,8 @@ from cluster.machinery.patch import copied
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age, since
 from cluster.machinery.strategy import CLIENTS_METADATA, Strategy, keep
-from cluster.machinery.validation import annotated_profiles, pod_updates, pods
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import annotated_profiles, pod_updates, pods
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- defaults ---
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from cluster.machinery import qos
-from cluster.machinery.validation import annotated_profiles
-from cluster.machinery.validation.affinity import PREFERRED, REQUIRED
-from cluster.machinery.validation.field import ErrorList, Object, containers_of
-from cluster.machinery.validation.security_contexts import app_armor
+from cluster.machinery.validators import annotated_profiles
+from cluster.machinery.validators.affinity import PREFERRED, REQUIRED
+from cluster.machinery.validators.field import ErrorList, Object, containers_of
+from cluster.machinery.validators.security_contexts import app_armor
 
 GATED = {
     "type": "PodScheduled",

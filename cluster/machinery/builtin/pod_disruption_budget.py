@@ -8,8 +8,8 @@ from cluster.machinery.builtin.workload import validate_share
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecAndStatus, versioned
-from cluster.machinery.validation import conditions, selectors
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import conditions, selectors
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def validate(obj: Object, errors: ErrorList) -> None:

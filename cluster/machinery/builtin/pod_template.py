@@ -9,8 +9,8 @@ from cluster.machinery.defaulting.pods import apply_template
 from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import NAME, Cells, Column, Printer, labels
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation.field import ErrorList, Object
-from cluster.machinery.validation.templates import validate_template
+from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.templates import validate_template
 
 
 def apply_defaults(obj: Object) -> None:

@@ -11,7 +11,7 @@ from cluster.machinery.defaulting.values import default_zero, part
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ConfigStrategy
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 # --- defaults ---
 

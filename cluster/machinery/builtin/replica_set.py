@@ -18,7 +18,7 @@ from cluster.machinery.builtin.workload_status import check_replicas
 from cluster.machinery.defaulting.values import default
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

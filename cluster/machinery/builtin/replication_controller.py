@@ -11,7 +11,7 @@ from cluster.machinery.builtin.workload_status import check_replicas
 from cluster.machinery.defaulting.pods import apply_template
 from cluster.machinery.defaulting.values import default, part
 from cluster.machinery.printing.columns import Cells, Printer, labels
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

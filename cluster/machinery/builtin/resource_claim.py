@@ -8,8 +8,8 @@ from cluster.machinery.defaulting.values import default, default_zero, items, pa
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import CLIENTS_METADATA, SPEC_AND_METADATA, StatusOnly
-from cluster.machinery.validation import device_allocations, device_requests, metadata
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import device_allocations, device_requests, metadata
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 # --- defaults ---
 

@@ -8,8 +8,8 @@ from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import AGE, NAME, Printer
 from cluster.machinery.printing.duration import name_and_age
 from cluster.machinery.strategy import ReturnedWhenDeleted
-from cluster.machinery.validation import claims, device_requests, metadata
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import claims, device_requests, metadata
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.strategy import CreatableByUpdate
-from cluster.machinery.validation import selectors
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import selectors
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:

@@ -11,8 +11,8 @@ from cluster.machinery.defaulting.values import default, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation import formats, metadata
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats, metadata
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:

@@ -14,7 +14,7 @@ from cluster.machinery.defaulting.values import default, default_unset, items, p
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer, labels
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- defaults ---
 

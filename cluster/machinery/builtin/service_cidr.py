@@ -7,8 +7,8 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ConfigStrategy
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spec_of
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object, spec_of
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:

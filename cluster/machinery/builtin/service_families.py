@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster.machinery import ip_families
-from cluster.machinery.validation import formats
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats
+from cluster.machinery.validators.field import ErrorList, Object
 
 HEADLESS = "None"
 SINGLE, PREFER, REQUIRE = "SingleStack", "PreferDualStack", "RequireDualStack"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from cluster.machinery import addresses
 from cluster.machinery.builtin import service_families
 from cluster.machinery.builtin.service_families import is_headless
-from cluster.machinery.validation import formats, metadata
-from cluster.machinery.validation.containers import PROTOCOLS
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object
+from cluster.machinery.validators import formats, metadata
+from cluster.machinery.validators.containers import PROTOCOLS
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object
 
 MAX_AFFINITY_S = 86400
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")

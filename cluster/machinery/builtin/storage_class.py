@@ -7,8 +7,8 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ReturnedWhenDeleted
-from cluster.machinery.validation import class_parameters, formats, metadata
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import class_parameters, formats, metadata
+from cluster.machinery.validators.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:

@@ -18,8 +18,8 @@ from cluster.machinery.defaulting.values import default_unset, part
 from cluster.machinery.printing.columns import AGE, NAME, UNSET, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ConfigStrategy, versioned
-from cluster.machinery.validation import conditions, formats
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import conditions, formats
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

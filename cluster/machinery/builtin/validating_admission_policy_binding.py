@@ -11,8 +11,8 @@ from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import AGE, NAME, UNSET, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly, versioned
-from cluster.machinery.validation import formats, selectors
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
+from cluster.machinery.validators import formats, selectors
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:

@@ -8,9 +8,9 @@ from cluster.machinery.defaulting import volumes
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import CLIENTS_METADATA, SPEC_AND_METADATA, StatusOnly, versioned
-from cluster.machinery.validation import formats, metadata, persistent_volumes
-from cluster.machinery.validation.field import ErrorList, Object, spec_of
-from cluster.machinery.validation.volume_sources import driver_name
+from cluster.machinery.validators import formats, metadata, persistent_volumes
+from cluster.machinery.validators.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.volume_sources import driver_name
 
 
 def apply_defaults(obj: Object) -> None:

@@ -19,8 +19,8 @@ from cluster.machinery.defaulting.values import default, default_unset, items
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import WholeObject, versioned
-from cluster.machinery.validation import domains, formats, webhook_clients
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import domains, formats, webhook_clients
+from cluster.machinery.validators.field import ErrorList, Object
 
 # --- defaults ---
 

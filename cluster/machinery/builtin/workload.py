@@ -10,8 +10,8 @@ from cluster.machinery.defaulting.pods import apply_template
 from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import Cells, Column, label_selector
 from cluster.machinery.strategy import Strategy
-from cluster.machinery.validation import formats, metadata, selectors, templates
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import formats, metadata, selectors, templates
+from cluster.machinery.validators.field import ErrorList, Object
 
 REVISION_HISTORY = 10
 

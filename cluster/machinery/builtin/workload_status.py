@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators.field import ErrorList, Object
 
 _ALWAYS = ("observedGeneration", "collisionCount", "terminatingReplicas")
 _PARTS = {

@@ -11,7 +11,7 @@ from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.meta import Object
 from cluster.machinery.structural import parse, values
 from cluster.machinery.structural.expressions import Rules
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 _FIELD = re.compile(r'(?:unknown field ")?([^":]*)')
 """Matches the field at the start of a problem's description."""

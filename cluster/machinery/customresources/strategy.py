@@ -14,8 +14,8 @@ from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy, keep
 from cluster.machinery.structural import defaulting, values
 from cluster.machinery.structural.embedded import validate_embedded
 from cluster.machinery.structural.expressions import Rules
-from cluster.machinery.validation import metadata
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validators import metadata
+from cluster.machinery.validators.field import ErrorList, Object
 
 MAX_REPLICAS = 2**31 - 1
 

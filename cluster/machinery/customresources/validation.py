@@ -10,8 +10,8 @@ from cluster.machinery.customresources import definition, names
 from cluster.machinery.meta import Object
 from cluster.machinery.structural import default_values as defaults
 from cluster.machinery.structural import parse, rule_schemas, rules
-from cluster.machinery.validation import formats, webhook_clients
-from cluster.machinery.validation.field import IMMUTABLE, ErrorList
+from cluster.machinery.validators import formats, webhook_clients
+from cluster.machinery.validators.field import IMMUTABLE, ErrorList
 
 SCOPES = ("Cluster", "Namespaced")
 COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")

@@ -9,7 +9,7 @@ from typing import Any
 from cluster.machinery.structural import pruning, values
 from cluster.machinery.structural.embedded import validate_embedded, validate_resource
 from cluster.machinery.structural.schema import ROOT_FIELDS, Structural, join
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 Surround = Callable[[Any], Any]
 """Wraps a default for apiVersion, kind or metadata in its enclosing resource."""

@@ -6,8 +6,8 @@ from typing import Any
 
 from cluster.machinery import schema, typecheck
 from cluster.machinery.structural.schema import Structural, join
-from cluster.machinery.validation import formats, metadata
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import formats, metadata
+from cluster.machinery.validators.field import ErrorList
 
 MIXED_CASE = "may have mixed case, but should otherwise match: "
 

@@ -13,7 +13,7 @@ from cluster.machinery.structural.cel_types import value_of
 from cluster.machinery.structural.rule_schemas import Rule, compile_rules
 from cluster.machinery.structural.schema import Structural, join
 from cluster.machinery.structural.values import ABSENT, by_keys, key_of
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 CALL_BUDGET = 1_000_000.0
 """Cost limit for one evaluation of one rule."""

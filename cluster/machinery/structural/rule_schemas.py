@@ -13,7 +13,7 @@ from cluster.machinery.cel.estimate import MAX_COST, MAX_REQUEST_BYTES, estimate
 from cluster.machinery.cel.types import Type, optional_of
 from cluster.machinery.structural.cel_types import least_bytes, max_items, type_of
 from cluster.machinery.structural.schema import Raw, Structural, join
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 MAX_RULE_COST = 10_000_000.0
 MAX_SCHEMA_COST = 100_000_000.0

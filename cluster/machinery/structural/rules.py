@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster.machinery import regex
 from cluster.machinery.structural.schema import ROOT_FIELDS, Raw
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 MAX_DEPTH = 100
 MAX_JUNCTORS = 30

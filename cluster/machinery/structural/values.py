@@ -17,7 +17,7 @@ from cluster.machinery import regex
 from cluster.machinery.codec import json_codec
 from cluster.machinery.structural import formats
 from cluster.machinery.structural.schema import Raw, Structural, join
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 _NO_PATH = "<nil>"
 """The field that upstream reports for anyOf, oneOf and not."""

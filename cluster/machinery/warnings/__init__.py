@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from cluster.machinery import schema
 from cluster.machinery.scale import at
-from cluster.machinery.validation import formats
+from cluster.machinery.validators import formats
 from cluster.machinery.warnings import (
     custom_resources,
     networking,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.machinery.validation.field import containers_of, shown
+from cluster.machinery.validators.field import containers_of, shown
 from cluster.machinery.warnings.found import Object, WarningList
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cluster.machinery.structural import formats
-from cluster.machinery.validation.metadata import STANDARD_FINALIZERS
+from cluster.machinery.validators.metadata import STANDARD_FINALIZERS
 from cluster.machinery.warnings.found import MAX_WARNINGS, Object, WarningList
 
 _NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.machinery.validation import formats
+from cluster.machinery.validators import formats
 from cluster.machinery.warnings.found import Object, WarningList
 
 DEPRECATED = {

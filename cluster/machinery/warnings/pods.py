@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from cluster.machinery.validation.affinity import PREFERRED, REQUIRED
-from cluster.machinery.validation.annotated_profiles import (
+from cluster.machinery.validators.affinity import PREFERRED, REQUIRED
+from cluster.machinery.validators.annotated_profiles import (
     APP_ARMOR,
     CONTAINER_SECCOMP,
     SECCOMP,
     app_armor,
 )
-from cluster.machinery.validation.field import containers_of
+from cluster.machinery.validators.field import containers_of
 from cluster.machinery.warnings import addresses, containers, node_labels, volumes
 from cluster.machinery.warnings.found import Object, WarningList
 

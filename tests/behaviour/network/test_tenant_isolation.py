@@ -19,7 +19,7 @@ from random_cases import cases
 from cluster.kubelet.network import availability
 from cluster.machinery.builtin import endpoint_slice, network_policy, service_rules
 from cluster.machinery.endpoints import Backend
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 from cluster.netfilter import command, families
 from cluster.proxy import rules as service_translation
 from cluster.proxy.policies import rules as policy_translation

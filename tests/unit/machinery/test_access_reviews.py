@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from cluster.machinery.validation import access_reviews
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import access_reviews
+from cluster.machinery.validators.field import ErrorList
 
 PODS = {"verb": "list", "resource": "pods", "namespace": "n"}
 

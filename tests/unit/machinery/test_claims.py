@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cluster.machinery.builtin import persistent_volume, persistent_volume_claim
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 Object = dict[str, Any]
 CLASS = "volume.beta.kubernetes.io/storage-class"

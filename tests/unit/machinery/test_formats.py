@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from cluster.machinery.validation import formats, metadata
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import formats, metadata
+from cluster.machinery.validators.field import ErrorList
 
 
 @pytest.mark.parametrize(

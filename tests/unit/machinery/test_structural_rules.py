@@ -8,7 +8,7 @@ import pytest
 
 from cluster.machinery.structural import expressions, parse, rule_schemas
 from cluster.machinery.structural.values import ABSENT
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 PATH = "spec.validation.openAPIV3Schema"
 

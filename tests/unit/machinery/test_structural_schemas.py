@@ -20,7 +20,7 @@ from cluster.machinery.structural import (
     values,
 )
 from cluster.machinery.structural.embedded import validate_embedded
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators.field import ErrorList
 
 INT, TEXT = {"type": "integer"}, {"type": "string"}
 ANY = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

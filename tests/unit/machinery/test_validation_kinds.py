@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from cluster.machinery import cron, defaulting, resources
+from cluster.machinery.builtin import table
 from cluster.machinery.validation import validate_create, validate_update
 
 Object = dict[str, Any]
@@ -350,3 +351,9 @@ def test_intervals_are_read() -> None:
     for wrong in ("@every x", "@never", "a * * * *", "*/0 * * * *", "5-1 * * * *", ""):
         with pytest.raises(ValueError, match=r"\w"):
             cron.parse(wrong)
+
+
+def test_every_stored_resource_is_validated_by_the_rules_of_its_own_version() -> None:
+    for name, strategy in table.STORED.items():
+        resource = resources.find(name)
+        assert strategy.rules is table.BY_KIND[resource.api_version, resource.kind], name

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from cluster.machinery.validation import volume_mounts
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import volume_mounts
+from cluster.machinery.validators.field import ErrorList
 
 Object = dict[str, Any]
 VOLUMES: list[Object] = [

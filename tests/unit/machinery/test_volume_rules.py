@@ -8,8 +8,8 @@ import pytest
 
 from cluster.machinery import schema
 from cluster.machinery.builtin import persistent_volume
-from cluster.machinery.validation import persistent_volumes, volumes
-from cluster.machinery.validation.field import ErrorList
+from cluster.machinery.validators import persistent_volumes, volumes
+from cluster.machinery.validators.field import ErrorList
 
 Object = dict[str, Any]
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

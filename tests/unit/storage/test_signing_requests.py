@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from cluster.machinery.builtin.certificate_signing_request import SigningRequestStrategy
+from cluster.machinery.builtin import table
 
 THEN, NOW = "2026-01-02T03:04:05Z", "2026-12-24T18:00:00Z"
 NOW_S = 1_798_135_200.0
@@ -17,7 +17,7 @@ def written(subresource: str, *conditions: dict[str, Any], old: Any = ()) -> tup
     """The status after such a write, and what is wrong with it."""
     before = {"metadata": {"name": "r"}, "spec": {}, "status": {"conditions": list(old)}}
     new = copy.deepcopy(before) | {"status": {"certificate": "YQ==", "conditions": [*conditions]}}
-    strategy = SigningRequestStrategy()
+    strategy = table.STORED["certificates.k8s.io/v1/certificatesigningrequests"]
     strategy.prepare(new, before, subresource)
     strategy.stamp(new, before, NOW_S)
     found = strategy.validate_update(new, before, subresource)

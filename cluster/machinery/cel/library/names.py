@@ -9,7 +9,7 @@ from typing import Any
 from cluster.machinery.cel.functions import Overload, declare
 from cluster.machinery.cel.values import NONE, OptionalValue
 from cluster.machinery.structural import formats as openapi
-from cluster.machinery.validation import formats
+from cluster.machinery.validators import formats
 
 Check = Callable[[str], list[str]]
 
