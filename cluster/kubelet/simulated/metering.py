@@ -106,7 +106,7 @@ class UsagePage:
             (prometheus.label_set(dict(sorted({**each.labels, **own}.items()))), each)
             for each in node.containers
         ]
-        samples = (
+        samples: tuple[list[tuple[str, float]], ...] = (
             [(labels, each.cpu_s) for labels, each in used],
             [(labels, each.memory_bytes) for labels, each in used],
             [(labels, each.started_at_s) for labels, each in used],
