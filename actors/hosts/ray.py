@@ -30,7 +30,7 @@ from actors.component import ActorSpec, Health
 from actors.errors import ActorError, ComponentFailed, HostUnavailable, JoinRefused, MachineAway
 from actors.fencing import Fence, Term, Verdict
 from actors.group import ComponentGroup
-from actors.hosts import priority, ray_cluster, ray_head, ray_process, ray_takeover
+from actors.hosts import priority, ray_cluster, ray_head, ray_lean, ray_process, ray_takeover
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.local_probes import ProbeClient, ProbeServer
 from actors.hosts.ray_process import Place
@@ -71,6 +71,7 @@ class ActorShell:
 
     def __init__(self, spec: ActorSpec) -> None:
         ray_process.end_with_raylet()
+        ray_lean.allow_unused_imports()
         self._spec = spec
         self._group: ComponentGroup | None = None
         self._starting: asyncio.Task[dict[str, Any]] | None = None

@@ -28,6 +28,23 @@ AGENT_PORTS = {
     ),
     "--runtime_env_agent_command=": ("runtime_env_agent_port=1",),
 }  # fmt: skip
+UNUSED = ("pyarrow", "pydantic", "starlette")
+"""If these are installed, Ray imports them in every worker and driver to serialize their objects.
+pyarrow alone takes 0.1 s and 27 MB. raykube's actors send no such objects.
+"""
+
+
+def block_unused_imports() -> None:
+    """Make imports of the `UNUSED` packages fail in this process, unless they are loaded."""
+    for name in UNUSED:
+        sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None blocks the import.
+
+
+def allow_unused_imports() -> None:
+    """Undo `block_unused_imports` once Ray is set up, because users' plugins may need them."""
+    for name in UNUSED:
+        if name in sys.modules and sys.modules[name] is None:
+            del sys.modules[name]
 
 
 def apply(ray_params: Any, _head: bool) -> None:

@@ -25,6 +25,7 @@ import sys
 import time
 from typing import Any, NoReturn
 
+from actors.hosts import ray_lean
 from actors.hosts.ray_worker import DONE, PRELOAD, REFUSED, ROLE, worker_script
 
 LATE = (
@@ -33,10 +34,6 @@ LATE = (
     "ray._private.arrow_serialization",
 )
 """Ray imports these in every worker as it starts."""
-UNUSED = ("pyarrow", "pydantic", "starlette")
-"""If these are installed, Ray imports them in every worker to serialize their objects. pyarrow
-alone takes 0.1 s and 27 MB. raykube's actors send no such objects.
-"""
 REQUEST_SIZE_MAX = 256 * 1024
 REQUEST_TIMEOUT_S = 5.0
 FIRST_REQUEST_S = 300.0
@@ -104,8 +101,7 @@ def _receive(connection: socket.socket) -> tuple[dict[str, Any], list[int]]:
 def _load_ray(environment: dict[str, str]) -> bool:
     """Import Ray, and return whether this process is still safe to fork."""
     os.environ.update(environment)
-    for name in UNUSED:
-        sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None: not to be had
+    ray_lean.block_unused_imports()
     for name in ("actors.hosts.ray", *LATE):
         importlib.import_module(name)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the workers.

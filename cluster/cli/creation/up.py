@@ -23,7 +23,7 @@ from cluster.cli.creation import (
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.directory import client_files, clusters, kubeconfig, state
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.lifecycle import down, start, startup
+from cluster.cli.lifecycle import start, startup
 from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.multihost import host_selection
 from cluster.cli.options import AUTO
@@ -316,6 +316,8 @@ def _undo(
     if retain:
         progress.say(f"kept as it is (--retain): logs are in {cluster.path('logs')}")
         return
+    from cluster.cli.lifecycle import down
+
     with progress.step("Cleaning up"):
         saved = down.keep_logs(cluster)
         down.remove(cluster)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from actors import discovery
 from actors.group import KEPT
-from actors.hosts import ray_head
+from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
@@ -82,10 +82,13 @@ def start(
         from actors.hosts import ray as ray_host
 
         ray_host.connect(ray_address, cluster.name, node_address)
+        if private:
+            ray_lean.block_unused_imports()
         try:
             with supervisors.starting_alone(cluster):
                 return _launch(cluster, ray_address, restore, deadline, progress, must=must)
         finally:
+            ray_lean.allow_unused_imports()
             ray_host.disconnect()
 
 

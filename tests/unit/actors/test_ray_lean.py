@@ -1,7 +1,9 @@
 """How a lean head changes the raylet's command line."""
 
+import importlib
 import os
 import subprocess
+import sys
 
 import pytest
 from patience import seconds
@@ -39,3 +41,15 @@ def test_the_stub_reports_its_ports_and_exits_with_its_parent(tmp_path):
         stub.stdin.close()
         assert stub.wait(seconds()) == 0
     assert (tmp_path / "runtime_env_agent_port_node1").read_text() == "1"
+
+
+def test_packages_that_ray_must_not_import_are_available_to_plugins(tmp_path, monkeypatch):
+    (tmp_path / "heavy_library.py").write_text("VALUE = 1\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(ray_lean, "UNUSED", ("heavy_library", "pytest"))
+    ray_lean.block_unused_imports()
+    with pytest.raises(ImportError):
+        importlib.import_module("heavy_library")
+    ray_lean.allow_unused_imports()
+    assert sys.modules.pop(importlib.import_module("heavy_library").__name__).VALUE == 1
+    assert sys.modules["pytest"] is pytest
