@@ -1,4 +1,4 @@
-"""The API server benchmarks run and print results. The values are not checked."""
+"""The API server and startup benchmarks run and print results. The values are not checked."""
 
 from __future__ import annotations
 
@@ -42,3 +42,9 @@ def test_the_objective_is_measured_for_each_kind_of_request() -> None:
     *requests, verdict = run("objective", *options)
     assert [figure["per_s"] > 0 for figure in requests] == [True] * 3
     assert verdict["deliveries_per_s"] > 100
+
+
+@pytest.mark.cluster
+def test_startup_and_idle_usage_are_measured() -> None:
+    results = run("startup", "--rounds", "1", "--seconds", "2")
+    assert [result["raykube"] > 0 for result in results] == [True] * 4
