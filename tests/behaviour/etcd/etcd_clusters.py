@@ -9,9 +9,11 @@ import os
 import pathlib
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
+import go_clients
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -21,6 +23,12 @@ from patience import eventually, seconds
 from campaigns.store.processes import StoreProcesses, free_addresses
 
 NAMES = ("m0", "m1", "m2")
+
+
+def on_both(case: Callable[[Any], Any], both: Iterable[Any]) -> list[Any]:
+    """Run a case on both stores concurrently, so that its waits overlap, and return the results."""
+    with ThreadPoolExecutor(2) as threads:
+        return list(threads.map(case, both))
 
 
 def make_certificates(folder: pathlib.Path) -> dict[str, str]:
@@ -188,7 +196,7 @@ class Etcdctl:
             errors="replace",
             timeout=seconds(),
             check=False,
-            env={**os.environ, "ETCDCTL_API": "3"},
+            env={**go_clients.environment(), "ETCDCTL_API": "3"},
         )
         return Outcome(done.returncode, done.stdout, done.stderr)
 

@@ -91,7 +91,7 @@ def lines_of(ctl: Ctl, *arguments: str, number: int) -> list[str]:
 
 @pytest.mark.parametrize("name", CASES)
 def test_responses_equal_those_of_etcd(both: tuple[Ctl, Ctl], name: str) -> None:
-    etcd, ours = map(script(*CASES[name]), both)
+    etcd, ours = clusters.on_both(script(*CASES[name]), both)
     differing = [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]]
     assert differing == []
 
@@ -117,7 +117,7 @@ def test_members_are_listed_with_their_details(both: tuple[Ctl, Ctl]) -> None:
         found: list[dict[str, Any]] = json.loads(ctl("endpoint", "hashkv", "-w", "json").out)
         return found
 
-    etcd, ours = map(seen, both)
+    etcd, ours = clusters.on_both(seen, both)
     assert ours == etcd
 
 
@@ -321,6 +321,6 @@ def test_users_and_roles_are_those_of_etcd(both: tuple[Ctl, Ctl]) -> None:
         root + "auth disable",
         "get x",
     )
-    etcd, ours = map(run, both)
+    etcd, ours = clusters.on_both(run, both)
     differing = [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]]
     assert differing == []

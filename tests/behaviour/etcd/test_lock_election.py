@@ -294,7 +294,7 @@ CASES: list[Callable[[Caller], Any]] = [
 def test_locks_and_elections_are_those_of_etcd(
     both: tuple[Caller, Caller], case: Callable[[Caller], Any]
 ) -> None:
-    etcd, ours = (case(caller) for caller in both)
+    etcd, ours = clusters.on_both(case, both)
     print(etcd, ours, sep="\n")
     assert ours == etcd
 

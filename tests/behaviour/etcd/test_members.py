@@ -178,10 +178,11 @@ def _remove_down_to_one(story: Any, address: str) -> None:
 
 def test_members_change_as_in_etcd(tmp_path: pathlib.Path) -> None:
     tls = clusters.make_certificates(tmp_path)
-    told = []
-    for kind in (clusters.EtcdCluster, clusters.OwnCluster):
+
+    def transcript(kind: Any) -> list[Any]:
         with running(kind, tmp_path / kind.__name__, tls) as story:
             tell(story)
-            told.append(story.transcript)
-    etcd, ours = told
+            return list(story.transcript)
+
+    etcd, ours = clusters.on_both(transcript, (clusters.EtcdCluster, clusters.OwnCluster))
     assert [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]] == []

@@ -65,7 +65,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, Cli
 
 def alike(both: tuple[Client, Client], case: Callable[[Client], Answers]) -> Answers:
     """Run a case on both stores, assert that the responses are equal and return them."""
-    etcd, ours = map(case, both)
+    etcd, ours = clusters.on_both(case, both)
     differing = [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]]
     assert differing == []
     return ours
