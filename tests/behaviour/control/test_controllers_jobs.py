@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from patience import seconds
+import contextlib
 
 from cluster.controllers.workloads.job_view import FINALIZER
 from cluster.machinery import meta
@@ -181,11 +181,15 @@ def test_a_job_past_its_deadline_fails_and_is_deleted_after_its_time_to_live(con
     async def test(plane):
         await plane.manager()
         await plane.run_pods()
-        await plane.client.create(
-            "jobs.batch", make_job(activeDeadlineSeconds=1, ttlSecondsAfterFinished=int(seconds(3)))
-        )
-        job = await plane.until(condition(plane, "Failed"))
+        job = make_job(activeDeadlineSeconds=1, ttlSecondsAfterFinished=2)
+        version = (await plane.client.create("jobs.batch", job))["metadata"]["resourceVersion"]
+        # A watch sees the failed Job even if this process stalls until the Job is deleted.
+        changes = plane.client.watch("jobs.batch", "default", resource_version=version)
+        async with contextlib.aclosing(changes):
+            while not meta.condition_is(job, "Failed"):
+                _, job = await anext(changes)
         assert reasons(job)["Failed"] == "DeadlineExceeded"
+        assert "deletionTimestamp" not in job["metadata"]
         await plane.gone("jobs.batch", "work")
         assert await plane.items("pods") == []
 

@@ -5,7 +5,7 @@ import contextlib
 
 from patience import seconds, within
 
-from cluster.controllers.nodes import taints
+from cluster.controllers.nodes import node_lifecycle, taints
 from cluster.machinery import meta
 
 LEASES = "leases.coordination.k8s.io"
@@ -111,7 +111,9 @@ def test_an_unresponsive_node_is_tainted_and_its_pods_are_evicted(control_plane,
     control_plane(test)
 
 
-def test_no_pod_is_evicted_while_all_nodes_are_unresponsive(control_plane, make):
+def test_no_pod_is_evicted_while_all_nodes_are_unresponsive(control_plane, make, monkeypatch):
+    monkeypatch.setattr(node_lifecycle, "LOOK_AGAIN_S", 0.5)
+
     async def test(plane):
         for name in ("n1", "n2"):
             await plane.client.create("nodes", make.node(name))

@@ -255,7 +255,13 @@ def lab(tmp_path: Any) -> Iterator[Lab]:
 
 
 @needs_nft
-def test_objects_that_are_left_out_get_warning_events_and_a_status(lab: Lab, tmp_path: Any) -> None:
+def test_objects_that_are_left_out_get_warning_events_and_a_status(
+    lab: Lab, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # These delays coordinate the reports of many nodes, and this test has one node.
+    monkeypatch.setattr("cluster.client.rejection_reporter.DELAY_MAX_S", 0.2)
+    monkeypatch.setattr("cluster.machinery.rejection_reports.HANDOVER_S", 0.5)
+
     async def scenario(plane: Plane) -> None:
         await plane.start_server()
         create = plane.client.create

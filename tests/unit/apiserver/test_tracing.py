@@ -96,8 +96,9 @@ def collected() -> Iterator[tuple[str, list[Any]]]:
 
 
 def test_traced_requests_are_exported_as_spans(
-    tmp_path: Path, collected: tuple[str, list[Any]]
+    tmp_path: Path, collected: tuple[str, list[Any]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("cluster.apiserver.tracing.exporter.EVERY_S", 0.1)
     endpoint, found = collected
     config = tmp_path / "tracing.yaml"
     head = "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\n"
@@ -105,9 +106,9 @@ def test_traced_requests_are_exported_as_spans(
     api = RunningApi(tmp_path, tracing_config=str(config))
     hooks = watch_creations(api)
     create(api, "not-traced", {"Content-Type": "application/json"})
-    create(api, "traced", HEADERS)
     tom = api.authority.issue("tom")
     api.raw("GET", MAPS, headers=HEADERS, user=tom)  # he does not decide what is recorded
+    create(api, "traced", HEADERS)  # Last, so that a wrongly recorded span is exported first.
     (resource,) = eventually(lambda: found)
     (span,) = resource.scope_spans[0].spans
     assert (span.trace_id.hex(), span.parent_span_id.hex()) == (TRACE, SPAN)

@@ -113,8 +113,13 @@ def test_a_replacement_that_would_lose_quorum_is_rejected(tmp_path: pathlib.Path
         await changes.until_named(client, *store.names)
         [lost] = [name for name in store.names if name != store.leader()]
         await store.stop(lost)
-        with pytest.raises(CommandError) as refused:
-            await Operator(store, client, lost).replacement().run()
+        impatient = StoreClient(store.endpoints, timeout_s=1.0)  # The test waits out this timeout.
+        await impatient.start(store.seams)
+        try:
+            with pytest.raises(CommandError) as refused:
+                await Operator(store, impatient, lost).replacement().run()
+        finally:
+            await impatient.stop()
         assert "majority" in str(refused.value)
         assert refused.value.hint
 
