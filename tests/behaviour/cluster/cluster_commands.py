@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import go_clients
 import other_user
 import pytest
 from patience import seconds
@@ -52,7 +53,7 @@ class Cluster:
         self, *arguments: str, check: bool = True, stdin: str = "", timeout_s: float = 90
     ) -> subprocess.CompletedProcess[str]:
         command = ["kubectl", "--kubeconfig", self.kubeconfig, *arguments]
-        return run(command, dict(os.environ), check=check, stdin=stdin, timeout_s=timeout_s)
+        return run(command, go_clients.environment(), check=check, stdin=stdin, timeout_s=timeout_s)
 
     def out(self, *arguments: str, **options: Any) -> str:
         return self.kubectl(*arguments, **options).stdout

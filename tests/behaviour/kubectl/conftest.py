@@ -12,6 +12,7 @@ import json
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -24,6 +25,7 @@ from cluster.apiserver.app import App
 from cluster.client import Client, ClientConfig
 from cluster.controllers.manager import ControllerManager
 from cluster.machinery import jwt
+from cluster.machinery.status import ApiError
 from cluster.scheduler.scheduler import Scheduler
 
 TESTS = Path(__file__).parents[2]
@@ -82,6 +84,10 @@ class Cluster(api_fixture.RunningApi):  # type: ignore[misc]
             await self.client.create("nodes", control.make_node(name))
         self.kubelet = control.Kubelet(self, bind=False)
         await self.kubelet.start()
+
+    def read(self, resource: str, name: str, namespace: str) -> Any:
+        """Get an object without starting kubectl."""
+        return self.call(self.client.get(resource, name, namespace))
 
     def until_sent(self, which: Callable[[Sent], Any]) -> None:
         """Wait until the server has received a matching request from a background kubectl."""
@@ -165,10 +171,13 @@ class Kubectl:
 def kubectl(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Kubectl]:
     name = "t" + "".join(c if c.isalnum() else "-" for c in request.node.name.lower())[4:55]
     name = name.strip("-")
-    cluster.kubectl("create", "namespace", name)
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
+    cluster.call(cluster.client.create("namespaces", namespace))
+    for resource, default in (("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")):
+        eventually(partial(cluster.read, resource, default, name))
     yield Kubectl(cluster, name)
-    with contextlib.suppress(AssertionError):
-        cluster.kubectl("delete", "namespace", name, "--wait=false")
+    with contextlib.suppress(ApiError):
+        cluster.call(cluster.client.delete("namespaces", name))
 
 
 PROTOBUF = "application/vnd.kubernetes.protobuf"

@@ -14,6 +14,7 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any
 
+import go_clients
 import urllib3
 import yaml
 from cryptography import x509
@@ -210,6 +211,7 @@ class RunningApi:
         result = subprocess.run(
             self.command(*args, kubeconfig=kubeconfig),
             input=stdin,
+            env=go_clients.environment(),
             capture_output=True,
             text=True,
             timeout=seconds(),
