@@ -53,13 +53,24 @@ class Collection:
         items = self.call("GET", "?labelSelector=of%3Dapi-rows")["items"]
         return {item["metadata"]["name"] for item in items}
 
-    def seen_since(self, version: str) -> Iterator[tuple[str, str]]:
-        """Yield (type, name) for each event after `version`, watching for at most a second."""
-        query = f"?watch=1&timeoutSeconds=1&resourceVersion={version}&labelSelector=of%3Dapi-rows"
-        _, _, body = self.api.raw("GET", self.path + query)
-        for line in body.decode().splitlines():
-            event = json.loads(line)
-            yield event["type"], event["object"]["metadata"]["name"]
+    def seen_since(self, version: str) -> list[tuple[str, str]]:
+        """Return (type, name) for each event after `version`. A new object marks the end."""
+        self.new("marker")
+        self.call("DELETE", "/marker")
+        eventually(lambda: "marker" not in self.names())
+        return list(self.api.call(self._until_marker(version)))
+
+    async def _until_marker(self, version: str) -> list[tuple[str, str]]:
+        namespace = NAMESPACE if self.resource.namespaced else ""
+        events = self.api.client.watch(
+            self.resource, namespace, resource_version=version, label_selector="of=api-rows"
+        )
+        seen: list[tuple[str, str]] = []
+        async with contextlib.aclosing(events):
+            while ("ADDED", "marker") not in seen:
+                kind, obj = await anext(events)
+                seen.append((kind, obj["metadata"]["name"]))
+        return seen
 
 
 def run_through_life(api: Plane, key: str) -> None:
@@ -82,7 +93,7 @@ def run_through_life(api: Plane, key: str) -> None:
     eventually(lambda: of.names() == {"second", "third"})
     of.call("DELETE", "?labelSelector=of%3Dapi-rows")
     eventually(lambda: not of.names())
-    seen = list(of.seen_since(version))
+    seen = of.seen_since(version)
     assert ("ADDED", "first") in seen
     assert ("MODIFIED", "first") in seen
     assert ("DELETED", "first") in seen

@@ -10,6 +10,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from suite.plane import Object, Plane
 
 from actors.seams import system_seams
 from campaigns.kubelets.process import KubeletProcess
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.network import availability
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.simulated.fleet import Fleet
@@ -29,6 +31,7 @@ from cluster.kubelet.simulated.nodes import Model
 from cluster.kubelet.simulated.registration import register
 
 OTHER_USER = 1234
+BACKOFF_S = 0.5
 SAYING = "raykube.test/says:1"
 """An image whose own command prints "said by default"."""
 NUMBERS = {"process-user": 1, "process-root": 2, "cri": 3, "simulated": 4}
@@ -129,7 +132,7 @@ def kubelet_config(plane: Plane, name: str, data_dir: str, number: int, **more: 
         "tls": plane.authority.issue(f"{name}-serving", server=True, dns=ip),
         "port": 0,
         "lease_s": 20.0,
-        "backoff_initial_s": 0.5,
+        "backoff_initial_s": BACKOFF_S,
         **more,
     }
 
@@ -217,7 +220,9 @@ def _simulated(plane: Plane, runtime: str, namespace: str) -> Iterator[Node]:
         "address": "127.0.0.1",
         "tls": plane.authority.issue("fleet-server", ["system:nodes"], server=True),
     }
-    plane.call(fleet.start(system_seams(), config))
+    with pytest.MonkeyPatch.context() as patch:  # A fleet has no setting for the restart back-off.
+        patch.setattr("cluster.kubelet.simulated.pods.Limits", partial(Limits, BACKOFF_S))
+        plane.call(fleet.start(system_seams(), config))
     (name,) = plane.call(register(plane.client, 1, Model(), fleets=["suite"], prefix="simulated"))
     try:
         yield Node(plane, runtime, name, namespace)
