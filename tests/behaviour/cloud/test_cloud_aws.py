@@ -39,7 +39,11 @@ def initialised(plane, name):
     return check
 
 
-def test_nodes_get_instance_data_and_are_deleted_with_their_instance(control_plane, make, site):
+def test_nodes_get_instance_data_and_are_deleted_with_their_instance(
+    control_plane, make, site, monkeypatch
+):
+    monkeypatch.setattr("cluster.cloud.controllers.node_lifecycle.LOOK_AGAIN_S", 0.5)
+
     async def test(plane):
         await start(plane, make, site, "n1", "n2", refuse=3)
         assert site.server.refused == 3, "throttled calls are repeated"

@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 from device_plugin import pod_resources
 from dra_driver import DraDriver, allocate, claim
-from node_cluster import Cluster, needs_kubectl, needs_root, pod
+from node_cluster import IDLE, Cluster, needs_kubectl, needs_root, pod
 from patience import eventually, seconds
+
+from cluster.kubelet.host import plugin_registry
 
 pytestmark = [needs_kubectl, needs_root]
 
@@ -19,9 +21,11 @@ pytestmark = [needs_kubectl, needs_root]
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("c")
-    made = Cluster(folder, node={"cdi_folders": [str(folder / "cdi")]})
-    yield made
-    made.close()
+    with pytest.MonkeyPatch.context() as patch:  # Each test waits for its driver's registration.
+        patch.setattr(plugin_registry, "_POLL_S", 0.2)
+        made = Cluster(folder, node={"cdi_folders": [str(folder / "cdi")]})
+        yield made
+        made.close()
 
 
 @pytest.fixture
@@ -42,7 +46,7 @@ def driver(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[DraDriv
 def user(name: str, *claims: str, **spec: Any) -> dict[str, Any]:
     used = {"resources": {"claims": [{"name": each} for each in claims]}}
     wanted = [{"name": each, "resourceClaimName": each} for each in claims]
-    made = pod(name, "sh", "-c", "env; sleep 1000", container=used, **spec)
+    made = pod(name, "sh", "-c", f"env; {IDLE}", container=used, **spec)
     made["spec"] |= {"resourceClaims": wanted, "terminationGracePeriodSeconds": 5}
     return made
 

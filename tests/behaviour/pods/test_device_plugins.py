@@ -9,19 +9,23 @@ from typing import Any
 import grpc
 import pytest
 from device_plugin import DevicePlugin, pod_resources
-from node_cluster import Cluster, needs_kubectl, needs_root, pod
+from node_cluster import IDLE, Cluster, needs_kubectl, needs_root, pod
 from patience import eventually
+
+from cluster.kubelet.host import node_agent
 
 pytestmark = [needs_kubectl, needs_root]
 RESOURCE = "example.com/gpu"
-SHOW = "echo $DEVICES $OWN; test -e /devices/passwd; echo x > /dev/test0 && sleep 1000"
+SHOW = f"echo $DEVICES $OWN; test -e /devices/passwd; echo x > /dev/test0; {IDLE}"
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("c"))
-    yield made
-    made.close()
+    with pytest.MonkeyPatch.context() as patch:  # The kubelet polls for changes of its devices.
+        patch.setattr(node_agent, "_CHANGES_S", 0.2)
+        made = Cluster(tmp_path_factory.mktemp("c"))
+        yield made
+        made.close()
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+import go_clients
 import pytest
 import yaml
 from patience import seconds, timeout
@@ -33,6 +34,8 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="volumes at their path
 _TABLES = ["raykube-tests", "raykube-tests-policies"]
 """The nftables tables of the first node."""
 DNS_IP, SERVICE_IP = "127.89.0.10", "127.89.0.77"
+IDLE = "trap 'exit 0' TERM; sleep 1000 & wait"
+"""A script that runs until SIGTERM. A plain `sleep` as PID 1 would use up its grace period."""
 
 
 class Cluster:
@@ -68,7 +71,7 @@ class Cluster:
         metadata = {"name": "default", "namespace": "default"}  # No controller creates it here.
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
         account["automountServiceAccountToken"] = False
-        self.kubectl("create", "-f", "-", stdin=json.dumps(account))
+        self.kubectl("create", "--validate=ignore", "-f", "-", stdin=json.dumps(account))
 
     def _call(self, work: Any) -> Any:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(seconds())
@@ -205,6 +208,7 @@ class Cluster:
         result = subprocess.run(
             self.command(*arguments),
             input=stdin,
+            env=go_clients.environment(),
             capture_output=True,
             text=True,
             timeout=seconds(150),

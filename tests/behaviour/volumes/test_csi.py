@@ -14,7 +14,7 @@ from typing import Any
 
 import csi_driver
 import pytest
-from node_cluster import needs_kubectl, needs_root
+from node_cluster import IDLE, needs_kubectl, needs_root
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
@@ -77,7 +77,7 @@ class Driver:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[VolumeCluster]:
     folder = tmp_path_factory.mktemp("cluster")
     with pytest.MonkeyPatch.context() as patch:  # Kubelets notice resized claims at a resync.
-        patch.setattr(kubelet, "VolumeLoop", partial(VolumeLoop, resync_s=4.0))
+        patch.setattr(kubelet, "VolumeLoop", partial(VolumeLoop, resync_s=1.0))
         made = VolumeCluster(folder, csi_folder=str(folder / "csi"))
     made.csi = folder / "csi"
     yield made
@@ -85,7 +85,17 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[VolumeCluster]
 
 
 @pytest.fixture(scope="module")
-def driver(cluster: VolumeCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
+def short_update_period() -> Iterator[None]:
+    """Let a CSIDriver have its volume limit read every second, instead of every ten seconds."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cluster.machinery.builtin.csi_driver._MIN_PERIOD_S", 1)
+        yield
+
+
+@pytest.fixture(scope="module")
+def driver(
+    cluster: VolumeCluster, short_update_period: None, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Driver]:
     made = Driver(tmp_path_factory.mktemp("d"), cluster)
     (made.folder / "limit").write_text("7")
     made.start()
@@ -100,7 +110,7 @@ def driver(cluster: VolumeCluster, tmp_path_factory: pytest.TempPathFactory) -> 
                 "podInfoOnMount": True,
                 "storageCapacity": True,
                 "fsGroupPolicy": "File",
-                "nodeAllocatableUpdatePeriodSeconds": 10,
+                "nodeAllocatableUpdatePeriodSeconds": 1,
                 "tokenRequests": [{"audience": "vault", "expirationSeconds": 900}],
                 "volumeLifecycleModes": modes,
             },
@@ -150,7 +160,7 @@ def test_a_node_reports_its_drivers_and_their_topology(
 def test_a_volume_is_provisioned_attached_staged_published_and_torn_down(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
-    script = "echo kept > /data/x; stat -c %g /data; echo up; exec sleep 1000"
+    script = f"echo kept > /data/x; stat -c %g /data; echo up; {IDLE}"
     group = {"fsGroup": 4321}
     cluster.apply(on("life"), user("life", script, volume=of_claim("life"), securityContext=group))
     cluster.runs("life")
@@ -185,7 +195,7 @@ def test_a_volume_is_provisioned_attached_staged_published_and_torn_down(
 def test_a_volume_is_unstaged_after_its_last_use_on_the_node(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
-    twice = user("twice", "echo kept > /data/x; exec sleep 1000", volume=of_claim("shared"))
+    twice = user("twice", f"echo kept > /data/x; {IDLE}", volume=of_claim("shared"))
     twice["spec"]["volumes"].append({"name": "w", **of_claim("shared")})
     cluster.apply(on("shared"), twice)
     cluster.runs("twice")
@@ -231,7 +241,7 @@ def test_a_failing_or_crashed_driver_is_retried_without_data_loss(
 
 def test_a_pod_fails_on_a_node_at_its_volume_limit(cluster: VolumeCluster, driver: Driver) -> None:
     driver.fail("ControllerPublishVolume", "RESOURCE_EXHAUSTED")
-    cluster.apply(on("many"), user("many", "exec sleep 1000", volume=of_claim("many")))
+    cluster.apply(on("many"), user("many", IDLE, volume=of_claim("many")))
     cluster.reaches("pod", "many", ".status.reason", "VolumeAttachmentLimitExceeded")
     driver.heal("ControllerPublishVolume")
     cluster.kubectl("delete", "pod/many", "pvc/many", timeout())
@@ -241,7 +251,7 @@ def test_a_pod_fails_on_a_node_at_its_volume_limit(cluster: VolumeCluster, drive
 def test_a_volume_is_expanded_by_the_controller_and_then_the_node(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
-    cluster.apply(on("grow"), user("grow", "exec sleep 1000", volume=of_claim("grow")))
+    cluster.apply(on("grow"), user("grow", IDLE, volume=of_claim("grow")))
     cluster.runs("grow")
     name = cluster.get("pvc", "grow")["spec"]["volumeName"]
     patch = '{"spec":{"resources":{"requests":{"storage":"32Mi"}}}}'
@@ -259,7 +269,7 @@ def test_an_infeasible_expansion_can_be_reverted(cluster: VolumeCluster, driver:
         patch = {"spec": {"resources": {"requests": {"storage": size}}}}
         cluster.kubectl("patch", "pvc", "large", "-p", json.dumps(patch))
 
-    cluster.apply(on("large"), user("large", "exec sleep 1000", volume=of_claim("large")))
+    cluster.apply(on("large"), user("large", IDLE, volume=of_claim("large")))
     cluster.runs("large")
     step = ".status.allocatedResourceStatuses.storage"
     driver.fail("ControllerExpandVolume", "OUT_OF_RANGE")
@@ -301,7 +311,7 @@ def test_volume_attributes_are_set_and_later_modified(
     cluster.apply(head | tuned | {"parameters": parameters}, key | {"stringData": {"key": "t"}})
     cluster.apply(attributes("slow", speed="1"), attributes("odd", colour="red"))
     asked = claim("tuned", storageClassName="tuned", volumeAttributesClassName="slow")
-    cluster.apply(asked, user("tuned", "exec sleep 1000", volume=of_claim("tuned")))
+    cluster.apply(asked, user("tuned", IDLE, volume=of_claim("tuned")))
     cluster.runs("tuned")
     volume = cluster.get("pvc", "tuned")["spec"]["volumeName"]
     assert driver.record(volume)["attributes"] == {"speed": "1"}

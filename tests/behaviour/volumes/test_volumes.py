@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node_cluster import needs_kubectl, needs_root
+from node_cluster import IDLE, needs_kubectl, needs_root
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
@@ -37,7 +37,7 @@ def mounted(cluster: VolumeCluster) -> list[str]:
 def test_a_stateful_set_keeps_its_data_and_deleted_claims_free_their_space(
     cluster: VolumeCluster,
 ) -> None:
-    script = "cat /data/kept 2>/dev/null; echo $HOSTNAME >> /data/kept; exec sleep 1000"
+    script = f"cat /data/kept 2>/dev/null; echo $HOSTNAME >> /data/kept; {IDLE}"
     mount = {"name": "data", "mountPath": "/data"}
     container = {"name": "main", "image": "any", "command": ["sh", "-c", script]}
     template = {
@@ -215,7 +215,7 @@ def test_an_ephemeral_volume_supports_sub_paths_and_is_deleted_with_its_pod(
 def test_a_read_write_once_pod_volume_is_used_by_one_pod_only(cluster: VolumeCluster) -> None:
     cluster.apply(
         claim("single", accessModes=["ReadWriteOncePod"]),
-        user("single-1", "exec sleep 1000", volume=of_claim("single")),
+        user("single-1", IDLE, volume=of_claim("single")),
     )
     cluster.runs("single-1")
     bound = user("single-2", "echo mine", volume=of_claim("single"), nodeName="node-1")
