@@ -83,7 +83,7 @@ class Outside:
         context.load_cert_chain(tls["cert"], tls["key"])
         self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
         self.url = f"https://127.0.0.1:{self.server.server_port}"
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        threading.Thread(target=self.server.serve_forever, args=(0.02,), daemon=True).start()
 
     def token(self, spec: Any) -> Any:
         if spec.get("token") != "webhooks-own":

@@ -56,7 +56,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Kubelet)
     files = running.authority.issue("node", server=True)
     server.socket = server_context(files).wrap_socket(server.socket, server_side=True)
-    thread = threading.Thread(target=server.serve_forever, daemon=True)
+    thread = threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True)
     thread.start()
     _make_pods(running, server.server_address[1])
     yield running

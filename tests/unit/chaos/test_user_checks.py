@@ -45,7 +45,7 @@ class Prometheus(BaseHTTPRequestHandler):
 def test_a_query_check_passes_while_it_has_a_result(status: int, body: str, told: str) -> None:
     handler = type("Handler", (Prometheus,), {"status": status, "body": body})
     with HTTPServer(("127.0.0.1", 0), handler) as server:
-        threading.Thread(target=server.serve_forever).start()
+        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         url = f"http://127.0.0.1:{server.server_port}/"
         check = Check("few errors", 1, 5, 0, prometheus={"url": url, "query": QUERY})
         problem = asyncio.run(probe(check))
