@@ -92,6 +92,8 @@ class Lab:
         namespaces.hold(self._places["machine"])
         with Netlink() as own:
             own.set_up(LOOPBACK)
+        # A client whose ICMP rejection is rate-limited waits a second for its next attempt.
+        Path("/proc/sys/net/ipv4/icmp_ratemask").write_text("0")
         for node in NODES:
             os.makedirs(self.data_dir(node))
             services = self.of(SERVICES, SERVICES_IPV6)

@@ -6,7 +6,9 @@ import errno
 import socket
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -63,7 +65,12 @@ class Policies:
     def who_reaches(self, address: str, port: int = 8080, protocol: str = "TCP") -> set[str]:
         places = {"client": self.client, "other": self.other, "machine": "machine"}
         places |= {"outside": "outside", "web": self.web}
-        return {name for name, at in places.items() if self._reaches(at, address, port, protocol)}
+        # An IPv6 client notices a rejection only after a second, so the clients connect together.
+        with ThreadPoolExecutor(len(places)) as threads:
+            found = threads.map(
+                lambda at: self._reaches(at, address, port, protocol), places.values()
+            )
+            return set(compress(places, found))
 
     def _reaches(self, place: str, address: str, port: int, protocol: str) -> bool:
         try:
