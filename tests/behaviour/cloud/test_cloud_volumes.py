@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from aws_server import REGION
-from node_cluster import needs_kubectl, needs_root
+from node_cluster import IDLE, needs_kubectl, needs_root
 from patience import ELECTION, eventually
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
@@ -62,7 +62,7 @@ def test_a_provisioned_volume_follows_its_pods_and_is_deleted_with_the_claim(clu
     cluster.eventually_get("csinode", "node-1")
     cluster.reaches("csinode", "node-1", zone, site.instances["node-1"])
     assert cluster.get("node", "node-1")["metadata"]["labels"][ZONE] == f"{REGION}a"
-    write = "echo kept > /data/x; exec sleep 1000"
+    write = f"echo kept > /data/x; {IDLE}"
     data = claim("data", "1Gi", storageClassName="ebs")
     cluster.apply(data, user("first", write, volume=of_claim("data")))
     cluster.runs("first")

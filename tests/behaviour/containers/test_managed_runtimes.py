@@ -285,8 +285,11 @@ def test_a_new_kubelet_finds_running_and_exited_containers(
 
 
 def test_stopping_a_sandbox_stops_its_containers_and_a_new_one_is_created(
-    manager: Manager, tmp_path: Path
+    manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("cluster.kubelet.runtimes.cri.runtime._CONDITION_S", 0.5)
+    monkeypatch.setattr("cluster.kubelet.runtimes.docker.runtime._LOOK_S", 0.5)
+
     async def work(node: Node) -> None:
         pod, before = node.pod(), manager.running()
         await node.runtime.run_pod(pod)

@@ -35,9 +35,12 @@ def pod(name: str, *command: str, container: Any = None, **spec: Any) -> dict[st
 def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("cluster")
     node = {"runtime": "cri", "runtime_endpoint": containerd.endpoint}
-    made = Cluster(folder, node=node | {"cdi_folders": [str(folder / "cdi")]})
-    yield made
-    made.close()
+    with pytest.MonkeyPatch.context() as patch:  # The kubelet polls for the runtime's health.
+        patch.setattr("cluster.kubelet.runtimes.cri.runtime._CONDITION_S", 0.5)
+        patch.setattr("cluster.kubelet.host.node_agent._CHANGES_S", 0.2)
+        made = Cluster(folder, node=node | {"cdi_folders": [str(folder / "cdi")]})
+        yield made
+        made.close()
 
 
 def test_the_node_reports_its_container_runtime(cluster: Cluster) -> None:
