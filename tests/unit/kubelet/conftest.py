@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from patience import seconds
+from patience import Limit
 
 sys.path.insert(0, str(Path(__file__).parent))
 from kubelet_rig import Rig
@@ -61,10 +61,14 @@ class SmallApi:
             return json.loads(json.dumps(found)) if found else None
 
     def wait(self, check: Callable[[], Any]) -> Any:
-        """Wait until `check` returns a true value, re-evaluating it after each change."""
+        """Wait until `check` returns a true value.
+
+        It is evaluated after each change, and periodically because it may also read files.
+        """
+        limit = Limit(90)
         with self.lock:
-            found = self.lock.wait_for(check, seconds(90))
-            assert found, "did not happen in time"
+            while not (found := check()):
+                self.lock.wait(limit.pause_s(check, found))
             return found
 
 
