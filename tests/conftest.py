@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import gc
 import os
 import re
 import signal
@@ -54,6 +55,9 @@ ORDER = (
     "tests/behaviour/raftstore/",
     "tests/behaviour/kubectl/",
     "tests/resilience/",
+    "tests/behaviour/hosts/",
+    "tests/behaviour/streams/",
+    "tests/behaviour/volumes/",
     "tests/behaviour/control/",
     "tests/behaviour/",
     "tests/bench/",
@@ -88,6 +92,16 @@ def pytest_configure(config: pytest.Config) -> None:
     option = config.option
     if not (option.all or option.file_or_dir or option.keyword or option.markexpr):
         option.markexpr = "not more"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, Any, Any]:
+    """Keep the garbage collector from scanning the imported modules and the tests repeatedly."""
+    with collector.paused():
+        result = yield
+    gc.collect()
+    gc.freeze()
+    return result
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
