@@ -156,9 +156,8 @@ class AttachDetach(Controller):
         This includes VolumeAttachments that were just created and are not in the cache yet.
         """
         shown, now_s = self._attachments.by_index("volume", wanted.volume), self.clock.now()
-        seen = {meta.name(attachment) for attachment in self._attachments.list()}
         for name, (_, _, until_s) in list(self._made.items()):
-            if name in seen or until_s < now_s:
+            if self._attachments.get(name) or until_s < now_s:
                 del self._made[name]
         made = {there for volume, there, _ in self._made.values() if volume == wanted.volume}
         return ({a["spec"]["nodeName"] for a in shown} | made) - {node}
@@ -214,6 +213,7 @@ class AttachDetach(Controller):
         """Delete an attachment. The driver's finalizer keeps it until the volume is detached."""
         metadata = attachment["metadata"]
         self._unwanted_since.pop(metadata["name"], None)
+        self._made.pop(metadata["name"], None)  # The cache has it, and will report its removal.
         if metadata.get("deletionTimestamp"):
             return
         try:

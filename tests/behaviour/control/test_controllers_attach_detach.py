@@ -152,3 +152,19 @@ def test_volumes_are_detached_at_once_from_an_out_of_service_or_deleted_node(con
             await plane.until(attached_to(plane))
 
     control_plane(test)
+
+
+def test_a_volume_that_was_just_detached_is_not_reported_as_attached(
+    control_plane, make, monkeypatch
+):
+    monkeypatch.setattr("cluster.controllers.storage.attach_detach._UNSEEN_S", 3600.0)
+
+    async def test(plane):
+        await prepare(plane, make)
+        for node in ("n1", "n2"):
+            await pod_on(plane, make, f"on-{node}", node)
+            await plane.until(attached_to(plane, node))
+            await remove(plane, f"on-{node}")
+            await plane.until(attached_to(plane))
+
+    control_plane(test)
