@@ -61,6 +61,10 @@ def _from_containerd(name: str, file: IO[bytes]) -> None:
     """Export an image with `ctr`, which honours CONTAINERD_ADDRESS and CONTAINERD_NAMESPACE."""
     if not shutil.which("ctr"):
         raise CommandError("containerd's command ctr is not on PATH", hint="install containerd")
+    address = os.environ.get("CONTAINERD_ADDRESS", "").removeprefix("unix://")
+    if address and not os.path.exists(address):  # ctr would wait 10 s for the socket to appear.
+        hint = "check that containerd runs, that you have access, and CONTAINERD_ADDRESS"
+        raise CommandError(f"containerd: cannot find the socket {address}", hint=hint)
     wanted, here = _full(name), []
     for namespace in _namespaces():
         names = _ctr("-n", namespace, "images", "ls", "-q").split()
