@@ -16,7 +16,7 @@ from cluster.kubelet.host import node_agent
 
 pytestmark = [needs_kubectl, needs_root]
 RESOURCE = "example.com/gpu"
-SHOW = f"echo $DEVICES $OWN; test -e /devices/passwd; echo x > /dev/test0; {IDLE}"
+SHOW = f"echo $DEVICES $OWN; test -e /devices/passwd; echo x > /dev/test0 || exit; {IDLE}"
 
 
 @pytest.fixture(scope="module")
