@@ -18,8 +18,9 @@ FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 
 async def run(command: Sequence[str]) -> Row:
     """Run `raykube chaos run` and return its result, which is partial if the task is cancelled."""
+    # In its own session, the experiment does not receive Ctrl-C a second time from the terminal.
     process = await asyncio.create_subprocess_exec(
-        *command, stdout=asyncio.subprocess.PIPE, process_group=0
+        *command, stdout=asyncio.subprocess.PIPE, start_new_session=True
     )
     try:
         result: Row = json.loads(await _printed(process))
