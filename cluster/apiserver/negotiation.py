@@ -17,7 +17,7 @@ META_GROUP = "meta.k8s.io"
 META_VERSIONS = ("v1", "v1beta1")
 SHAPES = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 TYPED = frozenset({"", "PartialObjectMetadata", "PartialObjectMetadataList"})
-"""Shapes of built-in objects that have a protobuf message. As upstream, Table has none."""
+"""Shapes of built-in objects that have a protobuf message. As in Kubernetes, Table has none."""
 CUSTOM = TYPED - {""}
 """For custom resources, only the metadata shapes have a protobuf message."""
 UNTYPED = frozenset[str]()

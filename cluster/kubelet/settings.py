@@ -81,7 +81,7 @@ class KubeletSettings:
     image_gc: Section | None = None
     """Image GC: `high_percent` (85), `low_percent` (80), `min_age_s` (120), `max_age_s`."""
     image_credentials: Section | None = None
-    """Credential verification for cached images: `policy` and `allowlist`, as upstream."""
+    """Credential verification for cached images: `policy` and `allowlist`, as in Kubernetes."""
     credential_providers: Section | None = None
     """Credential provider plugins: `config` (a file) and `folder`."""
     cpu_manager: Section | None = None

@@ -1,7 +1,7 @@
 """Computes the run times of a cron schedule.
 
-As upstream, a run is skipped if a daylight saving change skips its local time, and happens twice if
-the local time repeats.
+As in Kubernetes, a run is skipped if a daylight saving change skips its local time, and happens
+twice if the local time repeats.
 """
 
 from __future__ import annotations

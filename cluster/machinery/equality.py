@@ -1,4 +1,4 @@
-"""Semantic equality of objects. As upstream, notation and key order are ignored.
+"""Semantic equality of objects. As in Kubernetes, notation and key order are ignored.
 
 An older release may have stored an object exactly as the client sent it, or without fields that now
 have a default. Reading such an object and writing it back must not count as a change.

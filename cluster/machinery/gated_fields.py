@@ -1,6 +1,7 @@
 """Fields that belong to a disabled feature gate.
 
-As upstream, a write drops such a field without an error, unless the stored object already uses it.
+As in Kubernetes, a write drops such a field without an error, unless the stored object already uses
+it.
 """
 
 from __future__ import annotations

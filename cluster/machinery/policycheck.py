@@ -22,7 +22,7 @@ FindKind = Callable[[str, str, str], Kind | None]
 """Finds the kind of a (group, version, plural)."""
 FindType = Callable[[Kind], Type | None]
 MAX_KINDS = 10
-"""Maximum number of kinds checked per rule, as upstream."""
+"""Maximum number of kinds checked per rule, as in Kubernetes."""
 
 
 def warnings(policy: Object, find_kind: FindKind, find_type: FindType) -> list[Object]:

@@ -1,6 +1,7 @@
 """Parses and formats resource quantities, such as "100m", "1.5Gi" and "1e3".
 
-A parsed quantity is an integer number of nano units. As upstream, finer precision is rounded up.
+A parsed quantity is an integer number of nano units. As in Kubernetes, finer precision is rounded
+up.
 """
 
 from __future__ import annotations

@@ -221,7 +221,10 @@ _OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": 
 
 
 def from_object(selector: Mapping[str, Any] | None) -> LabelSelector:
-    """Convert a metav1.LabelSelector. As upstream, None selects nothing and `{}` everything."""
+    """Convert a metav1.LabelSelector.
+
+    As in Kubernetes, None selects nothing and `{}` everything.
+    """
     if selector is None:
         return NOTHING
     pairs = (selector.get("matchLabels") or {}).items()

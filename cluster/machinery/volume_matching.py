@@ -21,7 +21,10 @@ def annotated_class(obj: Object) -> str | None:
 
 
 def class_of(obj: Object) -> str:
-    """Return the storage class of a volume or claim. As upstream, the annotation has priority."""
+    """Return the storage class of a volume or claim.
+
+    As in Kubernetes, the annotation has priority.
+    """
     name = annotated_class(obj)
     return name if name is not None else str(obj["spec"].get("storageClassName") or "")
 

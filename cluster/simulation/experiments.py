@@ -102,8 +102,9 @@ class OfExperiment:
 
 
 class SimulatedComponents:
-    """A simulated `cluster.chaos.components.Components`, with the names of `raykube status`.
+    """A simulated `cluster.chaos.components.Components`.
 
+    The components have the names that `raykube status` shows.
     `begin` runs a fault that has a duration, and waits for it to end.
     """
 

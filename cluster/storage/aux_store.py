@@ -1,8 +1,8 @@
 """Support for the auxiliary store, a second Raft group for Events and Leases.
 
 It corresponds to kube-apiserver's `--etcd-servers-overrides`. A transaction cannot span both
-stores. As upstream, the namespace check and the quota update therefore happen just before a write,
-not atomically with it. Leader fencing in the main store remains strict (see `FenceCopies`).
+stores. As in Kubernetes, the namespace check and the quota update therefore happen just before a
+write, not atomically with it. Leader fencing in the main store remains strict (see `FenceCopies`).
 """
 
 from __future__ import annotations

@@ -75,7 +75,7 @@ class Jobs:
             return  # It was counted as failed when it was deleted.
         conditions = {c["type"] for c in _conditions(job)}
         if conditions & {"FailureTarget", "Failed"}:
-            # As upstream, a pod that is not known to have finished by then counts as failed.
+            # As in Kubernetes, a pod that is not known to have finished by then counts as failed.
             self._failed.setdefault(uid, set()).add(change.obj["metadata"]["uid"])
         if conditions & {"FailureTarget", "Failed", "Complete"}:
             return

@@ -1,7 +1,7 @@
 """Reads a bbolt file without trusting its content, since it may be damaged.
 
 Every page must lie inside the file and have the expected kind, and keys must ascend through the
-whole bucket. A bucket cannot visit more pages than the file has, so cycles are detected.
+whole bucket. To detect cycles, reading a bucket fails after more pages than the file has.
 """
 
 from __future__ import annotations

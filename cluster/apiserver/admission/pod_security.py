@@ -32,7 +32,7 @@ WORKLOADS: Mapping[str, tuple[str, ...]] = {
 }
 NO_POLICY = podsecurity.read({}, {})
 MAX_PODS = 3000
-"""The number of pods that are checked when a namespace's level changes, as upstream."""
+"""The number of pods that are checked when a namespace's level changes, as in Kubernetes."""
 MAX_TOLD = 10
 
 

@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 RETRY_S = (0.2, 5.0)
 SETTLE_S = 0.1
 OWN_GROUP = "apiregistration.k8s.io"
-"""As upstream, the group of APIServices has no APIService."""
+"""As in Kubernetes, the group of APIServices has no APIService."""
 
 
 class Autoregister:

@@ -1,7 +1,7 @@
 """Checks the availability and the discovery document of every remote APIService.
 
-As upstream, each API server runs its own checks, because it can proxy only to servers that it can
-reach.
+As in Kubernetes, each API server runs its own checks, because it can proxy only to servers that it
+can reach.
 """
 
 from __future__ import annotations

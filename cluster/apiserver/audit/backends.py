@@ -25,9 +25,9 @@ BLOCKING, STRICT = "blocking", "blocking-strict"
 class BlockingWebhook:
     """An audit webhook backend that blocks each request until its events are delivered.
 
-    As upstream, the request also continues once the retries are exhausted. In the `blocking-strict`
-    mode, it fails with a 500 if its RequestReceived event cannot be delivered. The config keys are
-    `kubeconfig` (a path), `mode` and `initial_backoff_s`.
+    As in Kubernetes, the request also continues once the retries are exhausted. In the
+    `blocking-strict` mode, it fails with a 500 if its RequestReceived event cannot be delivered.
+    The config keys are `kubeconfig` (a path), `mode` and `initial_backoff_s`.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:

@@ -30,7 +30,7 @@ INJECTED_S = 3607
 """The lifetime that admission requests for pod tokens, which identifies such requests."""
 YEAR_S = 365 * 24 * 3600
 LEEWAY_S = 60.0
-"""How long a token stays valid after its pod's deletion timestamp, as upstream."""
+"""How long a token stays valid after its pod's deletion timestamp, as in Kubernetes."""
 REMEMBERED = 4096
 EXTRA = "authentication.kubernetes.io/"
 

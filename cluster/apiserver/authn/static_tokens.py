@@ -12,7 +12,7 @@ from cluster.machinery import config_files
 
 
 class StaticTokens:
-    """Authenticates tokens from a CSV file. As upstream, the file is read once at startup."""
+    """Authenticates tokens from a CSV file. As in Kubernetes, the file is read once at startup."""
 
     def __init__(self, path: str) -> None:
         """Load the token file. Raises ValueError if a line is malformed."""

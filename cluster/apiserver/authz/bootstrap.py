@@ -1,7 +1,7 @@
 """Reconciles the default roles and bindings, which are defined in the YAML file.
 
-As upstream, missing rules are added, an administrator's additions are kept, and an object whose
-autoupdate annotation is "false" is left alone.
+As in Kubernetes, missing rules are added, an administrator's additions are kept, and an object
+whose autoupdate annotation is "false" is left alone.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The matchConditions of an authorization webhook, which select the requests it sees.
 
-As upstream, a false condition means no opinion. If none is false, an error counts as a failure of
-the webhook.
+As in Kubernetes, a false condition means no opinion. If none is false, an error counts as a failure
+of the webhook.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """AuthorizationConfiguration: the order of authorizers and the settings of webhooks.
 
-The file (apiserver.config.k8s.io v1 or v1beta1) is reloaded while the server runs. As upstream, a
-reload can add, remove and change webhooks, but not the other types.
+The file (apiserver.config.k8s.io v1 or v1beta1) is reloaded while the server runs. As in
+Kubernetes, a reload can add, remove and change webhooks, but not the other types.
 """
 
 from __future__ import annotations

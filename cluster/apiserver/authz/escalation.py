@@ -1,7 +1,7 @@
 """Prevents privilege escalation through roles and bindings.
 
-As upstream, writing a role requires all its permissions in that scope, or the verb `escalate` on
-it. Writing a binding requires all permissions of its role, or the verb `bind` on the role.
+As in Kubernetes, writing a role requires all its permissions in that scope, or the verb `escalate`
+on it. Writing a binding requires all permissions of its role, or the verb `bind` on the role.
 """
 
 from __future__ import annotations

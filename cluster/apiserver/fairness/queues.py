@@ -17,7 +17,7 @@ from actors.seams.clock import Clock
 from cluster.apiserver.fairness.borrowing import Demand
 
 QUEUE_WAIT_S = 15.0
-"""A quarter of the request timeout, as upstream."""
+"""A quarter of the request timeout, as in Kubernetes."""
 
 
 class Rejected(Exception):

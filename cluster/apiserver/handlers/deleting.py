@@ -104,7 +104,7 @@ async def _delete_one(call: Call, entry: Entry, options: DeleteOptions) -> bool:
 
 
 def read_options(request: Request) -> DeleteOptions:
-    """Read DeleteOptions from the body, or else the query. Raises a 400 or 422 as upstream."""
+    """Read DeleteOptions from the body, or else the query. Raises a 400 or 422 if invalid."""
     given = _from_body(request) if request.body else _from_query(request)
     return parse_options(given)
 

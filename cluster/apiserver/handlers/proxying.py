@@ -150,6 +150,6 @@ def _usual(scheme: str) -> str:
 def _unchecked(scheme: str) -> ssl.SSLContext | None:
     """Return a TLS context that skips verification, or None for plain HTTP.
 
-    As upstream, the proxy does not verify pod certificates, because their CA is unknown.
+    As in Kubernetes, the proxy does not verify pod certificates, because their CA is unknown.
     """
     return unverified_context() if scheme == "https" else None

@@ -192,7 +192,7 @@ async def _answer(call: Call, obj: Object) -> Response:
 
 
 def scale_of(call: Call, obj: Object) -> Object:
-    """Build an object's Scale. Raises a 500 if it has no replicas field, as upstream."""
+    """Build an object's Scale. Raises a 500 if it has no replicas field, as in Kubernetes."""
     try:
         return call.served.scale.scale_of(obj)
     except KeyError as error:

@@ -27,7 +27,7 @@ class ServiceAccountTokens(Controller):
     """
 
     name = "serviceaccount-token"
-    account = ""  # As upstream, it uses the manager's own credentials.
+    account = ""  # As in Kubernetes, it uses the manager's own credentials.
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

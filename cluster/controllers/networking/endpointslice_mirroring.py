@@ -1,7 +1,7 @@
 """Mirrors user-managed Endpoints to EndpointSlices.
 
-This applies to Services without a selector. As upstream, there is one slice per subset and address
-family, with the first 1,000 addresses of each subset.
+This applies to Services without a selector. As in Kubernetes, there is one slice per subset and
+address family, with the first 1,000 addresses of each subset.
 """
 
 from __future__ import annotations

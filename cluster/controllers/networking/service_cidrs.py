@@ -16,7 +16,7 @@ CIDRS = "servicecidrs.networking.k8s.io"
 ADDRESSES = "ipaddresses.networking.k8s.io"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 GRACE_S = 10.0
-"""API servers may still allocate from a deleted ServiceCIDR for this long, as upstream."""
+"""API servers may still allocate from a deleted ServiceCIDR for this long, as in Kubernetes."""
 STILL_USED = (
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new "
     "ServiceCIDR"

@@ -7,7 +7,7 @@ from collections import Counter
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 MAX_BITS = 16
-"""As upstream, a network is divided into at most 2^16 subnets."""
+"""As in Kubernetes, a network is divided into at most 2^16 subnets."""
 
 
 class CidrSet:

@@ -12,7 +12,7 @@ from cluster.machinery.meta import Object
 TOKENS = "serviceaccounts/token"
 """The kind of a volume's reference to a token. `reference` builds its name."""
 OLD = 0.8
-"""As upstream, a token is renewed after this fraction of its lifetime, or after a day."""
+"""As in Kubernetes, a token is renewed after this fraction of its lifetime, or after a day."""
 MAX_AGE_S = 24 * 3600.0
 DEFAULT_S = 3600
 

@@ -28,7 +28,7 @@ REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 WAIT_S, LOOK_S = 900.0, 1.0
 RETRY_S, RETRY_MAX_S = 2.0, 300.0
 EARLIEST, SPREAD = 0.7, 0.2
-"""As upstream, a certificate is renewed after 70 to 90 percent of its lifetime."""
+"""As in Kubernetes, a certificate is renewed after 70 to 90 percent of its lifetime."""
 METRICS = {
     "client auth": ("kubelet_certificate_manager_client_ttl_seconds",
                     "kubelet_certificate_manager_client_expiration_renew_errors"),

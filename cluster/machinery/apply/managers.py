@@ -70,7 +70,7 @@ def _is_sound(found: Any) -> bool:
 def arranged(entries: Iterable[Entry]) -> list[Entry]:
     """Normalize managedFields: drop empty entries, limit their number and sort them.
 
-    As upstream, Apply entries come first, and entries are then ordered by time.
+    As in Kubernetes, Apply entries come first, and entries are then ordered by time.
     """
     kept = [each for each in entries if each["fieldsV1"]]
     if len(kept) > MAX_UPDATE_MANAGERS:

@@ -50,7 +50,7 @@ class MapType:
 class Any_:
     """The type of a value without a schema.
 
-    As upstream, maps merge by key and the rest is atomic.
+    As in Kubernetes, maps merge by key and the rest is atomic.
     """
 
 

@@ -32,7 +32,7 @@ def derive(stable: Mapping[str, BuiltIn]) -> dict[str, BuiltIn]:
 def _converting(kind: BuiltIn) -> BuiltIn:
     """Wrap a v1 kind so that its defaults and validation apply to beta objects by conversion.
 
-    As upstream, error messages use the field names of v1.
+    As in Kubernetes, error messages use the field names of v1.
     """
 
     def apply_defaults(obj: Object) -> None:

@@ -93,7 +93,7 @@ class DriverStrategy(SpecOnly):
     returns_deleted = True
 
     def prepare_create(self, obj: Object) -> None:
-        """As upstream, leave the generation unset until the spec changes."""
+        """As in Kubernetes, leave the generation unset until the spec changes."""
 
 
 KINDS = {

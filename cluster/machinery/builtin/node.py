@@ -30,7 +30,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(node: Object, errors: ErrorList) -> None:
-    """Validate a node. As upstream, errors in taints are reported under `metadata`."""
+    """Validate a node. As in Kubernetes, errors in taints are reported under `metadata`."""
     spec = node.get("spec") or {}
     annotations = (node.get("metadata") or {}).get("annotations")
     if annotations:

@@ -140,7 +140,7 @@ class _Estimator:
     def is_read(self, node: Node) -> bool:
         """Return whether the node is a variable or a field path.
 
-        As upstream, map keys do not count.
+        As in Kubernetes, a path that selects a map's key is not a field path.
         """
         if isinstance(node, Select):
             of_map = node not in self.checked.names and (

@@ -114,7 +114,7 @@ def _wire_only_slot(
 ) -> Slot | None:
     """Return the slot for a protobuf field that has no number in the schema tables.
 
-    Returns None if the field is newer than the schema. As upstream, such fields are skipped.
+    Returns None if the field is newer than the schema. As in Kubernetes, such fields are skipped.
     """
     json_name = _json_name(name, definition)
     if json_name is not None:

@@ -1,8 +1,8 @@
 """Converts built-in kinds between their API versions.
 
-Conversions are lossless. As upstream, a field that one version lacks is preserved elsewhere in the
-object, so the object can be read and written through either version. This package does not convert
-custom resources.
+Conversions are lossless. As in Kubernetes, a field that one version lacks is preserved elsewhere in
+the object, so the object can be read and written through either version. This package does not
+convert custom resources.
 """
 
 from __future__ import annotations

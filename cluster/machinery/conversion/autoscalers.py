@@ -79,7 +79,7 @@ def _built(obj: Object, version: str, annotations: Object, spec: Object, status:
 
 
 def _note(annotations: Object, name: str) -> Any:
-    """Remove an annotation and return its JSON value. As upstream, invalid JSON is dropped."""
+    """Remove an annotation and return its JSON value. As in Kubernetes, invalid JSON is dropped."""
     text = annotations.pop(name, None)
     if text is None:
         return []

@@ -110,7 +110,7 @@ def _dns(path: str, value: Any, errors: ErrorList, required: bool = False) -> No
 
 
 def _conversion(spec: Object, errors: ErrorList) -> None:
-    """Validate the conversion settings. As upstream, error paths use the internal version."""
+    """Validate the conversion settings. As in Kubernetes, error paths use the internal version."""
     found = spec.get("conversion") or {"strategy": "None"}
     path, webhook = "spec.conversion", found.get("webhook") or {}
     errors.one_of(f"{path}.strategy", found.get("strategy"), ("None", "Webhook"))
@@ -185,7 +185,8 @@ def _warning(version: Object, path: str, errors: ErrorList) -> None:
 def _schemas(versions: list[Object], errors: ErrorList) -> None:
     """Validate the schemas of a CRD's versions.
 
-    As upstream, errors in a schema that all versions share are reported under a top-level path.
+    As in Kubernetes, errors in a schema that all versions share are reported under a top-level
+    path.
     """
     found = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
     statuses = ["status" in definition.subresources(version) for version in versions]
@@ -225,7 +226,7 @@ def _parts(version: Object, versions: list[Object], path: str, errors: ErrorList
     def path_of(name: str) -> str:
         """Return a field's error path.
 
-        As upstream, a field shared by all versions is under `spec`.
+        As in Kubernetes, a field shared by all versions is under `spec`.
         """
         is_shared = all(each.get(name) == version.get(name) for each in versions)
         return f"{'spec' if is_shared else path}.{name}"

@@ -62,7 +62,8 @@ def _devices(claim: Object, beside: Beside | None, now_s: float) -> Amounts:
 def _is_stuck_terminating(pod: Object, now_s: float) -> bool:
     """Return whether a deleted pod has outlived its grace period, for example on a lost node.
 
-    As upstream, the period counts from `deletionTimestamp`, which is already the kill deadline.
+    As in Kubernetes, the period counts from `deletionTimestamp`, which is already the kill
+    deadline.
     """
     metadata = pod.get("metadata") or {}
     due, grace_s = metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds")

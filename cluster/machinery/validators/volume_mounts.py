@@ -39,7 +39,7 @@ def _apart(
 ) -> None:
     """Reject a volume or a path that is used by both a mount and a device."""
     field = {"mountPath": "volumeMounts", "devicePath": "volumeDevices"}[theirs]
-    # As upstream, only the last path of each volume counts.
+    # As in Kubernetes, only the last path of each volume counts.
     names = {other.get("name"): other.get(theirs) for other in others}
     places = set(names.values())
     for at, each in enumerate(own):
@@ -65,7 +65,7 @@ def _named(entry: Object, known: Iterable[str], path: str, errors: ErrorList) ->
 def validate_mounts(mounts: list[Object], volumes: set[str], path: str, errors: ErrorList) -> None:
     """Require an existing volume and a unique path for each mount.
 
-    As upstream, some error paths have no index.
+    As in Kubernetes, some error paths have no index.
     """
     places: set[str] = set()
     for at, mount in enumerate(mounts):

@@ -335,7 +335,7 @@ def test_custom_resources_are_applied_by_their_own_schema(api: Any) -> None:
     assert 'conflict with "one": .spec.stones[name="ruby"].cut' in said
     ssa(api, ring(), "--field-manager=one")
     assert [s["name"] for s in api.get("ring", "one")["spec"]["stones"]] == ["opal"]
-    # As upstream, scaling only takes over replicas that have an owner.
+    # As in Kubernetes, scaling only takes over replicas that have an owner.
     api.kubectl("patch", "ring", "one", "--type=merge", "-p", '{"spec":{"size":2}}')
     api.kubectl("scale", "ring", "one", "--replicas=4")
     api.kubectl(
