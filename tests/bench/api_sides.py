@@ -25,6 +25,7 @@ from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 
 CONNECTIONS = 64
+LONGEST_LIST_S = 60
 QUIET_S = 0.5
 WARM_UP_S = 1
 """Precedes each throughput measurement. TLS handshakes can take half of the first second."""
@@ -107,7 +108,12 @@ class Side:
             raise RuntimeError(f"{method} {path}: wrk exited with {process.returncode}: {said}")
         found = json.loads(said.splitlines()[-1])
         answered: int = found["answered"] - found["failed"]
-        # A few fail: some pods were never made, see `made`.
+        if per and not found["answered"] and seconds < LONGEST_LIST_S:
+            # A list that goes through a conversion webhook can take longer than the measurement.
+            return self.load(
+                name, 3 * seconds, method, path, connections=connections, per=per, accept=accept
+            )
+        # A few requests fail, because some of the pods were never created (see `made`).
         if (name and not answered) or found["failed"] > found["answered"] / 100:
             raise RuntimeError(f"{method} {path}: {said}")
         if not name:

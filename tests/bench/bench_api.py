@@ -3,9 +3,10 @@
 usage: scripts/bench api [--peer KUBECONFIG] [--rounds 3] [--seconds 4] [--alone] [--api-servers 1]
                          [--only GROUP...]
 
---peer: of an administrator with a client certificate, of a kube-apiserver on this machine. The same
-load goes to both in turn, in every round; medians are told. --alone: without our controller
-managers and schedulers, if the peer has none. TLS, tokens and authorization are on.
+--peer is the kubeconfig of a kube-apiserver on this host, with an administrator's client
+certificate. Each round sends the same load to both servers in turn, and the medians are printed.
+--alone stops raykube's controller managers and schedulers, for a peer that has none. Requests use
+TLS, tokens and authorization.
 """
 
 from __future__ import annotations
