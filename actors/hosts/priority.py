@@ -10,8 +10,9 @@ from __future__ import annotations
 import os
 
 NICE = -10
-KINDS = ("store", "aux-store", "api-server", "controller-manager", "scheduler")
-"""The kinds of actors that get priority. Nodes are excluded, because pods would inherit it."""
+KINDS = ("store", "aux-store", "api-server", "controller-manager", "scheduler", "fleet")
+"""The kinds of actors that get priority. Nodes are excluded, because pods would inherit it. A fleet
+starts no processes, and a saturated control plane would otherwise starve its simulated nodes."""
 
 
 def raise_own(kind: str) -> None:
