@@ -5,7 +5,10 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import threading
 from typing import Protocol
+
+LARGE_FILE_BYTES = 8 << 20
 
 
 class File(Protocol):
@@ -118,7 +121,16 @@ class SystemDisk:
         os.rename(source, target)
 
     def remove(self, path: str) -> None:
-        os.unlink(path)
+        """Remove the name at once, and free a large file's blocks in the background.
+
+        Freeing takes about a millisecond per megabyte, and happens when the last descriptor closes.
+        """
+        descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC)
+        with contextlib.ExitStack() as stack:
+            stack.callback(os.close, descriptor)
+            os.unlink(path)
+            if os.fstat(descriptor).st_size >= LARGE_FILE_BYTES:
+                threading.Thread(target=stack.pop_all().close, name="free-file").start()
 
     def sync_folder(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
