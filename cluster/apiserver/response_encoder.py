@@ -6,12 +6,16 @@ accept the same format share the encoded events.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Sequence
+import asyncio
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain
 from typing import Any
 
 from cluster.apiserver import encodings, table_rows
 from cluster.apiserver.negotiation import JSON, META_GROUP, PROTOBUF, ResponseFormat
 from cluster.http.messages import Response, chunk
+from cluster.http.pieces import LazyParts, Part
 from cluster.machinery import printing, resources, status
 from cluster.machinery.codec import json_codec, protobuf
 from cluster.machinery.resources import Resource
@@ -20,9 +24,11 @@ from cluster.storage.entry import Entry
 from cluster.storage.listing import Page
 
 JOINED_INLINE_BYTES = 16 * 1024 * 1024
-"""Plain JSON lists are only copied, so they move to a worker thread much later."""
+"""Cached rows and messages are only copied, so such lists move to a worker thread much later."""
 INLINE_ENTRIES = 20_000
 """For a longer list, even adding up the sizes would delay other requests."""
+BATCH_ENTRIES, BATCHES_PER_TURN = 512, 10
+_NEXT, _END = b",{", b"]}\n"
 TABLE = "Table"
 PARTIAL = "PartialObjectMetadata"
 PARTIAL_LIST = "PartialObjectMetadataList"
@@ -89,6 +95,8 @@ class ResponseEncoder:
 
     async def many(self, page: Page) -> Response:
         """Encode a list."""
+        if not self.transcodes:
+            return await self._stored_list(page)
         if len(page.entries) > INLINE_ENTRIES:
             return await offload.in_thread(lambda: self._many(page))
         size = sum([len(entry.data) for entry in page.entries])
@@ -96,8 +104,7 @@ class ResponseEncoder:
             size = table_rows.uncached_bytes(page.entries, self._row_printer())
         elif self._caches_messages and size <= JOINED_INLINE_BYTES:
             size = sum([len(entry.data) for entry in page.entries if entry.message is None])
-        limit = offload.LARGE_BYTES // 4 if self.transcodes else JOINED_INLINE_BYTES
-        return await offload.compute_if(size > limit, self._many, page)
+        return await offload.compute_if(size > offload.LARGE_BYTES // 4, self._many, page)
 
     def _one(self, data: bytes, code: int) -> Response:
         if self.wanted.shape == TABLE:
@@ -110,11 +117,7 @@ class ResponseEncoder:
         return self._bytes(code, data)
 
     def _many(self, page: Page) -> Response:
-        list_meta: dict[str, Any] = {"resourceVersion": str(page.revision)}
-        if page.continue_:
-            list_meta["continue"] = page.continue_
-        if page.remaining:
-            list_meta["remainingItemCount"] = page.remaining
+        list_meta = _list_meta(page)
         if self._caches_rows:
             printer, version = self._row_printer(), self._meta_version
             rows = table_rows.encode(page.entries, printer, self.now_s, version)
@@ -129,9 +132,8 @@ class ResponseEncoder:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:
             return self._list(self._partial_list(page.entries, list_meta), "items")
-        if resources.for_kind(self.resource.api_version, self.resource.kind) is None:
-            list_meta.setdefault("continue", "")  # Upstream's lists of custom resources have it.
-        return self._items([e.data for e in page.entries], list_meta)
+        parts = chain.from_iterable(_item_parts(page.entries, self._omitted_prefix()))
+        return self._bytes(200, b"".join((self._list_head(page), *parts)))
 
     def _list(self, obj: dict[str, Any], field: str) -> Response:
         """Encode a list one item at a time, and free each item once it is encoded.
@@ -146,30 +148,36 @@ class ResponseEncoder:
         head = b'%b,"%b":[' % (json_codec.encode(obj).removesuffix(b"}"), field.encode())
         return Response(200, head, self.wanted.content_type, rest=[*items, b"]}\n"])
 
-    def _items(self, items: Sequence[bytes], list_meta: dict[str, Any]) -> Response:
-        head = b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (
-            self.resource.list_kind.encode(),
-            self.resource.api_version.encode(),
+    async def _stored_list(self, page: Page) -> Response:
+        """Build a plain JSON list whose items are cut from the stored bytes while it is sent."""
+        prefix, size_bytes = self._omitted_prefix(), len(_END) - bool(page.entries)
+        for number, items in enumerate(_stored_batches(page.entries), 1):
+            skipped = sum([len(prefix) if item.startswith(prefix) else 1 for item in items])
+            size_bytes += sum(map(len, items)) - skipped + len(items) * len(_NEXT)
+            if number % BATCHES_PER_TURN == 0:
+                await asyncio.sleep(0)
+        rest = LazyParts(size_bytes, partial(_item_parts, page.entries, prefix))
+        return Response(200, self._list_head(page), self.wanted.content_type, rest=rest)
+
+    def _list_head(self, page: Page) -> bytes:
+        resource, list_meta = self.resource, _list_meta(page)
+        if resources.for_kind(resource.api_version, resource.kind) is None:
+            list_meta.setdefault("continue", "")  # Upstream's lists of custom resources have it.
+        return b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (
+            resource.list_kind.encode(),
+            resource.api_version.encode(),
             json_codec.encode(list_meta),
         )
-        rest: list[bytes | memoryview] = [b",{"] * (2 * len(items))
-        rest[:1] = [b"{"] if items else []
-        rest[1::2] = self._without_kind(items)
-        rest.append(b"]}\n")
-        if self.wanted.encoding == JSON:
-            return Response(200, head, self.wanted.content_type, rest=rest)
-        return self._bytes(200, b"".join((head, *rest)))
 
-    def _without_kind(self, items: Sequence[bytes]) -> list[memoryview]:
-        """Strip each item's opening brace and, for built-in kinds, its kind and apiVersion.
+    def _omitted_prefix(self) -> bytes:
+        """Return the start of a stored object that a list omits.
 
-        The results are memory views instead of copies, so sending a long list needs little memory.
+        That is the opening brace and, for built-in kinds, the kind and apiVersion.
         """
         kind, version = self.resource.kind, self.resource.api_version
-        head = b'{"kind":"%b","apiVersion":"%b",' % (kind.encode(), version.encode())
         if resources.for_kind(version, kind) is None:
-            return [memoryview(item)[1:] for item in items]
-        return [memoryview(item)[len(head) if item.startswith(head) else 1 :] for item in items]
+            return b"{"
+        return b'{"kind":"%b","apiVersion":"%b",' % (kind.encode(), version.encode())
 
     def _table(self, objects: Iterable[Any], list_meta: dict[str, Any]) -> dict[str, Any]:
         return printing.table(
@@ -269,6 +277,36 @@ class ResponseEncoder:
             "columnDefinitions": None,
             "rows": [{"cells": [], "object": obj}],
         }
+
+
+def _list_meta(page: Page) -> dict[str, Any]:
+    list_meta: dict[str, Any] = {"resourceVersion": str(page.revision)}
+    if page.continue_:
+        list_meta["continue"] = page.continue_
+    if page.remaining:
+        list_meta["remainingItemCount"] = page.remaining
+    return list_meta
+
+
+def _stored_batches(entries: Sequence[Entry]) -> Iterator[list[bytes]]:
+    for start in range(0, len(entries), BATCH_ENTRIES):
+        yield [entry.data for entry in entries[start : start + BATCH_ENTRIES]]
+
+
+def _item_parts(entries: Sequence[Entry], prefix: bytes) -> Iterator[Sequence[Part]]:
+    """Yield the items of a list without their `prefix`, and then the end of the list.
+
+    The parts are memory views instead of copies. They are created in batches, because the garbage
+    collector would otherwise scan two objects per item while a long list is sent.
+    """
+    for number, items in enumerate(_stored_batches(entries)):
+        parts: list[Part] = [_NEXT] * (2 * len(items))
+        parts[0] = _NEXT if number else b"{"
+        parts[1::2] = [
+            memoryview(item)[len(prefix) if item.startswith(prefix) else 1 :] for item in items
+        ]
+        yield parts
+    yield [_END]
 
 
 def _version(objects: Sequence[Any]) -> str:

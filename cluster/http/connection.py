@@ -7,7 +7,7 @@ import contextlib
 import logging
 import math
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, cast
 from urllib.parse import unquote
@@ -26,13 +26,13 @@ from cluster.http.messages import (
     encode_head,
     parse_query,
 )
-from cluster.http.pieces import PIECE_BYTES, joined, write_pieces
+from cluster.http.pieces import PIECE_BYTES, Part, joined, write_pieces
 from cluster.streaming.incoming import Incoming
 from cluster.streaming.link import Link
 
 log = logging.getLogger(__name__)
 
-TURN_BYTES = 1024 * 1024
+TURN_BYTES = 2 * 1024 * 1024
 """Yield to other connections after writing this many bytes of one response."""
 
 
@@ -320,7 +320,7 @@ class HttpConnection(asyncio.Protocol):
             self._transport.write(head)
             write_pieces(self._transport, body)
 
-    async def _write_rest(self, rest: Sequence[bytes | memoryview]) -> None:
+    async def _write_rest(self, rest: Iterable[Part]) -> None:
         """Write a large body in pieces, and let other connections run in between.
 
         The method waits for a slow client, so it never encrypts more data than the write buffer
@@ -334,6 +334,7 @@ class HttpConnection(asyncio.Protocol):
                 written = 0
                 await asyncio.sleep(0)
             if not self._writable and not self.closed.done():
+                written = 0
                 await self._drain()
             if self.closed.done():
                 return

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
+from cluster.http.pieces import LazyParts, Part
 from cluster.streaming.incoming import Incoming
 from cluster.streaming.link import Link
 
@@ -146,12 +147,14 @@ class Response:
     body: bytes
     content_type: str = "application/json"
     headers: dict[str, str] = field(default_factory=dict)
-    rest: Sequence[bytes | memoryview] = ()
+    rest: Sequence[Part] | LazyParts = ()
     passed_on: bool = False
     """Whether the response was proxied from another server and must not be changed."""
 
     @property
     def size_bytes(self) -> int:
+        if isinstance(self.rest, LazyParts):
+            return len(self.body) + self.rest.size_bytes
         return len(self.body) + sum(map(len, self.rest))
 
     @property

@@ -8,10 +8,25 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from itertools import accumulate
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import accumulate, chain, islice
 
 PIECE_BYTES = 32 * 1024
+BATCH_PARTS = 1024
+
+Part = bytes | memoryview
+
+
+@dataclass(frozen=True, slots=True)
+class LazyParts:
+    """Parts of a body that are produced in batches while the body is sent."""
+
+    size_bytes: int
+    batches: Callable[[], Iterable[Sequence[Part]]]
+
+    def __iter__(self) -> Iterator[Part]:
+        return chain.from_iterable(self.batches())
 
 
 def write_pieces(transport: asyncio.Transport, data: bytes) -> None:
@@ -24,11 +39,13 @@ def write_pieces(transport: asyncio.Transport, data: bytes) -> None:
         transport.write(view[start : start + PIECE_BYTES])
 
 
-def joined(parts: Sequence[bytes | memoryview]) -> Iterator[bytes]:
+def joined(parts: Iterable[Part]) -> Iterator[bytes]:
     """Join parts into pieces of at most `PIECE_BYTES`, unless a single part is longer."""
-    ends = list(accumulate(map(len, parts)))
-    start = written = 0
-    while start < len(parts):
-        end = max(bisect_right(ends, written + PIECE_BYTES, start), start + 1)
-        yield b"".join(parts[start:end])
-        start, written = end, ends[end - 1]
+    remaining = iter(parts)
+    while batch := list(islice(remaining, BATCH_PARTS)):
+        ends = list(accumulate(map(len, batch)))
+        start = written = 0
+        while start < len(batch):
+            end = max(bisect_right(ends, written + PIECE_BYTES, start), start + 1)
+            yield b"".join(batch[start:end])
+            start, written = end, ends[end - 1]

@@ -220,11 +220,12 @@ def test_a_table_watch_delivers_large_and_small_events_in_order(api: RunningApi)
     "accept",
     [
         "application/json",
+        "application/yaml",
         "application/vnd.kubernetes.protobuf",
         "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io",
     ],
 )
-def test_a_long_list_is_encoded_in_a_thread_like_a_short_list(
+def test_a_long_list_is_encoded_like_a_short_list(
     api: RunningApi, monkeypatch: pytest.MonkeyPatch, accept: str
 ) -> None:
     for name in ("long-1", "long-2", "long-3"):
@@ -234,6 +235,9 @@ def test_a_long_list_is_encoded_in_a_thread_like_a_short_list(
     query += f"&resourceVersion={version}&resourceVersionMatch=Exact"
     short = api.raw("GET", query, None, {"Accept": accept})[2]
     monkeypatch.setattr("cluster.apiserver.response_encoder.INLINE_ENTRIES", 2)
+    monkeypatch.setattr("cluster.apiserver.response_encoder.BATCH_ENTRIES", 2)
+    monkeypatch.setattr("cluster.apiserver.response_encoder.BATCHES_PER_TURN", 1)
+    monkeypatch.setattr("cluster.http.pieces.BATCH_PARTS", 3)
     assert api.raw("GET", query, None, {"Accept": accept})[2] == short
     assert short.count(b"long-") == 3
 
