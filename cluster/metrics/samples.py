@@ -5,10 +5,11 @@ This module performs no I/O.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from cluster.metrics.exposition import Sample
+from cluster.metrics import exposition
 
 MIN_WINDOW_S = 0.9
 """The shortest time between two samples for which a rate is computed."""
@@ -16,6 +17,14 @@ FRESH_S = 60.0
 """A container that is younger than this and has one sample is measured from its start."""
 STALE_S = 120.0
 """Drop a node's samples if it has not reported newer ones for this long."""
+_METRICS = {
+    "container_cpu_usage_seconds_total": (True, "cpu_s"),
+    "container_memory_working_set_bytes": (True, "memory_bytes"),
+    "container_start_time_seconds": (True, "started_at_s"),
+    "node_cpu_usage_seconds_total": (False, "cpu_s"),
+    "node_memory_working_set_bytes": (False, "memory_bytes"),
+}
+"""For each metric: whether it describes a container, and the attribute of `_Row` that it sets."""
 
 PodKey = tuple[str, str]
 """(namespace, name)"""
@@ -49,38 +58,46 @@ class NodeSamples:
     containers: dict[PodKey, dict[str, Point]] = field(default_factory=dict)
 
 
-def measured(samples: Iterable[Sample], now_s: float) -> dict[str, NodeSamples]:
+@dataclass(slots=True)
+class _Row:
+    """The values of one node or container that have been parsed so far."""
+
+    at_s: float = 0.0
+    cpu_s: float | None = None
+    memory_bytes: float | None = None
+    started_at_s: float = 0.0
+
+
+def measured(samples: Iterable[exposition.Sample], now_s: float) -> dict[str, NodeSamples]:
     """Group samples by their `node` label, using "" for samples that have none.
 
     `now_s` is the timestamp for samples without one.
     """
-    found: dict[tuple[str, str, str, str], dict[str, Sample]] = {}
-    for sample in samples:
-        owner, _, what = sample.name.partition("_")
-        get = sample.labels.get
-        if owner == "container":
-            key = (get("node", ""), get("namespace", ""), get("pod", ""), get("container", ""))
-        elif owner == "node":
-            key = (get("node", ""), "", "", "")
-        else:
+    rows: dict[tuple[str, str, str, str], _Row] = {}
+    by_labels: dict[bool, dict[str, _Row]] = {True: {}, False: {}}  # Metrics repeat their labels.
+    for name, label_text, value, at_s in samples:
+        if name not in _METRICS:
             continue
-        found.setdefault(key, {})[what] = sample
-    result: dict[str, NodeSamples] = {}
-    for (node, namespace, pod, container), parts in found.items():
-        point, own = _point(parts, now_s), result.setdefault(node, NodeSamples())
-        if point is not None and not container:
-            own.node = point
-        elif point is not None:
+        is_container, attribute = _METRICS[name]
+        if (row := by_labels[is_container].get(label_text)) is None:
+            get = exposition.labels(label_text).get
+            key = (get("node", ""), get("namespace", ""), get("pod", ""), get("container", ""))
+            row = rows.setdefault(key if is_container else (key[0], "", "", ""), _Row())
+            by_labels[is_container][label_text] = row
+        setattr(row, attribute, value)
+        if attribute == "cpu_s":
+            row.at_s = at_s
+    result: defaultdict[str, NodeSamples] = defaultdict(NodeSamples)
+    for (node, namespace, pod, container), row in rows.items():
+        own = result[node]
+        if row.cpu_s is None or row.memory_bytes is None:
+            continue
+        point = Point(row.at_s or now_s, row.cpu_s, row.memory_bytes, row.started_at_s)
+        if container:
             own.containers.setdefault((namespace, pod), {})[container] = point
-    return result
-
-
-def _point(parts: Mapping[str, Sample], now_s: float) -> Point | None:
-    cpu, memory = parts.get("cpu_usage_seconds_total"), parts.get("memory_working_set_bytes")
-    if cpu is None or memory is None:
-        return None
-    started = parts.get("start_time_seconds")
-    return Point(cpu.at_s or now_s, cpu.value, memory.value, started.value if started else 0.0)
+        else:
+            own.node = point
+    return dict(result)
 
 
 def used(last: Point, before: Point | None) -> WindowUsage | None:

@@ -23,9 +23,10 @@ other_metric NaN
 
 def test_lines_of_prometheus_text_are_read() -> None:
     text = 'a{x="1\\"2\\\\3\\n4",y="z"} 1e3 5000\nb +Inf\n'
-    first, second = exposition.parse(text)
-    assert first == ("a", {"x": '1"2\\3\n4', "y": "z"}, 1000.0, 5.0)
-    assert (second.value, second.at_s) == (float("inf"), 0.0)
+    (name, labels, value, at_s), second = exposition.parse(text)
+    assert (name, value, at_s) == ("a", 1000.0, 5.0)
+    assert exposition.labels(labels) == {"x": '1"2\\3\n4', "y": "z"}
+    assert second == ("b", "", float("inf"), 0.0)
 
 
 def test_node_and_container_samples_are_parsed_from_kubelet_metrics() -> None:
