@@ -17,6 +17,9 @@ log = logging.getLogger(__name__)
 Reconcile = Callable[[str], Awaitable[float | None]]
 QUIET_TRIES = 5
 """Log this many consecutive failures of a key at DEBUG level, and later ones as warnings."""
+BACKLOG_KEYS = 200
+"""With a longer queue, a worker yields after each key. Reconciliations that send no request, as
+after a restart, would otherwise block lease renewals and health checks until the queue is empty."""
 
 
 @dataclass
@@ -80,6 +83,8 @@ class Workers:
                 if queue.overflowed and not len(queue):
                     queue.overflowed = False
                     self._refill()
+            if len(queue) > BACKLOG_KEYS:
+                await asyncio.sleep(0)
 
     async def _try(self, key: str) -> None:
         self.counts.reconciled += 1

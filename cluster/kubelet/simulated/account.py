@@ -62,6 +62,7 @@ class Account:
         """Account for a pod that is already running, regardless of free resources."""
         amounts = admission.requests(pod) | {"pods": 1}
         uid = pod["metadata"]["uid"]
+        self.give_back(uid)  # A repeated call must not count the pod twice.
         self._held[uid] = amounts
         self._add(amounts, 1)
         if ports := tuple(host_ports.of_pod(pod["spec"])):

@@ -97,14 +97,18 @@ class Fleet:
         return client
 
     async def _begin(self) -> None:
-        """Start handling pods once the nodes, pods and rules have been listed."""
+        """Start the heartbeats, and handle pods once the pods and rules have been listed.
+
+        Listing many pods can take longer than the nodes' grace period.
+        """
         for informer in (self._nodes, self._pods.informer, self._configured):
             informer.start()
-        for informer in (self._nodes, self._pods.informer, self._configured):
+        await self._nodes.synced()
+        self._beats.start()
+        for informer in (self._pods.informer, self._configured):
             await informer.synced()
         self._configured.subscribe(self._configure)
-        self._pods.start()
-        self._beats.start()
+        await self._pods.start()
         self._begun = True
 
     def _configure(self, kind: str, old: Object | None, new: Object | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -29,6 +30,9 @@ Rules = Callable[[], tuple[Rule, ...]]
 
 CONCURRENT = 48
 LIMIT = 1_000_000
+NODES_PER_TURN = 10
+"""Work on all nodes runs in short steps on the event loop. A thread would hold the GIL for seconds,
+and the delayed heartbeats would then reach the API server all at once."""
 
 
 @dataclass(slots=True)
@@ -83,17 +87,20 @@ class Pods:
     def __len__(self) -> int:
         return len(self._records)
 
-    def start(self) -> None:
+    async def start(self) -> None:
         """Start simulating pods. Call this after the node and pod informers have synced.
 
         Pods that are already running keep their resources.
         """
         for node in self._nodes.list():
             self._accounts[node["metadata"]["name"]] = Account(node)
-        for pod in self.informer.list():
-            self._hold(pod)
         self._nodes.subscribe(self._node_changed)
         self.informer.subscribe(self._pod_changed)
+        for number, name in enumerate([*self._accounts], 1):
+            for pod in self.informer.by_index("node", name):
+                self._hold(pod)
+            if number % NODES_PER_TURN == 0:
+                await asyncio.sleep(0)
         self._events.start()
         self._workers.start()
 
@@ -191,7 +198,10 @@ class Pods:
     def _pod_changed(self, kind: str, old: Object | None, new: Object | None) -> None:
         pod = new or old or {}
         key = meta.key(pod)
-        if _node_of(pod) in self._accounts or key in self._records:
+        account = self._accounts.get(_node_of(pod))
+        if new is None and account is not None and key not in self._records:
+            account.release(pod["metadata"]["uid"])  # `_hold` may have counted the pod.
+        if account is not None or key in self._records:
             self._queue.add(key)
 
     async def _reconcile(self, key: str) -> float | None:

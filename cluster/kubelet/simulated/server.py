@@ -14,12 +14,9 @@ from cluster.kubelet.serving.server import KubeletServer, May
 from cluster.kubelet.simulated import log_entries, metering
 from cluster.kubelet.simulated.commands import SimulatedCommands
 from cluster.kubelet.simulated.nodes import USAGE_OF_ALL, USAGE_OF_ONE
-from cluster.kubelet.simulated.pods import Pods
+from cluster.kubelet.simulated.pods import NODES_PER_TURN, Pods
 from cluster.kubelet.stats.pages import Page
 
-NODES_PER_TURN = 10
-"""A large page is rendered in short steps on the event loop. A thread would hold the GIL for
-seconds, and the delayed heartbeats would then reach the API server all at once."""
 _BEFORE, _AFTER = USAGE_OF_ONE.split("{node}")
 
 

@@ -9,6 +9,7 @@ from patience import seconds
 
 from cluster.kubelet.simulated import registration
 from cluster.kubelet.simulated.nodes import Model
+from cluster.kubelet.simulated.pods import Pods
 from cluster.machinery import meta
 
 ANNOTATION = "raykube.dev/simulate"
@@ -231,6 +232,64 @@ def test_a_restarted_fleet_resumes_the_state_of_the_killed_one(control_plane, ma
             assert after[name]["metadata"][version] == before[name]["metadata"][version]
         others = [p["status"]["podIP"] for name, p in after.items() if name != "late"]
         assert after["late"]["status"]["podIP"] not in others
+
+    control_plane(body)
+
+
+def test_a_pod_that_is_deleted_while_its_fleet_restarts_frees_its_resources(
+    control_plane, make, monkeypatch
+):
+    async def body(plane):
+        async def is_ready(name):
+            return meta.condition_is(await plane.client.get("pods", name, "default"), "Ready")
+
+        first = await plane.fleet()
+        await plane.nodes(1, Model(pods=1))
+        await plane.client.create("pods", bound(make, "old", "sim-0"))
+        await plane.until(lambda: is_ready("old"))
+        await plane.stop(first)
+        new_pod_seen, reconcile = asyncio.Event(), Pods._reconcile
+
+        async def delayed(pods, key):
+            if key == "default/new":
+                new_pod_seen.set()
+            await new_pod_seen.wait()
+            return await reconcile(pods, key)
+
+        monkeypatch.setattr(Pods, "_reconcile", delayed)
+        second = await plane.fleet()
+
+        async def has_listed_pods():
+            return (await second.health()).ready
+
+        await plane.until(has_listed_pods)
+        await plane.client.delete("pods", "old", "default", grace_period_s=0)
+        await plane.client.create("pods", bound(make, "new", "sim-0"))
+        await plane.until(lambda: is_ready("new"))
+
+    control_plane(body)
+
+
+def test_a_restarted_fleet_renews_leases_before_it_has_taken_over_its_pods(
+    control_plane, monkeypatch
+):
+    async def body(plane):
+        async def renewal():
+            lease = await plane.client.get("leases.coordination.k8s.io", "sim-0", "kube-node-lease")
+            return lease["spec"]["renewTime"]
+
+        first = await plane.fleet()
+        await plane.nodes(1)
+        await plane.stop(first)
+        before = await renewal()
+
+        async def is_renewed():
+            return await renewal() != before
+
+        monkeypatch.setattr(Pods, "start", lambda _: asyncio.Event().wait())
+        second = await plane.fleet(lease_s=4)
+        await plane.until(is_renewed)
+        assert not (await second.health()).ready
 
     control_plane(body)
 

@@ -150,3 +150,25 @@ def test_cancelled_workers_stop_even_if_their_cleanup_fails():
         assert workers.cancelled()
 
     asyncio.run(run())
+
+
+def test_other_tasks_run_while_workers_process_a_backlog_without_requests():
+    async def run():
+        queue, reconciled = WorkQueue(ManualClock()), []
+
+        async def reconcile(key):
+            reconciled.append(key)
+
+        for number in range(5000):
+            queue.add(str(number))
+        workers = asyncio.create_task(Workers("w", queue, reconcile, 4).run())
+        largest_step = 0
+        async with within():
+            while (before := len(reconciled)) < 5000:
+                await asyncio.sleep(0)
+                largest_step = max(largest_step, len(reconciled) - before)
+            queue.close()
+            await workers
+        assert largest_step < 500
+
+    asyncio.run(run())
