@@ -53,6 +53,7 @@ class ResourceCache:
         self.form = AS_SERVED if converted else views.of(resource)
         self.mirrors: list[Follower] = []
         self._entries: Any = SortedDict()
+        self._prepared: dict[tuple[str, int], Entry] = {}
         self._window: deque[Change] = deque()
         self._window_size = window
         self._watchers: dict[Watcher, None] = {}
@@ -74,13 +75,25 @@ class ResourceCache:
 
     # -- feeding -----------------------------------------------------------------------------
 
+    def prepare(self, stored: Sequence[tuple[str, bytes, int]]) -> None:
+        """Build entries in advance for the next `replace`."""
+        for key, value, revision in stored:
+            self._prepared[key, revision] = self.entry(key, value, revision)
+        for mirror in self.mirrors:
+            mirror.prepare(stored)
+
     def replace(self, stored: Sequence[tuple[str, bytes, int]], revision: int) -> None:
         """Replace the contents with the given (key, value, mod revision) tuples.
 
         The change history is lost, so all watches are closed.
         """
-        items = {key: self.entry(key, value, rev) for key, value, rev in stored}
-        self._entries = SortedDict(items)
+        prepared, self._prepared = self._prepared, {}
+        self._entries = SortedDict(
+            {
+                key: prepared.get((key, rev)) or self.entry(key, data, rev)
+                for key, data, rev in stored
+            }
+        )
         self.first_sequence = self.end_sequence
         self._window.clear()
         self.generation += 1

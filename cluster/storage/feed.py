@@ -22,6 +22,7 @@ from raftstore.types import ALL_FROM, Event, KeyValue, Store
 
 log = logging.getLogger(__name__)
 
+PREPARED_AT_ONCE = 1000
 PAGE_KEYS = 1000
 HISTORY_REVISIONS = 4096
 """A new server loads history this far back, so that watches can resume at it."""
@@ -39,6 +40,9 @@ Stored = tuple[str, bytes, int]
 class Follower(Protocol):
     """Receives a resource's changes and applies them to the caches of one or more API versions."""
 
+    def prepare(self, stored: Sequence[Stored]) -> None:
+        """Decode some of the objects of the next `replace` in advance. Readers see no change."""
+
     def replace(self, stored: Sequence[Stored], revision: int) -> None: ...
 
     def put(self, key: str, stored: bytes, revision: int) -> None: ...
@@ -46,6 +50,14 @@ class Follower(Protocol):
     def delete(self, key: str, revision: int) -> None: ...
 
     def notify(self) -> None: ...
+
+
+async def _prepare(cache: Follower, stored: Sequence[Stored]) -> None:
+    """Decode many objects in steps, so that the server keeps responding to health checks."""
+    if len(stored) > PREPARED_AT_ONCE:
+        for start in range(0, len(stored), PREPARED_AT_ONCE):
+            cache.prepare(stored[start : start + PREPARED_AT_ONCE])
+            await asyncio.sleep(0)
 
 
 class Progress(Protocol):
@@ -108,6 +120,7 @@ class Feed:
         self._caches[prefix] = cache
         try:
             stored, revision = await self.read(prefix)
+            await _prepare(cache, stored)
         except BaseException:
             self.remove(prefix)
             raise
@@ -162,18 +175,25 @@ class Feed:
         self._newest = (await self._store.range(b"\0", count_only=True)).revision
         past = 0 if self.loaded else HISTORY_REVISIONS
         revision, found = await self._read_past(max(self._newest - past, 1))
+        for prefix, stored in self._by_prefix(found).items():
+            if (cache := self._caches.get(prefix)) is not None:
+                await _prepare(cache, stored)
         self._loading.clear()
         self._loaded.clear()
+        groups = self._by_prefix(found)  # Caches may have been added meanwhile.
+        for prefix, cache in self._caches.items():
+            cache.replace(groups[prefix], revision)
+        self.revision = revision
+        self._advance(revision)
+
+    def _by_prefix(self, found: Sequence[KeyValue]) -> dict[str, list[Stored]]:
         groups: dict[str, list[Stored]] = {prefix: [] for prefix in self._caches}
         for kv in found:
             key = kv.key.decode()
             prefix = self._prefix(key)
             if prefix in groups:
                 groups[prefix].append((key, kv.value, kv.mod_revision))
-        for prefix, cache in self._caches.items():
-            cache.replace(groups[prefix], revision)
-        self.revision = revision
-        self._advance(revision)
+        return groups
 
     async def _read_past(self, revision: int) -> tuple[int, list[KeyValue]]:
         """Read all keys at a revision. If it was compacted, use the oldest available revision."""

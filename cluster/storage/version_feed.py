@@ -55,6 +55,10 @@ class VersionFeed:
 
     # -- fed by the feed ---------------------------------------------------------------------
 
+    def prepare(self, stored: Sequence[Stored]) -> None:
+        loaded = ((key, self._form.load_now(value), rev) for key, value, rev in stored)
+        self._cache.prepare([(k, v, r) for k, v, r in loaded if v is not None])
+
     def replace(self, stored: Sequence[Stored], revision: int) -> None:
         loaded = [(key, self._form.load_now(value), rev) for key, value, rev in stored]
         self._waiting.clear()
@@ -208,6 +212,10 @@ class FanOut:
 
     def __init__(self, versions: Sequence[VersionFeed]) -> None:
         self._versions = tuple(versions)
+
+    def prepare(self, stored: Sequence[Stored]) -> None:
+        for each in self._versions:
+            each.prepare(stored)
 
     def replace(self, stored: Sequence[Stored], revision: int) -> None:
         for each in self._versions:

@@ -158,3 +158,38 @@ def test_a_version_behind_a_webhook_keeps_order_and_its_readers_wait() -> None:
         await version.stop()
 
     run(body)
+
+
+@pytest.mark.parametrize("is_added_later", [False, True])
+def test_other_tasks_run_while_a_large_cache_is_loaded(
+    monkeypatch: pytest.MonkeyPatch, is_added_later: bool
+) -> None:
+    monkeypatch.setattr("cluster.storage.feed.PREPARED_AT_ONCE", 10)
+    decoded_per_turn = [0]
+
+    def fields_of(obj: Any) -> dict[str, str]:
+        decoded_per_turn[-1] += 1
+        return {}
+
+    async def count_turns() -> None:
+        while True:
+            decoded_per_turn.append(0)
+            await asyncio.sleep(0)
+
+    async def body(storage: Storage) -> None:
+        for number in range(95):
+            await storage.store.put(f"{PREFIX}default/{number}".encode(), value("x", number))
+        cache = ResourceCache(CONFIG_MAPS, fields_of, converted=True)
+        feed = Feed(storage.store, storage.env.seams, {} if is_added_later else {PREFIX: cache})
+        counting = asyncio.create_task(count_turns())
+        feed.start()
+        await feed.ready.wait()
+        if is_added_later:
+            await feed.add(PREFIX, cache)
+        counting.cancel()
+        await feed.stop()
+        assert sorted(entry.decode()["n"] for entry in cache.entries(PREFIX)) == [*range(95)]
+        assert (sum(decoded_per_turn), max(decoded_per_turn)) == (95, 10)
+
+    monkeypatch.setattr("cluster.storage.feed.HISTORY_REVISIONS", 0)
+    run(body)
