@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
 from typing import Any
 
 from cluster.apiserver import encodings, table_rows
@@ -122,7 +121,7 @@ class ResponseEncoder:
             printer, version = self._row_printer(), self._meta_version
             rows = table_rows.encode(page.entries, printer, self.now_s, version)
             head = json_codec.encode(self._table((), list_meta)).removesuffix(b"]}")
-            return Response(200, head, self.wanted.content_type, rest=[*rows, b"]}\n"])
+            return Response(200, head, self.wanted.content_type, rest=[*rows, _END])
         if self._caches_messages:
             version, kind = self.resource.api_version, self.resource.list_kind
             messages = [entry.message or self._message(entry) for entry in page.entries]
@@ -132,7 +131,7 @@ class ResponseEncoder:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:
             return self._list(self._partial_list(page.entries, list_meta), "items")
-        parts = chain.from_iterable(_item_parts(page.entries, self._omitted_prefix()))
+        parts = _item_parts(page.entries, self._omitted_prefix())
         return self._bytes(200, b"".join((self._list_head(page), *parts)))
 
     def _list(self, obj: dict[str, Any], field: str) -> Response:
@@ -146,7 +145,7 @@ class ResponseEncoder:
         for at, item in enumerate(items):
             items[at] = b"," * bool(at) + json_codec.encode(item)
         head = b'%b,"%b":[' % (json_codec.encode(obj).removesuffix(b"}"), field.encode())
-        return Response(200, head, self.wanted.content_type, rest=[*items, b"]}\n"])
+        return Response(200, head, self.wanted.content_type, rest=[*items, _END])
 
     async def _stored_list(self, page: Page) -> Response:
         """Build a plain JSON list whose items are cut from the stored bytes while it is sent."""
@@ -293,7 +292,7 @@ def _stored_batches(entries: Sequence[Entry]) -> Iterator[list[bytes]]:
         yield [entry.data for entry in entries[start : start + BATCH_ENTRIES]]
 
 
-def _item_parts(entries: Sequence[Entry], prefix: bytes) -> Iterator[Sequence[Part]]:
+def _item_parts(entries: Sequence[Entry], prefix: bytes) -> Iterator[Part]:
     """Yield the items of a list without their `prefix`, and then the end of the list.
 
     The parts are memory views instead of copies. They are created in batches, because the garbage
@@ -305,8 +304,8 @@ def _item_parts(entries: Sequence[Entry], prefix: bytes) -> Iterator[Sequence[Pa
         parts[1::2] = [
             memoryview(item)[len(prefix) if item.startswith(prefix) else 1 :] for item in items
         ]
-        yield parts
-    yield [_END]
+        yield from parts
+    yield _END
 
 
 def _version(objects: Sequence[Any]) -> str:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from itertools import accumulate, chain, islice
+from itertools import accumulate, islice
 
 PIECE_BYTES = 32 * 1024
 BATCH_PARTS = 1024
@@ -20,13 +20,13 @@ Part = bytes | memoryview
 
 @dataclass(frozen=True, slots=True)
 class LazyParts:
-    """Parts of a body that are produced in batches while the body is sent."""
+    """Parts of a body that are produced while the body is sent."""
 
     size_bytes: int
-    batches: Callable[[], Iterable[Sequence[Part]]]
+    produce: Callable[[], Iterator[Part]]
 
     def __iter__(self) -> Iterator[Part]:
-        return chain.from_iterable(self.batches())
+        return self.produce()
 
 
 def write_pieces(transport: asyncio.Transport, data: bytes) -> None:

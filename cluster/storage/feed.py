@@ -175,12 +175,14 @@ class Feed:
         self._newest = (await self._store.range(b"\0", count_only=True)).revision
         past = 0 if self.loaded else HISTORY_REVISIONS
         revision, found = await self._read_past(max(self._newest - past, 1))
-        for prefix, stored in self._by_prefix(found).items():
+        groups = self._by_prefix(found)
+        for prefix, stored in groups.items():
             if (cache := self._caches.get(prefix)) is not None:
                 await _prepare(cache, stored)
         self._loading.clear()
         self._loaded.clear()
-        groups = self._by_prefix(found)  # Caches may have been added meanwhile.
+        if groups.keys() != self._caches.keys():  # A cache was added or removed meanwhile.
+            groups = self._by_prefix(found)
         for prefix, cache in self._caches.items():
             cache.replace(groups[prefix], revision)
         self.revision = revision

@@ -97,8 +97,7 @@ class Pods:
         self._nodes.subscribe(self._node_changed)
         self.informer.subscribe(self._pod_changed)
         for number, name in enumerate([*self._accounts], 1):
-            for pod in self.informer.by_index("node", name):
-                self._hold(pod)
+            self._hold_pods_of(name)
             if number % NODES_PER_TURN == 0:
                 await asyncio.sleep(0)
         self._events.start()
@@ -172,6 +171,10 @@ class Pods:
                 return record.behaviour
         return Behaviour()
 
+    def _hold_pods_of(self, node: str) -> None:
+        for pod in self.informer.by_index("node", node):
+            self._hold(pod)
+
     def _hold(self, pod: Object) -> None:
         account = self._accounts.get(_node_of(pod))
         address = (pod.get("status") or {}).get("podIP")
@@ -189,8 +192,7 @@ class Pods:
             self._accounts[name].update(new)
         else:
             self._accounts[name] = Account(new)
-            for pod in self.informer.by_index("node", name):
-                self._hold(pod)
+            self._hold_pods_of(name)
         if old is None or new is None or _annotations(old) != _annotations(new):
             for pod in self.informer.by_index("node", name):
                 self._look_at(meta.key(pod))
