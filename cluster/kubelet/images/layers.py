@@ -27,6 +27,7 @@ from typing import IO, cast
 from backports import zstd
 
 from cluster.kubelet.images.documents import BadImage
+from cluster.kubelet.runtimes.helpers import id_maps
 
 _WHITEOUT = ".wh."
 _OPAQUE = ".wh..wh..opq"
@@ -189,7 +190,7 @@ class _Layer:
         self._tar, self._root, self._bounds, self._so_far = tar, root, bounds, so_far
         self._own: set[tuple[str, ...]] = set()
         """Paths that this layer wrote, and their parents. Whiteouts do not remove these paths."""
-        self._is_root = os.geteuid() == 0
+        self._ids = id_maps.available()
 
     def run(self) -> None:
         for member in self._tar:
@@ -298,8 +299,8 @@ class _Layer:
             raise BadImage(f"{member.name!r}: invalid link")
         name, parent = entry.name, entry.parent
         os.symlink(member.linkname, name, dir_fd=parent)
-        if self._is_root:
-            os.chown(name, _id(member.uid), _id(member.gid), dir_fd=parent, follow_symlinks=False)
+        if not self._ids.is_single:
+            os.chown(name, *self._owner(member), dir_fd=parent, follow_symlinks=False)
         with contextlib.suppress(OverflowError, OSError):
             os.utime(name, _times(member), dir_fd=parent, follow_symlinks=False)
 
@@ -318,15 +319,21 @@ class _Layer:
                 follow_symlinks=False,
             )
 
+    def _owner(self, member: tarfile.TarInfo) -> tuple[int, int]:
+        """Return the arguments for chown. Root keeps a file whose ID the namespace does not map."""
+        uid, gid = _id(member.uid), _id(member.gid)
+        return uid if self._ids.has_uid(uid) else -1, gid if self._ids.has_gid(gid) else -1
+
     def _set_attributes(self, descriptor: int, member: tarfile.TarInfo) -> None:
-        """Set the owner (only as root), extended attributes, mode and times of an open file."""
-        if self._is_root:
-            # The owner comes first, because chown clears set-user-ID bits and file capabilities.
-            os.chown(descriptor, _id(member.uid), _id(member.gid))
-            _set_extended_attributes(descriptor, member)
-            os.chmod(descriptor, member.mode & 0o7777)
-        else:
+        """Set the owner, extended attributes, mode and times of an open file."""
+        if self._ids.is_single:
+            # One user owns all files, and must be able to copy and remove them without privileges.
             os.chmod(descriptor, member.mode & 0o1777 | (0o700 if member.isdir() else 0o600))
+        else:
+            # The owner comes first, because chown clears set-user-ID bits and file capabilities.
+            os.chown(descriptor, *(owner := self._owner(member)))
+            _set_extended_attributes(descriptor, member)
+            os.chmod(descriptor, member.mode & (0o1777 if -1 in owner else 0o7777))
         with contextlib.suppress(OverflowError, OSError):
             os.utime(descriptor, _times(member))
 
@@ -382,7 +389,9 @@ def _ensure_directory(entry: _Entry) -> None:
     if not entry.is_directory():
         with _times_kept(entry.parent):
             entry.remove()  # A lower layer may have a file where this layer implies a directory.
-            os.mkdir(entry.name, 0o755, dir_fd=entry.parent)
+            os.mkdir(entry.name, 0o700, dir_fd=entry.parent)
+        with entry.open(_DIRECTORY) as directory:
+            os.chmod(directory, 0o755)  # Unlike mkdir, chmod ignores the umask.
 
 
 def _resolve(root: int, parts: Sequence[str]) -> list[str]:

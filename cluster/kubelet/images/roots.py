@@ -3,14 +3,17 @@
 `STORE/roots/HEX/fs` is the root directory of the image with the ID HEX. Kubelets and container
 monitors that use the image hold a shared lock on `STORE/roots/HEX/lock`. The kernel releases the
 lock when a process exits, so it cannot leak. Removing an image requires an exclusive lock.
+
+The owners of the files depend on the user namespace of the process that unpacks them. Processes
+other than the host's root therefore use `fs-SUFFIX`, with one directory for each ID mapping.
 """
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
+import hashlib
 import os
-import shutil
 import time
 import uuid
 from collections.abc import Iterator
@@ -18,6 +21,7 @@ from collections.abc import Iterator
 from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 from cluster.kubelet.images.store import ImageStore, StoredImage
 from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes.helpers import id_maps
 
 _ABANDONED_S = 3600.0
 
@@ -26,16 +30,31 @@ class InUse(Exception):
     """The image cannot be removed because a container is using it."""
 
 
+def _root_name(ids: id_maps.IdMaps) -> str:
+    if ids.is_complete:
+        return "fs"
+    if ids.is_single:
+        return "fs-single"
+    return "fs-" + hashlib.sha256(repr(tuple(ids)).encode()).hexdigest()[:12]
+
+
+def _delete(path: str) -> None:
+    """Delete a directory. Files of another ID mapping are left to the kubelet that created them."""
+    with contextlib.suppress(PermissionError, FileNotFoundError):
+        records.remove_tree(path)
+
+
 class Roots:
     def __init__(self, store: ImageStore, bounds: Bounds | None = None) -> None:
         self._store, self._bounds = store, bounds or Bounds()
         self._folder = os.path.join(store.folder, "roots")
+        self._root_name = _root_name(id_maps.available())
 
     def path(self, image_id: str) -> str:
         return os.path.join(self._folder, image_id.removeprefix("sha256:"))
 
     def root(self, image_id: str) -> str:
-        return os.path.join(self.path(image_id), "fs")
+        return os.path.join(self.path(image_id), self._root_name)
 
     def is_unpacked(self, image_id: str) -> bool:
         return os.path.isdir(self.root(image_id))
@@ -93,7 +112,7 @@ class Roots:
             yield
 
     def is_used(self, image_id: str) -> bool:
-        if not self.is_unpacked(image_id):
+        if not os.path.isdir(self.path(image_id)):
             return False
         lock = self._lock(image_id)
         try:
@@ -117,15 +136,17 @@ class Roots:
             raise InUse(f"image {image_id} is in use") from None
         finally:
             os.close(lock)
-        records.remove_tree(gone)
+        _delete(gone)
 
     def sweep(self) -> None:
         """Delete the directories of removed images and of interrupted operations."""
         known = {image.image_id.removeprefix("sha256:") for image in self._store.images()}
         for entry in list(os.scandir(self._folder)) if os.path.isdir(self._folder) else ():
-            if entry.name.startswith((".", "new-", "gone-")):
+            if entry.name.startswith("gone-"):
+                _delete(entry.path)
+            elif entry.name.startswith((".", "new-")):
                 if time.time() - entry.stat().st_mtime > _ABANDONED_S:
-                    shutil.rmtree(entry.path) if entry.is_dir() else os.unlink(entry.path)
+                    _delete(entry.path) if entry.is_dir() else os.unlink(entry.path)
             elif entry.name not in known:
                 with contextlib.suppress(InUse):
                     self.remove(f"sha256:{entry.name}")

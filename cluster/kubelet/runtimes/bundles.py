@@ -16,7 +16,7 @@ from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.images.local import UnpackedImage
 from cluster.kubelet.runtimes import image_process, isolation, oci_config, records, seccomp_profiles
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import bundle, capabilities, paths, users
+from cluster.kubelet.runtimes.helpers import bundle, capabilities, id_maps, paths, users
 from cluster.kubelet.runtimes.helpers.bundle import Json
 from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
 
@@ -101,7 +101,7 @@ def _limits() -> Limits:
     available = capabilities.available()
     with open("/proc/self/oom_score_adj", encoding="utf-8") as file:
         own_score = int(file.read())
-    may_lower = "SYS_RESOURCE" in available and os.geteuid() == 0 and isolation.has_all_users()
+    may_lower = "SYS_RESOURCE" in available and id_maps.available().is_complete
     return Limits(
         capabilities=available,
         oom_score_adj_min=-1000 if may_lower else own_score,

@@ -21,6 +21,7 @@ _SYSTEM = ("usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32", "etc", "opt"
 _DEPTHS = {"/etc": 8, "/opt": 2, "/usr/local": 2}
 """How deep to search for files that are not world-readable. /usr has none."""
 _ENTRIES_MAX = 20_000
+_COPY_BYTES_MAX = 1 << 20
 KNOWN_S = 60.0
 """How long the list of hidden files is cached."""
 _FIRST_UID = 1000
@@ -32,32 +33,84 @@ class HostSystem:
 
     def __init__(self, private: Iterable[str]) -> None:
         self._private = list(private)
-        self._known: tuple[float, dict[str, Any]] = (-KNOWN_S, {})
+        self._known: dict[bool, tuple[float, dict[str, Any]]] = {}
 
-    def record(self) -> dict[str, Any]:
+    def record(self, *, in_user_namespace: bool = False) -> dict[str, Any]:
         """Return the host files to expose and to hide.
 
-        The result is cached, and this call blocks.
+        `folders` become overlays, `mounts` become read-only bind mounts, and `directories`, `files`
+        and `links` are copied. The result is cached, and this call blocks.
         """
-        looked_s, known = self._known
-        if time.monotonic() - looked_s >= KNOWN_S:
-            known = _look(self._private)
-            self._known = time.monotonic(), known
-        return known
+        scanned_s, system = self._known.get(in_user_namespace, (-KNOWN_S, {}))
+        if time.monotonic() - scanned_s >= KNOWN_S:
+            system = _scan(self._private)
+            if in_user_namespace:
+                _split_at_mounts(system, {point for point, _ in host_mounts.mounts()})
+            self._known[in_user_namespace] = time.monotonic(), system
+        return system
 
 
-def _look(private: Iterable[str]) -> dict[str, Any]:
+def for_probe() -> dict[str, Any]:
+    """Return a record that needs no overlay of a host directory, for the runtime's startup test."""
+    system = _top_level()
+    return system | {"folders": [], "mounts": system["folders"], "hidden": []}
+
+
+def _top_level() -> dict[str, Any]:
     paths = [f"/{name}" for name in _SYSTEM if os.path.lexists(f"/{name}")]
-    folders = [path for path in paths if not os.path.islink(path)]
+    return {
+        "folders": [path for path in paths if not os.path.islink(path)],
+        "links": {path: os.readlink(path) for path in paths if os.path.islink(path)},
+        "directories": [],
+        "files": [],
+    }
+
+
+def _scan(private: Iterable[str]) -> dict[str, Any]:
+    system = _top_level()
+    folders = system["folders"]
     hidden = {path for path in (*private, *_homes()) if _is_below(path, folders)}
     hidden |= {path for top, depth in _DEPTHS.items() for path in _closed(top, depth)}
     seen = [each for each in host_mounts.real() if _is_below(each, folders)]
-    return {
-        "folders": folders,
-        "links": {path: os.readlink(path) for path in paths if os.path.islink(path)},
+    return system | {
         "hidden": _topmost(hidden),
         "mounts": [*(each for each in seen if not _is_in(each, hidden)), *_python(folders)],
     }
+
+
+def _split_at_mounts(system: dict[str, Any], mount_points: set[str]) -> None:
+    """Replace each overlay that has a mount below it by the entries of its directory.
+
+    In a user namespace, the kernel refuses such an overlay, because the overlay would reveal the
+    files that the mount covers.
+    """
+    hidden, pending = system["hidden"], system["folders"]
+    system["mounts"] = [each for each in system["mounts"] if not _is_below(each, pending)]
+    system["folders"] = []
+    while pending:
+        path = pending.pop()
+        has_hidden = any(_is_below(each, [path]) for each in hidden)
+        has_mounts = any(_is_below(each, [path]) for each in mount_points)
+        if path.count("/") > 1 and not has_hidden and (has_mounts or path in mount_points):
+            system["mounts"].append(path)
+        elif has_mounts:
+            pending += _add_entries(system, path)
+        else:
+            system["folders"].append(path)
+    system["hidden"] = [each for each in hidden if _is_below(each, system["folders"])]
+
+
+def _add_entries(system: dict[str, Any], directory: str) -> list[str]:
+    """Add a directory with its visible files and links, and return its visible subdirectories."""
+    system["directories"].append(directory)
+    entries = [each for each in _entries(directory) if each.path not in system["hidden"]]
+    for entry in entries:
+        if entry.is_symlink():
+            system["links"][entry.path] = os.readlink(entry.path)
+        elif entry.is_file():
+            is_small = entry.stat().st_size <= _COPY_BYTES_MAX
+            system["files" if is_small else "mounts"].append(entry.path)
+    return [each.path for each in entries if each.is_dir(follow_symlinks=False)]
 
 
 def _is_in(path: str, folders: Iterable[str]) -> bool:

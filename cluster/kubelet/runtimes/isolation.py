@@ -11,7 +11,7 @@ import os
 import re
 
 from cluster.kubelet.runtimes.base import ContainerSpec, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import capabilities, sysctl
+from cluster.kubelet.runtimes.helpers import capabilities, id_maps, sysctl
 
 PLAIN_WARNING = (
     "this node cannot give containers their own file system (no root and no user namespaces, or no "
@@ -24,21 +24,12 @@ def kernel_version() -> tuple[int, ...]:
     return tuple(int(part) for part in re.findall(r"\d+", os.uname().release)[:2])
 
 
-def has_all_users() -> bool:
-    """Check whether this process is in the host's user namespace, and not in a rootless one."""
-    try:
-        with open("/proc/self/uid_map", encoding="utf-8") as file:
-            return file.read().split() == ["0", "0", str(2**32 - 1)]
-    except FileNotFoundError:  # The kernel has no user namespaces.
-        return True
-
-
 def network_defaults() -> dict[str, str]:
     """Return the sysctls that let any user in a pod bind low ports and send pings.
 
     Docker and containerd 2 set the same defaults.
     """
-    ping = {"net.ipv4.ping_group_range": "0 2147483647"} if has_all_users() else {}
+    ping = {"net.ipv4.ping_group_range": "0 2147483647"} if id_maps.available().is_complete else {}
     return {"net.ipv4.ip_unprivileged_port_start": "0", **ping}
 
 

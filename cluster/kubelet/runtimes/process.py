@@ -33,6 +33,7 @@ from cluster.kubelet.runtimes import (
     bundles,
     commands,
     executors,
+    host_system,
     isolation,
     pod_ipc,
     process_usage,
@@ -51,9 +52,8 @@ from cluster.kubelet.runtimes.base import (
     Usage,
 )
 from cluster.kubelet.runtimes.executors import BUILTIN, Executor
-from cluster.kubelet.runtimes.helpers import bundle, hooks, legacy
+from cluster.kubelet.runtimes.helpers import bundle, hooks, id_maps, legacy
 from cluster.kubelet.runtimes.helpers.shim import KILL_NOW
-from cluster.kubelet.runtimes.host_system import HostSystem
 from cluster.kubelet.runtimes.images import ImageService, PullFailed
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
 from cluster.kubelet.runtimes.launcher import TIMEOUT_S, Launcher
@@ -65,6 +65,7 @@ _KILL_TIMEOUT_S = 2.0
 HOLDER = ".pod"
 """The pause container of a pod that shares its PID namespace. No real container has this name."""
 _HOLDER_USER = 65535
+_PROBE_NAME = ".probe"
 _PROBE = "! test -w /probe/shm"
 """Fails if the executor ignores recursively read-only mounts, as runc did before 1.1."""
 
@@ -114,7 +115,7 @@ class ProcessRuntime:
         self._own_users = False
         """Whether containers can get a user namespace on a node without root."""
         self._log_limits = (log_size_bytes_max, log_files_max)
-        self._host = HostSystem([self.data_dir, *private])
+        self._host = host_system.HostSystem([self.data_dir, *private])
         self._folders: dict[str, str] = {}
         self._known: dict[str, Container] = {}
         self._by_pod: dict[str, list[str]] = defaultdict(list)
@@ -203,7 +204,7 @@ class ProcessRuntime:
         """Test an OCI runtime by running a container with it, and return an error message or ""."""
         name = f"probe-{uuid.uuid4().hex}"
         folder = os.path.join(self.data_dir, name)
-        spec = ContainerSpec(name, name, 0, name, ["true"], {}, os.path.join(folder, "log"))
+        spec = ContainerSpec(name, _PROBE_NAME, 0, name, ["true"], {}, os.path.join(folder, "log"))
         if executor.command and executor.shares_host_kernel:
             mount = Mount("/dev", "/probe", read_only=True, recursive="Enabled")
             sandbox = PodSandbox(name, cgroup_parent=name)
@@ -287,7 +288,7 @@ class ProcessRuntime:
             drop_capabilities=["ALL"],
             no_new_privileges=True,
         )
-        if not isolation.has_all_users():  # A rootless cluster may have no other user.
+        if not id_maps.available().is_complete:  # A rootless cluster may have no other user.
             spec = replace(spec, uid=0, gid=0)
         try:
             await self.run(spec)
@@ -390,8 +391,13 @@ class ProcessRuntime:
             "log_size_bytes_max": self._log_limits[0],
             "log_files_max": self._log_limits[1],
         }
-        if kind != "plain" and image is None and spec.name != HOLDER:
-            record["system"] = await asyncio.to_thread(self._host.record)
+        if spec.name == _PROBE_NAME:
+            record["system"] = host_system.for_probe()
+        elif kind != "plain" and image is None and spec.name != HOLDER:
+            is_nested = kind == "user" or not id_maps.available().is_complete
+            record["system"] = await asyncio.to_thread(
+                self._host.record, in_user_namespace=is_nested
+            )
         placement = Placement(
             isolation=kind,
             rootfs="/" if kind == "plain" else os.path.join(folder, bundle.ROOTFS),

@@ -9,9 +9,10 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shutil
 import stat
 
-from cluster.kubelet.runtimes.helpers import linux, mapped_users, paths
+from cluster.kubelet.runtimes.helpers import id_maps, linux, mapped_users, paths
 from cluster.kubelet.runtimes.helpers.bundle import ROOTFS, Bundle, Json
 
 _DIRECTORIES = "home media mnt opt root run srv var/cache var/lib var/log"
@@ -39,15 +40,15 @@ def prepare(bundle: Bundle) -> None:
     if record["is_pause"]:
         return
     if system := record.get("system"):
-        _mount_host_system(system, record)
+        _mount_host_system(system)
     elif users is not None:
         image = linux.clone_mount(record["root"])
         linux.map_owners(image, users)
         _attach(image, "image")
-        _overlay("image", "root", ROOTFS, record)
+        _overlay("image", "root", ROOTFS)
         os.chown(ROOTFS, record["first_user"], record["first_user"])
     else:
-        _overlay(record["root"], "root", ROOTFS, record)
+        _overlay(record["root"], "root", ROOTFS)
 
 
 def _enter_user_namespace(bundle: Bundle) -> None:
@@ -86,38 +87,43 @@ def _attach(tree: int, path: str, flags: int = 0) -> None:
     os.close(tree)
 
 
-def _overlay(lower: str, layer: str, target: str, record: Json) -> None:
+def _overlay(lower: str, layer: str, target: str) -> None:
     for name in (f"upper/{layer}", f"work/{layer}"):
         os.makedirs(name, exist_ok=True)
     os.chmod(f"upper/{layer}", 0o755)
     with paths.directory(lower) as held:
         options = f"lowerdir={linux.path_of(held)},upperdir=upper/{layer},workdir=work/{layer}"
-        options += ",userxattr" if record["isolation"] == "user" else ""
+        options += "" if id_maps.available().is_complete else ",userxattr"
         linux.mount("overlay", target, "overlay", linux.MS_NODEV, options)
 
 
-def _mount_host_system(system: Json, record: Json) -> None:
+def _mount_host_system(system: Json) -> None:
     """Build a root file system from the host's system directories (see `runtimes.host_system`).
 
     Private files are hidden by overlayfs whiteouts, which the container cannot undo.
     """
     os.makedirs("bare", exist_ok=True)
-    _overlay("bare", "root", ROOTFS, record)
-    for name in (*_DIRECTORIES.split(), *_WORLD_WRITABLE):
+    _overlay("bare", "root", ROOTFS)
+    for name in (*_DIRECTORIES.split(), *_WORLD_WRITABLE, *system.get("directories", ())):
         os.makedirs(f"{ROOTFS}/{name}", exist_ok=True)
     for name in _WORLD_WRITABLE:
         os.chmod(f"{ROOTFS}/{name}", 0o1777)
     for name, target in (_LINKS | system["links"]).items():
         os.symlink(target, os.path.join(ROOTFS, name.lstrip("/")))
+    for path in filter(os.path.exists, system.get("files", ())):
+        shutil.copy(path, f"{ROOTFS}{path}")
     for path in filter(os.path.lexists, system["hidden"]):
         _mirror(os.path.dirname(path))
         os.mknod(f"upper{path}", stat.S_IFCHR, _WHITEOUT)
-    for path in system["folders"]:
+    for path in filter(os.path.isdir, system["folders"]):
         os.makedirs(f"{ROOTFS}{path}", exist_ok=True)
-        _overlay(path, path[1:], f"{ROOTFS}{path}", record)
+        _overlay(path, path[1:], f"{ROOTFS}{path}")
     for path in system["mounts"]:
         with contextlib.suppress(FileNotFoundError):  # Removed since the kubelet listed it.
-            _attach(linux.clone_mount(path), path, linux.MS_RDONLY | linux.MS_NODEV)
+            tree = linux.clone_mount(path)
+            with contextlib.suppress(OSError):  # Before Linux 5.12, only the top mount can change.
+                linux.restrict(tree, linux.ATTR_RDONLY | linux.ATTR_NODEV)
+            _attach(tree, path, linux.MS_RDONLY | linux.MS_NODEV)
 
 
 def _mirror(directory: str) -> None:
