@@ -12,6 +12,7 @@ from cluster.apiserver import bodies
 from cluster.apiserver.admission.chain import Chain, Operation, Review
 from cluster.apiserver.authn.service_accounts import Issuer
 from cluster.apiserver.authn.user import User
+from cluster.apiserver.authz import attributes
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.kubelet_client import KubeletClient
@@ -50,6 +51,7 @@ class Context:
     lookup: Lookup
     issuer: Issuer
     draining: asyncio.Event
+    authorizer: attributes.Authorizer
     watches: Watches = field(default_factory=Watches)
 
     @property
@@ -137,6 +139,24 @@ class Call:
             validate=self.validator("update"),
             leaves_old=leaves_old,
         )
+
+    async def create_missing(self, obj: Object) -> Written:
+        """Create the object that a PUT or an apply did not find.
+
+        The request was authorized only for its own verb, so this raises a 403 unless the user may
+        also `create` the object.
+        """
+        asked = attributes.of_request(self.user, self.request, self.target)._replace(verb="create")
+        decision = await self.context.authorizer.decide(asked)
+        if not decision.allowed:
+            raise attributes.refusal(asked, decision.reason)
+        return await self.create(obj)
+
+    async def create(self, obj: Object) -> Written:
+        """Admit and store a new object."""
+        await self.admit("create", obj, None)
+        validate = self.validator("create")
+        return await self.registry.create(obj, dry_run=self.dry_run, validate=validate)
 
     def validator(self, operation: Operation) -> Validator:
         """Return a callback that runs validating admission after the registry's own validation."""

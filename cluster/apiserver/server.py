@@ -308,6 +308,7 @@ class ApiServer:
             secured.lookup,
             secured.issuer,
             self._draining,
+            secured.authorizer,
         )
         self._aggregation = Aggregation(
             seams, settings.proxy_client or {}, self._catalogue, secured.lookup, self._feed

@@ -112,8 +112,7 @@ async def _create(call: Call, config: Object, writer: Writer) -> Written:
     bodies.require_name(config, call.target.name)
     new = await offload.compute(onto, call, None, config, writer)
     obj = await offload.compute(_conformed, call, new)
-    await call.admit("create", obj, None)
-    return await call.registry.create(obj, dry_run=call.dry_run, validate=call.validator("create"))
+    return await call.create_missing(obj)
 
 
 def _conformed(call: Call, merged: Object) -> Object:

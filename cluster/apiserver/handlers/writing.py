@@ -17,10 +17,7 @@ async def create(call: Call) -> Response:
     obj = await call.read_body()
     place(call, obj)
     await offload.compute(field_managers.track, call, obj, None)
-    await call.admit("create", obj, None)
-    written = await call.registry.create(
-        obj, dry_run=call.dry_run, validate=call.validator("create")
-    )
+    written = await call.create(obj)
     return await encoder.one(written.data, 201)
 
 
@@ -36,10 +33,7 @@ async def update(call: Call) -> Response:
         if error.reason != "NotFound" or not _may_create(call, obj):
             raise
         await offload.compute(field_managers.track, call, obj, None)
-        await call.admit("create", obj, None)
-        written = await call.registry.create(
-            obj, dry_run=call.dry_run, validate=call.validator("create")
-        )
+        written = await call.create_missing(obj)
     return await encoder.one(written.data, 201 if written.created else 200)
 
 
