@@ -13,18 +13,23 @@ from cluster.machinery.resources import Resource
 from cluster.machinery.selectors import LabelSelector
 
 GROUP = "admissionregistration.k8s.io"
-EXEMPT = frozenset(
+_POLICIES = frozenset(
     {
-        "validatingwebhookconfigurations", "mutatingwebhookconfigurations",
         "validatingadmissionpolicies", "validatingadmissionpolicybindings",
         "mutatingadmissionpolicies", "mutatingadmissionpolicybindings",
     }
 )  # fmt: skip
-"""The resources that are never intercepted, so that a bad registration can be removed."""
+_REGISTRATIONS = _POLICIES | {"validatingwebhookconfigurations", "mutatingwebhookconfigurations"}
 
 
-def exempt(resource: Resource) -> bool:
-    return resource.group == GROUP and resource.plural in EXEMPT
+def exempt_from_policies(resource: Resource) -> bool:
+    """Return whether policies skip a resource, so that a bad policy can always be removed."""
+    return resource.group == GROUP and resource.plural in _POLICIES
+
+
+def exempt_from_webhooks(resource: Resource) -> bool:
+    """Return whether webhooks skip a resource, so that a bad webhook can always be removed."""
+    return resource.group == GROUP and resource.plural in _REGISTRATIONS
 
 
 @dataclass(frozen=True)

@@ -101,7 +101,7 @@ class MutatingPolicies:
 
     async def __call__(self, review: Review) -> None:
         found = self._policies.all
-        if not found or review.new is None or matching.exempt(review.resource):
+        if not found or review.new is None or matching.exempt_from_policies(review.resource):
             return
         invoked = reinvocation.begin(review, PLUGIN)
         bindings = self._bindings.all

@@ -63,7 +63,7 @@ class ValidatingPolicies:
 
     async def __call__(self, review: Review) -> None:
         found = self._policies.all
-        if not found or matching.exempt(review.resource):
+        if not found or matching.exempt_from_policies(review.resource):
             return
         bindings = self._bindings.all
         failures: list[Failure] = []

@@ -173,7 +173,7 @@ class ValidatingWebhooks:
 
     async def __call__(self, review: Review) -> None:
         configurations = self._registered.all
-        if not configurations or matching.exempt(review.resource):
+        if not configurations or matching.exempt_from_webhooks(review.resource):
             return
         wanted = [
             (hook, shown)
@@ -199,7 +199,7 @@ class MutatingWebhooks:
 
     async def __call__(self, review: Review) -> None:
         configurations = self._registered.all
-        if not configurations or matching.exempt(review.resource):
+        if not configurations or matching.exempt_from_webhooks(review.resource):
             return
         invoked = reinvocation.begin(review, MUTATING)
         for found in configurations:

@@ -183,3 +183,15 @@ def test_kubectl_shows_the_denial_reason(api: Any) -> None:
     bind(api, "Deny")
     told = api.kubectl("create", "deployment", "web", "--image=web", ok=False)
     assert "ValidatingAdmissionPolicy 'p' with binding 'b' denied request: no team" in told
+
+
+def test_policies_apply_to_webhook_configurations_but_not_to_policies(api: Any) -> None:
+    rule = RULE | {"apiGroups": ["admissionregistration.k8s.io"], "resources": ["*"]}
+    policy(api, {"expression": "false"}, matchConstraints={"resourceRules": [rule]})
+    bind(api, "Deny")
+    for kind in ("validating", "mutating"):
+        path = f"{GROUP}/{kind}webhookconfigurations"
+        code, status = api.json("POST", path, {"metadata": {"name": "new"}})
+        assert code == 422
+        assert "ValidatingAdmissionPolicy 'p'" in status["message"]
+    policy(api, {"expression": "true"}, name="another")
