@@ -95,7 +95,7 @@ class Kubelet:
         self._name: str = config["node_name"]
         data_dir = os.path.abspath(config["data_dir"])
         os.makedirs(data_dir, mode=0o755, exist_ok=True)
-        await wiring.join_network(config, data_dir)
+        await wiring.join_network(config, data_dir, seams, self._tasks)
         self._link_faults = PodLinkFaults(data_dir, seams.randomness)
         groups = choice.groups(config, data_dir)
         self._runtime = choice.make(config, data_dir, seams, groups)

@@ -11,6 +11,7 @@ from typing import Any
 
 from actors.component import Config
 from actors.seams import Seams
+from actors.tasks import Tasks
 from cluster.client import Client, EventRecorder
 from cluster.kubelet.allocation.resources import Swap
 from cluster.kubelet.cgroups import resources
@@ -47,13 +48,25 @@ from cluster.kubelet.stats.pages import StatsPages
 log = logging.getLogger(__name__)
 
 Report = Callable[[], Awaitable[None]]
+RULES_PERIOD_S = 20.0
 
 
-async def join_network(config: Config, data_dir: str) -> None:
-    """Set up the node's part of the pod network, if there is one. Raises OSError."""
-    if ranges := config["network"]:
-        wanted = NodeNetwork(config["pod_cidr"], **ranges)
-        await asyncio.to_thread(node_network.set_up, data_dir, wanted)
+async def join_network(config: Config, data_dir: str, seams: Seams, tasks: Tasks) -> None:
+    """Set up the node's part of the pod network, if there is one. Raises OSError.
+
+    A task restores the node's rules when another program flushes them.
+    """
+    if not (ranges := config["network"]):
+        return
+    node = NodeNetwork(config["pod_cidr"], **ranges)
+    await asyncio.to_thread(node_network.set_up, data_dir, node)
+
+    async def keep_rules() -> None:
+        while True:
+            await seams.clock.sleep(RULES_PERIOD_S)
+            await asyncio.to_thread(node_network.restore_rules, node)
+
+    tasks.keep("firewall rules", keep_rules)
 
 
 def node_ips(config: Config) -> Sequence[str]:

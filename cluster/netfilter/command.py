@@ -25,7 +25,7 @@ for the xtables lock.
 """
 
 
-def _output(*command: str, text: str = "") -> str:
+def output(*command: str, text: str = "") -> str:
     """Run a command and return its output. Raises OSError with the error message."""
     timeout_s = _TIMEOUT_S + len(text) / _LETTERS_PER_S
     try:
@@ -42,7 +42,7 @@ def _output(*command: str, text: str = "") -> str:
 def run(*command: str, text: str = "") -> str:
     """Run a command and return its error message, or "" on success."""
     try:
-        _output(*command, text=text)
+        output(*command, text=text)
     except OSError as error:
         return str(error)
     return ""
@@ -50,6 +50,17 @@ def run(*command: str, text: str = "") -> str:
 
 def has_nft() -> bool:
     return shutil.which("nft") is not None
+
+
+def has_table(name: str, family: Family) -> bool:
+    """Return whether an nftables table exists. Raises OSError."""
+    return f"table {family.ip} {name}" in output("nft", "list", "tables").splitlines()
+
+
+def replace_table(name: str, content: str, family: Family) -> None:
+    """Create or replace an nftables table atomically. Raises OSError."""
+    table = f"table {family.ip} {name}"
+    output("nft", "-f", "-", text=f"{table}\ndelete {table}\n{table} {{\n{content}\n}}\n")
 
 
 def delete_table(name: str, family: Family = V4) -> None:
@@ -60,9 +71,9 @@ def delete_table(name: str, family: Family = V4) -> None:
 
 def make_chains(owner: str, every: Objects, hooks: Collection[Hook], family: Family) -> None:
     """Replace the owner's iptables chains. Raises OSError."""
-    there = _output(f"{family.iptables}-save")
+    there = output(f"{family.iptables}-save")
     text = iptables.creation(there, iptables.prefix(owner), every, hooks)
-    _output(*restoring(family), text=text)
+    output(*restoring(family), text=text)
 
 
 def delete_chains(owner: str, family: Family = V4) -> None:
@@ -70,7 +81,7 @@ def delete_chains(owner: str, family: Family = V4) -> None:
     if not shutil.which(f"{family.iptables}-save"):
         return
     try:
-        there = _output(f"{family.iptables}-save")
+        there = output(f"{family.iptables}-save")
     except OSError as error:
         log.info("failed to list the iptables chains of %s: %s", owner, error)
         return
@@ -81,7 +92,7 @@ def delete_chains(owner: str, family: Family = V4) -> None:
 
 async def change(text: str) -> None:
     """Apply an nft script atomically. Raises OSError."""
-    await asyncio.to_thread(_output, "nft", "-f", "-", text=text)
+    await asyncio.to_thread(output, "nft", "-f", "-", text=text)
 
 
 async def check(*command: str, text: str) -> str:
@@ -99,9 +110,9 @@ def restoring(family: Family) -> tuple[str, ...]:
 
 async def restore(text: str, family: Family = V4) -> None:
     """Apply iptables-restore input, atomically for each table. Raises OSError."""
-    await asyncio.to_thread(_output, *restoring(family), text=text)
+    await asyncio.to_thread(output, *restoring(family), text=text)
 
 
 async def saved(family: Family = V4) -> str:
     """Return the output of iptables-save. Raises OSError."""
-    return await asyncio.to_thread(_output, f"{family.iptables}-save")
+    return await asyncio.to_thread(output, f"{family.iptables}-save")

@@ -11,13 +11,12 @@ import ipaddress
 import json
 import logging
 import os
-import shutil
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from importlib import import_module
 from itertools import product
 
-from cluster.kubelet.network import overlay
+from cluster.kubelet.network import firewall, overlay
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
@@ -30,7 +29,6 @@ from cluster.netfilter import (
     neighbours,
     virtual_servers,
 )
-from cluster.netfilter.command import run
 from cluster.netfilter.families import V6
 from cluster.netfilter.host_routes import REJECTED
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
@@ -44,9 +42,7 @@ _LISTENING = "/proc/sys/net/ipv6/conf/{}/accept_ra"
 MTU = 1500
 """The MTU assumed for a host without a default route."""
 _LAST_METRIC = 1 << 31
-
-
-_ZONE = "--zone=trusted"
+_NO_EGRESS = "pods on this node cannot reach addresses outside the cluster"
 
 
 @dataclass(frozen=True)
@@ -128,9 +124,9 @@ def set_up(data_dir: str, wanted: NodeNetwork) -> None:
     _write(_FORWARDING, "1")
     if V6 in families.each(wanted.pod_cidr):
         _forward_ipv6()
-    _let_out(wanted)
-    for pods in ip_families.each(wanted.pod_cidr):
-        open_firewall(pods)
+    if not command.has_nft():
+        log.warning("%s: install nftables", _NO_EGRESS)
+    restore_rules(wanted)
 
 
 def _forward_ipv6() -> None:
@@ -184,7 +180,7 @@ def clear(data_dir: str) -> None:
     forget_tables(data_dir)
     for pods in ip_families.each(known.pod_cidr):
         command.delete_table(known.table, families.of(pods))
-        close_firewall(pods)
+        firewall.close_for(pods)
     os.unlink(os.path.join(data_dir, RECORD))
 
 
@@ -225,61 +221,21 @@ def _has_other_nodes(gone: NodeNetwork) -> bool:
     return any(to.overlaps(ipaddress.IPv4Network(own)) for to in refused for own in inside)
 
 
-def _let_out(wanted: NodeNetwork) -> None:
-    """Masquerade traffic that leaves the cluster, where pod addresses are not routable."""
-    if not command.has_nft():
-        log.warning(
-            "pods on this node cannot reach addresses outside the cluster: install nftables"
-        )
-        return
-    text = "".join(_way_out(pods, wanted) for pods in ip_families.each(wanted.pod_cidr))
-    if error := command.run("nft", "-f", "-", text=text):
-        log.warning("pods on this node cannot reach addresses outside the cluster: %s", error)
+def restore_rules(node: NodeNetwork) -> None:
+    """Add the node's masquerading and firewall rules if they are missing."""
+    for pods in ip_families.each(node.pod_cidr):
+        family = families.of(pods)
+        inside = ip_families.among(node.cluster_cidr, family.name)
+        firewall.open_for(pods, [*inside, *ip_families.among(node.load_balancers, family.name)])
+        try:
+            if command.has_nft() and not command.has_table(node.table, family):
+                command.replace_table(node.table, _masquerading(pods, inside), family)
+        except OSError as error:
+            log.warning("%s: %s", _NO_EGRESS, error)
 
 
-def _way_out(pods: str, wanted: NodeNetwork) -> str:
-    """Return the nft script that masquerades the outbound pod traffic of one IP family."""
-    family = families.of(pods)
-    inside = ", ".join(ip_families.among(wanted.cluster_cidr, family.name))
-    rule = f"{family.ip} saddr {pods} {family.ip} daddr != {{ {inside} }} masquerade"
-    table = f"table {family.ip} {wanted.table}"
-    chain = f"chain out {{ type nat hook postrouting priority srcnat; {rule}\n }}"
-    return f"{table}\ndelete {table}\n{table} {{\n{chain}\n}}\n"
-
-
-# Configures the host's firewall to forward and accept the traffic of a node's pods.
-# Docker and some firewalls block forwarding, and ufw blocks incoming traffic. Services and DNS are
-# served on the host itself, so pods need incoming traffic to be accepted too.
-
-
-def open_firewall(pod_cidr: str) -> None:
-    """Add firewall rules that allow the traffic of one pod CIDR, unless they already exist."""
-    iptables = families.of(pod_cidr).iptables
-    for rule in _firewall_rules(pod_cidr):
-        if run(iptables, "-w", "-C", *rule) and (error := run(iptables, "-w", "-I", *rule)):
-            log.warning("failed to add a firewall rule, so pod traffic may be blocked: %s", error)
-    if _has_firewalld():
-        run("firewall-cmd", "-q", _ZONE, f"--add-source={pod_cidr}")
-
-
-def close_firewall(pod_cidr: str) -> None:
-    for rule in _firewall_rules(pod_cidr):
-        run(families.of(pod_cidr).iptables, "-w", "-D", *rule)
-    if _has_firewalld():
-        run("firewall-cmd", "-q", _ZONE, f"--remove-source={pod_cidr}")
-
-
-def _firewall_rules(pod_cidr: str) -> list[list[str]]:
-    """Return the iptables arguments of the rules that accept traffic from and to a pod CIDR.
-
-    The list is empty if iptables is not installed.
-    """
-    if not shutil.which(families.of(pod_cidr).iptables):
-        return []
-    ways = (("INPUT", "-s"), ("FORWARD", "-s"), ("FORWARD", "-d"))
-    return [[chain, way, pod_cidr, "-j", "ACCEPT"] for chain, way in ways]
-
-
-def _has_firewalld() -> bool:
-    """Whether firewalld is running. It can drop traffic that the iptables rules have accepted."""
-    return shutil.which("firewall-cmd") is not None and not run("firewall-cmd", "-q", "--state")
+def _masquerading(pods: str, inside: Sequence[str]) -> str:
+    """Return the chain for traffic that leaves the cluster, where pods are not routable."""
+    ip = families.of(pods).ip
+    rule = f"{ip} saddr {pods} {ip} daddr != {{ {', '.join(inside)} }} masquerade"
+    return f"chain out {{ type nat hook postrouting priority srcnat; {rule}; }}"

@@ -186,46 +186,6 @@ def test_removing_a_node_removes_only_its_own_addresses(tmp_path: Path) -> None:
     apart(work)
 
 
-def accepted() -> set[str]:
-    """Return the iptables rules that accept traffic."""
-    listed = subprocess.run(["iptables", "-S"], capture_output=True, text=True, check=True)
-    return {line for line in listed.stdout.splitlines() if line.endswith("-j ACCEPT")}
-
-
-@needs_namespaces
-@pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
-def test_the_firewall_allows_pod_traffic_until_the_node_is_removed(tmp_path: Path) -> None:
-    def work() -> None:
-        for _ in range(2):
-            node_network.set_up(str(tmp_path), FIRST)
-        assert accepted() == {
-            "-A INPUT -s 10.16.1.0/24 -j ACCEPT",
-            "-A FORWARD -s 10.16.1.0/24 -j ACCEPT",
-            "-A FORWARD -d 10.16.1.0/24 -j ACCEPT",
-        }
-        node_network.clear(str(tmp_path))
-        assert accepted() == set()
-
-    apart(work)
-
-
-def test_firewalld_trusts_the_pods_of_a_node_as_long_as_it_is_there(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    program = tmp_path / "firewall-cmd"
-    program.write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/said\n')
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path))
-    node_network.open_firewall("10.16.1.0/24")
-    node_network.close_firewall("10.16.1.0/24")
-    assert (tmp_path / "said").read_text().splitlines() == [
-        "-q --state",
-        "-q --zone=trusted --add-source=10.16.1.0/24",
-        "-q --state",
-        "-q --zone=trusted --remove-source=10.16.1.0/24",
-    ]
-
-
 @needs_namespaces
 def test_removal_is_idempotent_and_failures_are_reported() -> None:
     def work() -> None:
