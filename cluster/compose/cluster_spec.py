@@ -106,6 +106,8 @@ class ClusterSpec:
     """Whether each pod has a network namespace (see `kubelet.network`). Otherwise pods use loopback
     addresses of the host.
     """
+    translated_network: bool = False
+    """Whether pods without namespaces have their own ports: see `cluster.translation`."""
     proxy_mode: str = "userspace"
     """See `cluster.proxy.modes`. The default is the mode of clusters that predate this field."""
     ipvs_scheduler: str = "rr"

@@ -1,0 +1,111 @@
+"""The thread of a shim or exec session that serves the socket calls of its descendants.
+
+Under Yama, only an ancestor may access a process's memory. The shim also outlives the node's actor.
+Handlers are generators instead of asyncio tasks, to keep the helper processes small.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import json
+import os
+import select
+import signal
+import socket
+import threading
+import time
+from collections.abc import Callable
+
+from cluster.translation import seccomp_filter
+from cluster.translation.calls import Calls
+from cluster.translation.notifications import Call, Result, Steps, Wait
+from cluster.translation.pod import Pod, load_map
+from cluster.translation.socket_table import SocketTable
+
+_RESUME_S, _SWEEP_S = 0.1, 1.0
+_SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1
+
+
+def start(container_directory: str) -> Callable[[], None]:
+    """Start the translator for a container, if its node translates addresses. Raises OSError.
+
+    Call the result once in a forked child, to translate that process and its descendants.
+    """
+    data_dir, _, below = container_directory.rpartition("/pods/")
+    node = load_map(data_dir) if data_dir else None
+    if node is None or not node.translates:
+        return lambda: None
+    with open(os.path.join(data_dir, "pods", below.partition("/")[0], "pod.json"), "rb") as file:
+        return start_for(Pod(node, json.load(file)["ip"]))
+
+
+def start_for(pod: Pod) -> Callable[[], None]:
+    ours, theirs = socket.socketpair()
+
+    def install() -> None:
+        listener = seccomp_filter.install()
+        socket.send_fds(theirs, [b"l"], [listener])
+        os.close(listener)
+
+    def serve() -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        for listener in socket.recv_fds(ours, 1, 1)[1]:
+            try:
+                _Translator(pod, listener).run()
+            finally:
+                os.close(listener)  # Further calls fail with ENOSYS instead of hanging.
+
+    threading.Thread(target=serve, name="translator", daemon=True).start()
+    return install
+
+
+class _Translator:
+    def __init__(self, pod: Pod, listener: int) -> None:
+        self._listener, self._table = listener, SocketTable()
+        self._calls = Calls(pod, self._table)
+        self._waiting: dict[Call, tuple[Steps[Result], Wait, float]] = {}
+        self._sweep_at_s: float | None = None
+        with contextlib.suppress(OSError):  # This optimization needs Linux 6.6.
+            fcntl.ioctl(listener, _SET_FLAGS, _SYNC_WAKE_UP)
+
+    def run(self) -> None:
+        """Serve calls until all processes with the filter have exited."""
+        while True:
+            ready, now_s = self._poll(), time.monotonic()
+            for call, (steps, wait, resume_at_s) in list(self._waiting.items()):
+                if wait.descriptor in ready or now_s >= resume_at_s:
+                    del self._waiting[call]
+                    self._advance(call, steps)
+            if ready.get(self._listener, 0) & select.POLLIN:
+                self._sweep_at_s = self._sweep_at_s or now_s + _SWEEP_S
+                with contextlib.suppress(FileNotFoundError, InterruptedError):
+                    call = Call(self._listener)
+                    self._advance(call, self._calls.execute(call))
+            elif ready.get(self._listener, 0) & (select.POLLHUP | select.POLLNVAL):
+                return
+            if self._sweep_at_s is not None and now_s >= self._sweep_at_s:
+                self._sweep_at_s = None
+                if self._table.held():
+                    self._table.sweep()
+                    self._sweep_at_s = time.monotonic() + _SWEEP_S
+
+    def _poll(self) -> dict[int, int]:
+        poller = select.poll()
+        poller.register(self._listener, select.POLLIN)
+        for _, wait, _ in self._waiting.values():
+            poller.register(*wait)
+        if self._waiting:
+            return dict(poller.poll(1000 * _RESUME_S))
+        return dict(poller.poll(None if self._sweep_at_s is None else 1000 * _SWEEP_S))
+
+    def _advance(self, call: Call, steps: Steps[Result]) -> None:
+        try:
+            self._waiting[call] = steps, next(steps), time.monotonic() + _RESUME_S
+        except StopIteration as stop:
+            call.respond(stop.value)
+        except OSError as error:
+            call.respond(0, error.errno if error.errno and error.errno > 0 else errno.EINVAL)
+        except (ValueError, OverflowError):  # Python rejected an argument of the call.
+            call.respond(0, errno.EINVAL)
