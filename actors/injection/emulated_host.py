@@ -54,7 +54,10 @@ def _wiring() -> Wiring:
             b"\0"
         ):
             return found
-    raise ActorError("only a host from `raykube hosts create` can be switched off or unplugged")
+    raise ActorError(
+        "only a host from `raykube hosts create` can be switched off or unplugged, "
+        "and only if its profile runs Ray as root"
+    )
 
 
 def _check(injection: Injection) -> None:

@@ -11,6 +11,7 @@ import click
 
 from cluster.cli.errors import EXIT_CODES
 from cluster.cli.options import Seconds
+from cluster.harness.host_profiles import PROFILES
 
 ANY_OPTIONS = {"ignore_unknown_options": True, "allow_interspersed_args": False}
 HOST = click.argument("number", type=click.IntRange(1), metavar="HOST")
@@ -31,13 +32,20 @@ def hosts() -> None:
     raykube hosts off 3
     raykube hosts delete
 
-    Each emulated host has its own processes, network, home directory and Ray node. All other files
-    are shared with this host. Requires root.
+    Each emulated host has its own processes, network, home directory and Ray node. Programs are
+    shared with this host. Requires root.
     """
 
 
 @hosts.command("create", epilog=EXIT_CODES)
 @click.argument("count", type=click.IntRange(1, 20))
+@click.option(
+    "--profile",
+    type=click.Choice(list(PROFILES)),
+    default="root",
+    show_default=True,
+    help="The kind of host: its user, privileges, firewall and name resolution.",
+)
 def create(**options: Any) -> None:
     """Start COUNT hosts that form one Ray cluster."""
     _run("create", **options)

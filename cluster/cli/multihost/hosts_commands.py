@@ -15,26 +15,27 @@ import click
 from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, CommandError
 from cluster.cli.tables import lines
-from cluster.harness.hosts import Hosts, address, quick
+from cluster.harness.host_profiles import PROFILES
+from cluster.harness.hosts import Hosts, quick
 
 FILE = ".hosts.json"
-PROGRAMS = ("ip", "nsenter", "unshare")
 NOT_SHARED = ("RAYKUBE_HOME", "RAYKUBE_NAME", "KUBECONFIG")
 """Environment variables that emulated hosts do not inherit, since each has its own home
 directory.
 """
 
 
-def create(count: int) -> None:
+def create(count: int, profile: str) -> None:
     """Create `count` emulated hosts. Raises CommandError."""
     if _file().exists():
         raise CommandError("hosts already exist", hint="`raykube hosts delete`", code=EXISTS)
     if os.geteuid() != 0:
         raise CommandError("only root can make network namespaces", hint="use sudo")
-    if missing := [name for name in PROGRAMS if not shutil.which(name)]:
-        hint = "they are in the packages iproute2 and util-linux"
+    programs = PROFILES[profile].programs
+    if missing := [name for name in programs if not shutil.which(name)]:
+        hint = f"`apt-get install {' '.join(sorted({programs[name] for name in missing}))}`"
         raise CommandError(f"not installed: {', '.join(missing)}", hint=hint)
-    made = quick(count, keep_head=True)
+    made = quick(count, keep_head=True, profile=profile)
     try:
         made.create()
     except RuntimeError as error:
@@ -75,18 +76,17 @@ def _running(number: int) -> Hosts:
 
 def show() -> None:
     found = _load()
-    rows = ((str(n), address(n), "on" if found.is_on(n) else "off") for n in found.numbers)
+    rows = ((str(n), found.address(n), "on" if found.is_on(n) else "off") for n in found.numbers)
     click.echo(lines([("HOST", "ADDRESS", "STATE"), *rows]))
 
 
 def run(number: int, command: tuple[str, ...]) -> None:
     """Exec the command on a host, so that it receives the terminal and signals directly."""
     hosts = _running(number)
-    own = str(Path(hosts.disk, "home"))
     words = [*hosts.inside(number), "sh", "-c", 'mkdir -p "$HOME"; exec "$@"', "sh", *command]
     environment = {k: v for k, v in hosts.environment.items() if k not in NOT_SHARED} | {
-        "HOME": own, "RAY_ADDRESS": hosts.ray_address,
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "HOME": hosts.home, "RAY_ADDRESS": hosts.ray_address,
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{hosts.environment['PATH']}",
     }  # fmt: skip
     os.execvpe(words[0], words, environment)
 

@@ -31,10 +31,12 @@ RESTARTS_THE_HEAD = pytest.mark.skipif(
 class Machine:
     """One emulated host, from the view of a user logged in to it."""
 
-    def __init__(self, hosts: Hosts, home: Path | str, number: int = 1) -> None:
+    def __init__(
+        self, hosts: Hosts, home: Path | str, number: int = 1, kubeconfig: str = ""
+    ) -> None:
         self._hosts, self._number = hosts, number
         self._environment = hosts.environment | {"RAYKUBE_HOME": str(home)}
-        self._kubeconfig = f"{home}/kubeconfig"
+        self._kubeconfig = kubeconfig or f"{home}/kubeconfig"
 
     def run(self, *command: str, number: int = 0, usual_s: float = 240) -> str:
         done = self.tried(*command, number=number, usual_s=usual_s)

@@ -1,0 +1,106 @@
+"""Emulated hosts with a profile, and a registry on their switch that serves `server_images`.
+
+The registry uses TLS with a CA that the hosts trust. It is both registry.test and the hosts'
+docker.io, so `redis:7-alpine` and `registry.test/library/redis:7-alpine` need no settings.
+
+To add the registry to the hosts of `raykube hosts create --profile NAME`, run:
+
+    PYTHONPATH=tests .venv/bin/python tests/behaviour/support/profile_hosts.py
+"""
+
+from __future__ import annotations
+
+import atexit
+import functools
+import json
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+import server_images
+from image_archives import needs
+from patience import eventually
+from ray_machines import Machine
+from registries import docker_registry
+
+from actors.hosts import ray_head, ray_lean
+from cluster.cli.directory import clusters
+from cluster.cli.multihost import hosts_commands
+from cluster.harness.host_profiles import EXTERNAL, EXTERNAL_NAMES, PROFILES
+from cluster.harness.hosts import SWITCH, Hosts
+from cluster.pki import Authority
+
+TRUSTED = "etc/ssl/certs/ca-certificates.crt"
+
+
+@contextmanager
+def profile_hosts(
+    profile: str, count: int = 2, *, agents: bool = False, registry: bool = True, **options: Any
+) -> Iterator[Hosts]:
+    """Yield running hosts, or skip the test if programs are missing. `options` go to `Hosts`.
+
+    With `agents`, Ray starts more slowly, and supports runtime environments.
+    """
+    if missing := needs(*PROFILES[profile].programs, *server_images.PROGRAMS, "docker-registry"):
+        pytest.skip(missing)
+    settings = {"SSL_CERT_FILE": f"/{TRUSTED}"}  # Python from conda has its own CA file.
+    if options.get("ray", True):
+        settings |= ray_head.SETTINGS | ({} if agents else {"RAY_START_HOOK": ray_lean.HOOK})
+    with Hosts(count, profile=profile, settings=settings, labels=False, **options) as hosts:
+        if registry:
+            serve_images(hosts)
+        yield hosts
+
+
+def login(hosts: Hosts, number: int = 1) -> Machine:
+    """Return a session of the profile's user, with the default paths of raykube and kubectl."""
+    return Machine(hosts, f"{hosts.home}/.raykube", number, f"{hosts.home}/.kube/config")
+
+
+@functools.cache
+def _registry_data() -> Path:
+    """Build and push the images once for each process, and return the registry's storage."""
+    directory = Path(tempfile.mkdtemp(prefix="rk-images-"))
+    atexit.register(shutil.rmtree, directory)
+    with docker_registry(directory) as registry:
+        for name in server_images.IMAGES:
+            layout = server_images.build(name, directory / "layout")
+            registry.push(layout, *f"library/{name}".split(":"))
+            shutil.rmtree(layout)
+    return directory / "data"
+
+
+def serve_images(hosts: Hosts) -> None:
+    """Start the registry. It exits when the hosts are removed."""
+    directory = hosts.shared / "registry"
+    shutil.copytree(_registry_data(), directory / "data")
+    ca = Authority.create("registry CA")
+    pair = ca.issue("registry", names=[*EXTERNAL_NAMES, EXTERNAL])
+    (directory / "tls.pem").write_bytes(pair.certificate + pair.key)
+    for number in (SWITCH, *hosts.numbers):
+        bundle = hosts.system(number) / TRUSTED
+        trusted = bundle.read_bytes()
+        bundle.unlink()  # A symbolic link would lead to the real host's file.
+        bundle.write_bytes(trusted + b"\n" + ca.pair.certificate)
+        bundle.chmod(0o644)
+    tls = dict.fromkeys(("certificate", "key"), str(directory / "tls.pem"))
+    config = {
+        "version": "0.1",
+        "log": {"level": "error"},
+        "storage": {"filesystem": {"rootdirectory": str(directory / "data")}},
+        "http": {"addr": f"{EXTERNAL}:443", "secret": "s", "tls": tls},
+    }
+    (directory / "config.yml").write_text(json.dumps(config))
+    script = f"cd {directory}; setsid docker-registry serve config.yml >log 2>&1 &"
+    subprocess.run([*hosts.as_root(SWITCH), "sh", "-c", script], check=True)
+    probe = [*hosts.as_root(SWITCH), "ss", "-Hltn", "sport = 443"]
+    eventually(lambda: subprocess.check_output(probe), "the registry listens")
+
+
+if __name__ == "__main__":
+    serve_images(Hosts.of(json.loads((clusters.home() / hosts_commands.FILE).read_text())))
