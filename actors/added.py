@@ -20,7 +20,11 @@ def to_dict(spec: ActorSpec) -> dict[str, Any]:
 
     The content of each file in `spec.files` must be UTF-8 text.
     """
-    return asdict(spec) | {"files": [[path, content.decode()] for path, content in spec.files]}
+    fields = asdict(spec)
+    for name in ("network", "launcher"):
+        if not fields[name]:  # A supervisor that has not been upgraded rejects these fields.
+            del fields[name]
+    return fields | {"files": [[path, content.decode()] for path, content in spec.files]}
 
 
 def from_dict(given: dict[str, Any]) -> ActorSpec:

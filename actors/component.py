@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import importlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol, cast
 
@@ -68,6 +68,10 @@ class ActorSpec:
     `kind` is a category such as `store`, `api-server` or `node`. `host` is the `Machine.pin` of the
     host that must run the actor, or "" for any host. `files` contains (absolute path, content)
     pairs. The files are written before the components start, which is how keys reach other hosts.
+
+    `network` and `launcher` each name a function and its arguments (see `call`). The first returns
+    the components' `Network`. The second returns the command prefix of a child process that runs
+    the components (see `actors.hosts.child`).
     """
 
     name: str
@@ -76,9 +80,16 @@ class ActorSpec:
     host: str = ""
     files: tuple[tuple[str, bytes], ...] = ()
     log_file: str = ""
+    network: Sequence[Any] = ()
+    launcher: Sequence[Any] = ()
+
+
+def call(function: str, *arguments: Any) -> Any:
+    """Import and call `module:function`."""
+    module, _, name = function.partition(":")
+    return getattr(importlib.import_module(module), name)(*arguments)
 
 
 def create(spec: ComponentSpec) -> Component:
     """Import and instantiate the component's class, without starting the component."""
-    module_name, _, class_name = spec.class_path.partition(":")
-    return cast(Component, getattr(importlib.import_module(module_name), class_name)())
+    return cast(Component, call(spec.class_path))

@@ -5,12 +5,22 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
-from actors.component import ActorSpec, Component, ComponentSpec, Health, create
+from actors.component import ActorSpec, Component, ComponentSpec, Health, call, create
 from actors.errors import ComponentFailed
 from actors.failures import Failures
-from actors.seams import Seams
+from actors.injection import Evidence, Injection, inject
+from actors.seams import Seams, system_seams
+
+
+def seams_for(spec: ActorSpec) -> Seams:
+    """Return the system's seams, with the network that the spec names."""
+    if not spec.network:
+        return system_seams()
+    write_files(spec.files)  # The network may need the actor's certificates.
+    return replace(system_seams(), network=call(*spec.network))
 
 
 class ComponentGroup:
@@ -56,6 +66,9 @@ class ComponentGroup:
         for component in self._running:
             found |= getattr(component, "faults", dict)()
         return found
+
+    async def inject(self, injection: Injection) -> dict[str, Evidence]:
+        return await inject.inject(self.seams, injection, self.faults())
 
     async def health(self) -> Health:
         healths = [await component.health() for component in self._running]

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib
 import logging
 import os
 import signal
@@ -25,12 +24,13 @@ from typing import Any
 import ray
 from ray.exceptions import RayError, RayTaskError
 
-from actors import added, collector, control, discovery, files, overrides, replica
+from actors import added, collector, component, control, discovery, files, overrides, replica
 from actors.component import ActorSpec, Health
 from actors.errors import ActorError, ComponentFailed, HostUnavailable, JoinRefused, MachineAway
 from actors.fencing import Fence, Term, Verdict
-from actors.group import ComponentGroup
+from actors.group import ComponentGroup, seams_for
 from actors.hosts import priority, ray_cluster, ray_head, ray_lean, ray_process, ray_takeover
+from actors.hosts.child import ChildGroup
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.local_probes import ProbeClient, ProbeServer
 from actors.hosts.ray_process import Place
@@ -73,7 +73,7 @@ class ActorShell:
         ray_process.end_with_raylet()
         ray_lean.allow_unused_imports()
         self._spec = spec
-        self._group: ComponentGroup | None = None
+        self._group: ComponentGroup | ChildGroup | None = None
         self._starting: asyncio.Task[dict[str, Any]] | None = None
         self._end = asyncio.Event()
         self._usage = Usage()
@@ -97,7 +97,8 @@ class ActorShell:
         collector.calm()
         priority.raise_own(self._spec.kind)
         log.info("%s starts as process %d", self._spec.name, os.getpid())
-        self._group = ComponentGroup(self._spec, system_seams())
+        spec = self._spec
+        self._group = ChildGroup(spec) if spec.launcher else ComponentGroup(spec, seams_for(spec))
         facts = await self._group.start()
         await self._probes.start()
         return facts
@@ -111,7 +112,7 @@ class ActorShell:
 
     async def health(self) -> Health:
         health = await self._group.health() if self._group else Health(False, "starting")
-        facts = {**health.facts, **self._usage.sample(), "faults": inject.active()}
+        facts = {**self._usage.sample(), "faults": inject.active(), **health.facts}
         return replace(health, facts=facts)
 
     async def stop(self) -> None:
@@ -305,7 +306,7 @@ class SupervisorShell:
         self._tasks = Tasks()
         self._fence: Fence | None = None
         if plan.term is not None:
-            exchange = partial(ray_takeover.by_name(plan.exchange_term), plan.folder, plan.term)
+            exchange = partial(component.call, plan.exchange_term, plan.folder, plan.term)
             self._fence = Fence(plan.term, clock, ray_takeover.is_own_host_alive, exchange)
         self._supervisor = Supervisor(
             RayHost(namespace(plan.name)),
@@ -594,8 +595,7 @@ def _answer(machine: Machine, call: Any) -> Any:
 
 
 def _call_by_name(function: str, arguments: Sequence[Any]) -> Any:
-    module, _, name = function.partition(":")
-    return getattr(importlib.import_module(module), name)(*arguments)
+    return component.call(function, *arguments)
 
 
 def _generate_by_name(function: str, arguments: Sequence[Any]) -> Iterator[Any]:

@@ -33,7 +33,7 @@ _WORKER_S = 60.0
 """How long Ray may take to start the worker that reports a GPU's ID."""
 
 
-class _Calls:
+class RayCalls:
     """Runs Ray's blocking calls in threads, with a timeout.
 
     If the head is down, a Ray call blocks for minutes and cannot be cancelled. No new call starts
@@ -74,7 +74,7 @@ class HostReservations:
         self._prefix = _prefix(cluster, node)
         self._node_id = str(ray.get_runtime_context().get_node_id())
         self._address = str(ray.util.get_node_ip_address())
-        self._calls = _Calls()
+        self._calls = RayCalls()
         self._worker_anchor: object = None
 
     async def total(self) -> Bundle:
@@ -162,7 +162,7 @@ class Demand:
 
     def __init__(self) -> None:
         self._groups: list[tuple[Bundle, Mapping[str, str], PlacementGroup]] = []
-        self._calls = _Calls()
+        self._calls = RayCalls()
 
     async def set(self, shapes: Collection[Shape], present: Collection[str]) -> None:
         """Ask Ray's autoscaler for the resources in `shapes`, replacing the previous request.

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib
 from collections.abc import Iterator, Sequence
 from typing import Any
 
 import ray
 from ray.exceptions import RayError
 
+from actors.component import call
 from actors.errors import ActorError, HostUnavailable
 from actors.hosts import ray_cluster
 from actors.placement import Machine
@@ -68,10 +68,4 @@ def ask_reachable(
 
 
 def _call(function: str, arguments: Sequence[Any]) -> Any:
-    return by_name(function)(*arguments)
-
-
-def by_name(function: str) -> Any:
-    """Import and return the function named by the string `module:function`."""
-    module, _, name = function.partition(":")
-    return getattr(importlib.import_module(module), name)
+    return call(function, *arguments)

@@ -48,7 +48,7 @@ def inject_from_thread(actor: Any, injection: Injection) -> dict[str, Evidence]:
 
     async def work() -> None:
         try:
-            result.set_result(await inject(group.seams, injection, group.faults()))
+            result.set_result(await group.inject(injection))
         except Exception as error:
             result.set_exception(error)
 

@@ -37,6 +37,13 @@ def faults(seams: Seams) -> dict[str, Fault]:
         "cpu": Fault(_cpu),
         "memory": Fault(_memory),
         "descriptors": Fault(_descriptors),
+        **host_faults(),
+    }
+
+
+def host_faults() -> dict[str, Fault]:
+    """Return the faults that act on Ray's daemons or on the whole host."""
+    return {
         "raylet": Fault(_raylet),
         "ray-head": Fault(_ray_head, check=_check_ray_head),
         **emulated_host.faults(),

@@ -6,7 +6,7 @@ with. The same faults can therefore be injected in simulated, local and distribu
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from actors.seams.clock import Clock, SystemClock
 from actors.seams.disk import Disk, SystemDisk
@@ -22,6 +22,13 @@ class Seams:
     randomness: Randomness
     network: Network
     disk: Disk
+
+    def on_host(self) -> Seams:
+        """Return seams that connect as the host's own programs do, with its resolver and loopback.
+
+        They differ only for a component in a network namespace, whose network has a `host`.
+        """
+        return replace(self, network=getattr(self.network, "host", self.network))
 
 
 def system_seams() -> Seams:

@@ -3,14 +3,31 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import errno
+import os
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 from actors.seams import steering
 
 ProtocolFactory = Callable[[], asyncio.BaseProtocol]
+_ATTEMPT_DELAY_S = 0.25
+
+
+def family_of(address: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def is_address(host: str) -> bool:
+    """Return whether `host` is an IP address rather than a name."""
+    try:
+        socket.inet_pton(family_of(host), host)
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 class Listener(Protocol):
@@ -109,13 +126,73 @@ class SystemNetwork:
         tls: ssl.SSLContext | None = None,
         server_name: str | None = None,
     ) -> tuple[asyncio.Transport, Any]:
-        transport, protocol = await asyncio.get_running_loop().create_connection(
-            factory, host, port, ssl=tls, server_hostname=server_name if tls else None
-        )
+        loop, name = asyncio.get_running_loop(), (server_name or host) if tls else None
+        if self.is_direct(host, port):
+            opening = loop.create_connection(factory, host, port, ssl=tls, server_hostname=name)
+        else:
+            connected = await self._dial(
+                [host] if is_address(host) else await self.resolve(host), port
+            )
+            opening = loop.create_connection(factory, sock=connected, ssl=tls, server_hostname=name)
+        transport, protocol = await opening
         sock = transport.get_extra_info("socket")
         if sock is not None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return transport, protocol
+
+    def is_direct(self, host: str, port: int) -> bool:
+        """Return whether a connection needs neither `resolve` nor `socket_for`."""
+        return is_address(host)
+
+    async def resolve(self, name: str) -> list[str]:
+        """Return the addresses of a host name. Raises OSError."""
+        entries = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        return [str(entry[4][0]) for entry in entries]
+
+    async def socket_for(self, address: str, port: int) -> socket.socket:
+        """Return a new TCP socket that can connect to an address."""
+        return socket.socket(family_of(address))
+
+    async def _dial(self, addresses: Sequence[str], port: int) -> socket.socket:
+        """Connect to the first address that responds, starting attempts in turn (RFC 8305)."""
+        loop, untried = asyncio.get_running_loop(), list(addresses)
+        attempts: list[socket.socket] = []
+        finished: asyncio.Queue[socket.socket] = asyncio.Queue()
+        error = OSError(errno.EHOSTUNREACH, "the host has no address")
+
+        def finish(attempt: socket.socket) -> None:
+            loop.remove_writer(attempt.fileno())
+            finished.put_nowait(attempt)
+
+        try:
+            while untried or attempts:
+                if untried:
+                    try:
+                        attempts.append(attempt := await self._start_attempt(untried.pop(0), port))
+                    except OSError as failure:
+                        error = failure
+                        continue
+                    loop.add_writer(attempt.fileno(), finish, attempt)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_ATTEMPT_DELAY_S if untried else None):
+                        attempts.remove(attempt := await finished.get())
+                    if not (code := attempt.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)):
+                        return attempt
+                    attempt.close()
+                    error = OSError(code, os.strerror(code))
+            raise error
+        finally:
+            for attempt in attempts:
+                loop.remove_writer(attempt.fileno())
+                attempt.close()
+
+    async def _start_attempt(self, address: str, port: int) -> socket.socket:
+        attempt = await self.socket_for(address, port)
+        attempt.setblocking(False)
+        if (code := attempt.connect_ex((address, port))) not in (0, errno.EINPROGRESS):
+            attempt.close()
+            raise OSError(code, os.strerror(code))
+        return attempt
 
     async def listen_udp(
         self, host: str, port: int, factory: ProtocolFactory, *, reuse_port: bool = False

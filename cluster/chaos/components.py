@@ -82,7 +82,7 @@ class RunningComponents:
     async def resume(self, name: str) -> None:
         """Resume a component if it is paused."""
         entry = self.picture().get(name, {})
-        if not (pid := entry.get("pid")):
+        if not (pid := entry.get("facts", {}).get("child_pid") or entry.get("pid")):
             return
         # A call on the component's host must first start a Ray worker, which takes seconds.
         if not (is_this_host(entry["host"]) and process_faults.resume(pid)):

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from actors.component import Config, Health
+from actors.hosts.child import in_actor
 from actors.injection import Fault
 from actors.seams import Seams
 from actors.settings import read
@@ -147,9 +148,7 @@ class Kubelet:
     async def _share_with_ray(self, account: str, data_dir: str) -> Reservations | None:
         if not account:
             return None
-        from actors.hosts.ray_reservations import HostReservations
-
-        ray = HostReservations(account, self._name)
+        ray = in_actor("actors.hosts.ray_reservations:HostReservations", account, self._name)
         reservations = Reservations(ray, self._seams.clock, data_dir, self._on_gpu_lost)
         await reservations.start(lambda uid: any(c.running for c in self._runtime.containers(uid)))
         self._parts.append(reservations.stop)
