@@ -108,6 +108,9 @@ def cli() -> None:
 @click.option("--share-resources/--no-share-resources", default=None,
               help="Reserve the requests of pods in Ray, so that pods and Ray tasks never get the "
               "same CPU, memory or GPU. Default: on with --ray-address.")  # fmt: skip
+@click.option("--allow-ray-access/--no-allow-ray-access", default=False,
+              help="Let pods connect to Ray's ports. Unless Ray requires a token, any pod can then "
+              "run programs on the hosts.")  # fmt: skip
 @click.option("--simulated-nodes", type=click.IntRange(0, 20_000), default=0, show_default=True,
               help="Nodes that run no processes; see `raykube nodes simulate`.")  # fmt: skip
 @click.option("--fleets", type=click.IntRange(0, 16), default=0,

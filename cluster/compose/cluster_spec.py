@@ -78,6 +78,8 @@ class ClusterSpec:
     """
     share_resources: bool = False
     """Whether pods' requests are reserved in Ray. Clusters created before this field do not."""
+    allow_ray_access: bool = True
+    """Whether pods may connect to Ray's ports. Clusters created before this field allow it."""
     machine_grace_period_s: float = 600.0
     """How long a host may be unavailable before its components are moved; 0 means never."""
     each_machine: bool = False

@@ -65,6 +65,7 @@ def node_actor(
         "labels": dict(labels or {}),
         "capacity": _extended(builder, node),
         "ray_account": builder.cluster.name if builder.cluster.share_resources else "",
+        "close_ray_ports": not builder.cluster.allow_ray_access,
         "tls": tls,
         "rotate_certificates": True,
         "runtime": builder.cluster.runtime,

@@ -64,6 +64,10 @@ class KubeletSettings:
     """`own` (a namespace per pod), `cni` or `host`."""
     network: Section | None = None
     """The cluster's CIDRs, if pods have their own networks."""
+    close_ray_ports: bool = False
+    """Whether to reject connections from pods to Ray's ports."""
+    tunnel_endpoint: str = ""
+    """The host's `ADDRESS:PORT` for pod traffic, if the node has its own network namespace."""
     image_store: str = ""
     """The image directory, which nodes may share. The default is `images` in `data_dir`."""
     registries: Section | None = None

@@ -35,6 +35,7 @@ from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.network import node_network
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import gateways
+from cluster.kubelet.network.ray_firewall import RayFirewall
 from cluster.kubelet.pods import sandbox
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.runtimes.base import Runtime
@@ -60,11 +61,17 @@ async def join_network(config: Config, data_dir: str, seams: Seams, tasks: Tasks
         return
     node = NodeNetwork(config["pod_cidr"], **ranges)
     await asyncio.to_thread(node_network.set_up, data_dir, node)
+    ray_firewall = None
+    if config["close_ray_ports"]:
+        ray_firewall = RayFirewall(node, shares_host=not config["tunnel_endpoint"])
+        await ray_firewall.update()
 
     async def keep_rules() -> None:
         while True:
             await seams.clock.sleep(RULES_PERIOD_S)
             await asyncio.to_thread(node_network.restore_rules, node)
+            if ray_firewall is not None:
+                await ray_firewall.update()
 
     tasks.keep("firewall rules", keep_rules)
 

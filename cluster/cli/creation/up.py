@@ -210,6 +210,7 @@ def _settings(options: UpOptions) -> dict[str, Any]:
         **({"api_port": options.api_port} if options.api_port else {}),
         "max_nodes": most,
         "share_resources": cloud.shares_resources(options),
+        "allow_ray_access": options.allow_ray_access,
         "machine_grace_period_s": options.machine_grace_period,
         "fleets": options.fleets or min(1, options.simulated_nodes),
         "api_servers": _api_servers(options.api_servers),

@@ -28,6 +28,7 @@ class UpOptions:
     machine_grace_period: float
     max_nodes: int
     share_resources: bool | None
+    allow_ray_access: bool
     simulated_nodes: int
     fleets: int
     api_servers: int | Literal["auto"]

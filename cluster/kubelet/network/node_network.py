@@ -94,6 +94,11 @@ class NodeNetwork:
         return "raykube-" + ip_families.each(self.pod_cidr)[0].replace("/", "-")
 
     @property
+    def ray_table(self) -> str:
+        """The name of the nftables tables that close Ray's ports to pods."""
+        return f"{self.table}-ray"
+
+    @property
     def faults(self) -> str:
         """The name that identifies the iptables chains and nftables table of network faults."""
         return f"{self.table}-faults"
@@ -180,6 +185,7 @@ def clear(data_dir: str) -> None:
     forget_tables(data_dir)
     for pods in ip_families.each(known.pod_cidr):
         command.delete_table(known.table, families.of(pods))
+        command.delete_table(known.ray_table, families.of(pods))
         firewall.close_for(pods)
     os.unlink(os.path.join(data_dir, RECORD))
 

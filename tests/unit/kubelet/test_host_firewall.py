@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from patience import seconds
 
-from cluster.kubelet.network import availability, namespaces, node_network
+from cluster.kubelet.network import availability, namespaces, node_network, ray_firewall
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import PodNetworks, release_all
 from cluster.kubelet.runtimes.helpers import linux
@@ -127,4 +127,18 @@ def test_firewalld_forwards_for_pods_and_opens_only_its_listed_ports(
     assert [line for line in calls.read_text().splitlines() if "trusted" in line] == [
         f"-q --zone=trusted --{change}-source={NODE.pod_cidr}" for change in ("add", "remove")
     ]
+    assert "raykube" not in command.output("nft", "list", "tables")
+
+
+def test_rays_ports_are_closed_on_every_host_but_not_on_pods_and_services(host: Host) -> None:
+    listeners = {6379: ("0.0.0.0", REMOTE, NEIGHBOUR), 11211: (HOST, SERVICE), 80: (HOST, REMOTE)}
+    for port, addresses in listeners.items():
+        for address in addresses:
+            host.listen(address, port)
+    ports = [(6379, 6379), (10002, 19999), (12000, 12000)]
+    ray_firewall.install(NODE, [HOST, REMOTE], ports, shares_host=True, has_changed=False)
+    assert [*map(host.reachable, listeners)] == [{NEIGHBOUR}, {SERVICE}, {HOST, REMOTE}]
+    iptables(f"-t nat -A PREROUTING -d {SERVICE} -j DNAT --to {NEIGHBOUR}")
+    assert host.reachable(6379) == {NEIGHBOUR, SERVICE}
+    node_network.clear(host.directory)
     assert "raykube" not in command.output("nft", "list", "tables")
