@@ -32,6 +32,7 @@ from actors.group import ComponentGroup, seams_for
 from actors.hosts import priority, ray_cluster, ray_head, ray_lean, ray_process, ray_takeover
 from actors.hosts.child import ChildGroup
 from actors.hosts.cpu_wait import CpuWait
+from actors.hosts.helper_programs import prepare_process
 from actors.hosts.local_probes import ProbeClient, ProbeServer
 from actors.hosts.ray_process import Place
 from actors.injection import Evidence, Injection, inject
@@ -71,6 +72,7 @@ class ActorShell:
 
     def __init__(self, spec: ActorSpec) -> None:
         ray_process.end_with_raylet()
+        prepare_process()
         ray_lean.allow_unused_imports()
         self._spec = spec
         self._group: ComponentGroup | ChildGroup | None = None
@@ -295,6 +297,7 @@ class SupervisorShell:
 
     def __init__(self, plan: Plan) -> None:
         ray_process.end_with_raylet()
+        prepare_process()
         self._plan = plan
         self._server: asyncio.Server | None = None
         self._usage = Usage()
@@ -595,6 +598,7 @@ def _answer(machine: Machine, call: Any) -> Any:
 
 
 def _call_by_name(function: str, arguments: Sequence[Any]) -> Any:
+    prepare_process()
     return component.call(function, *arguments)
 
 

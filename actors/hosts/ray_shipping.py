@@ -2,6 +2,7 @@
 
 Ray deletes a package once no detached actor uses it, and also loses packages when its head is lost.
 Each process that starts an actor or a task therefore uploads the package if it is missing.
+Helper programs are sent in tasks instead, and installed where they outlive the actors.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from collections.abc import Callable
 from typing import Any
 
 import ray
-from ray.exceptions import GetTimeoutError, RayError
+from ray.exceptions import GetTimeoutError, RayError, RayTaskError
 from ray.experimental import internal_kv
 
 from actors.errors import HostUnavailable
-from actors.hosts import package, ray_head, ray_lean
+from actors.hosts import helper_programs, package, ray_head, ray_lean
 from actors.placement import Machine, find
 from actors.version import VERSION
 
@@ -47,12 +48,41 @@ def options(pin: str) -> dict[str, Any]:
         if node["Alive"]
     ]
     host = find(Machine.pinned(pin), hosts)
-    if host is None or not _needs_package(host):
+    if host is None or (installation := _installation(host)) is None:
         return {}
-    return {"runtime_env": runtime_env()}
+    importing = {"runtime_env": runtime_env()} if installation == _SHIPPED else {}
+    _send_helpers(host, importing)
+    return importing
 
 
-def _needs_package(host: Machine) -> bool:
+def _send_helpers(host: Machine, importing: dict[str, Any]) -> None:
+    """Give a host the helper programs that it lacks and this host has.
+
+    A failure is only logged, because the cluster may not need the program.
+    """
+    available = [name for name in helper_programs.HELPERS if helper_programs.find(name)]
+    key = f"helpers/{host.node_id}/{','.join(available)}".encode()
+    if not available or internal_kv._internal_kv_get(key, namespace=_KEYS):
+        return
+    try:
+        for name in _run(host, helper_programs.missing, _INSPECT_S, available, **importing):
+            try:
+                bundle = helper_programs.pack_installed(name)
+                _run(host, helper_programs.install, _UNPACK_S, name, bundle, **importing)
+            except GetTimeoutError:
+                raise
+            except OSError as error:
+                cause = error.cause if isinstance(error, RayTaskError) else error
+                text = "failed to send %s to %s (%s): run `raykube install-helpers` there"
+                log.warning(text, name, host.address, cause)
+    except RayError as error:
+        log.warning("failed to send helper programs to %s: %s", host.address, error)
+    else:
+        internal_kv._internal_kv_put(key, _SHIPPED, namespace=_KEYS)
+
+
+def _installation(host: Machine) -> bytes | None:
+    """Return whether raykube is installed on a host or shipped to it, or None if it is down."""
     key = f"{VERSION}/{host.node_id}".encode()
     known = internal_kv._internal_kv_get(key, namespace=_KEYS)
     if known is None:
@@ -61,12 +91,12 @@ def _needs_package(host: Machine) -> bool:
         except RayError as error:
             # The caller's own actor or task will report that the host does not respond.
             log.warning("failed to inspect the installation on %s: %s", host.address, error)
-            return False
+            return None
         if found["version"] != VERSION:
             _check_package(host, found)
         known = _INSTALLED if found["version"] == VERSION else _SHIPPED
         internal_kv._internal_kv_put(key, known, namespace=_KEYS)
-    return bool(known == _SHIPPED)
+    return bytes(known)
 
 
 def _inspector() -> Callable[[], dict[str, str]]:
@@ -123,10 +153,12 @@ def _check_package(host: Machine, found: dict[str, str]) -> None:
     )
 
 
-def _run(host: Machine, function: Callable[[], Any], timeout_s: float, **more: Any) -> Any:
+def _run(
+    host: Machine, function: Callable[..., Any], timeout_s: float, *arguments: Any, **more: Any
+) -> Any:
     place = {"ray.io/node-id": host.node_id}
     task = ray.remote(function).options(num_cpus=0, max_retries=0, label_selector=place, **more)
-    call = task.remote()
+    call = task.remote(*arguments)
     try:
         return ray.get(call, timeout=timeout_s)
     except GetTimeoutError:

@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from actors import collector
+from actors.hosts import helper_programs
 from actors.version import VERSION
 from cluster.cli import kind_verbs, timeouts
 from cluster.cli.creation.up_options import UpOptions
@@ -361,6 +362,18 @@ def doctor(**options: Any) -> None:
     _run("inspection.doctor", **options)
 
 
+@cli.command("install-helpers", epilog=EXIT_CODES)
+@click.argument("programs", nargs=-1, type=click.Choice(list(helper_programs.HELPERS)))
+@QUIET
+def install_helpers(**options: Any) -> None:
+    """Install the system programs that this host lacks, without root.
+
+    The programs come from the signed packages of Debian or Ubuntu, and are kept in
+    ~/.local/share/raykube. Other hosts of a Ray cluster receive them from this host.
+    """
+    _run("creation.install_helpers", **options)
+
+
 @cli.command()
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> None:
@@ -460,6 +473,7 @@ def _main() -> None:
     """Run the CLI, and turn errors into a one-line message, a hint and an exit code."""
     # Handle SIGTERM like Ctrl-C, so that cleanup runs.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    helper_programs.prepare_process()
     try:
         cli(standalone_mode=False)
     except click.ClickException as error:

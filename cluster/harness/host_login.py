@@ -41,6 +41,9 @@ def _install_filter() -> None:
     linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
     seccomp.install(seccomp.packed(seccomp.default_filter(())))
     with libseccomp.Filter(_ALLOW) as extra:
+        # As in Docker's profile. Without x32, the invalid call numbers that tracers use are fatal.
+        for name in seccomp.default_profile(())["architectures"]:
+            extra.add_architecture(name.removeprefix("SCMP_ARCH_").lower())
         extra.add_rule(_DENY, _PIDFD_GETFD, ())
         seccomp.install(extra.program())
 

@@ -21,6 +21,7 @@ Wants=network-online.target
 Type=oneshot
 RemainAfterExit=yes
 Delegate=yes
+LimitNOFILE=1048576
 Environment="RAYKUBE_HOME={home}" "PATH={path}"
 ExecStart="{python}" -P -m cluster.cli start --name {name} --wait 0
 ExecStop="{python}" -P -m cluster.cli stop --name {name}

@@ -62,6 +62,12 @@ def login(hosts: Hosts, number: int = 1) -> Machine:
     return Machine(hosts, f"{hosts.home}/.raykube", number, f"{hosts.home}/.kube/config")
 
 
+def hide(hosts: Hosts, number: int, *programs_or_files: str | Path) -> None:
+    """Make programs and libraries unusable on one host, until it restarts."""
+    for path in {Path(shutil.which(each) or each).resolve() for each in programs_or_files}:
+        subprocess.run([*hosts.as_root(number), "mount", "--bind", "/dev/null", path], check=True)
+
+
 @functools.cache
 def _registry_data() -> Path:
     """Build and push the images once for each process, and return the registry's storage."""
