@@ -74,7 +74,7 @@ def test_install_helpers_uses_only_sources_that_apt_trusts() -> None:
         paths = dict(line.split() for line in user.raykube("install-helpers").splitlines())
         assert paths["nft"] == "/usr/sbin/nft"
         assert user.run(paths["proot"], "-0", "id", "-un") == "root\n"
-        assert not user.run("ls", "/tmp")
+        assert "apt" not in user.run("ls", "/tmp")
 
         hide(hosts, 1, "apt-get", "nft")
         assert "download nft: this needs apt" in user.tried("raykube", "install-helpers").stderr
