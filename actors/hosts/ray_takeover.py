@@ -10,7 +10,7 @@ from typing import Any
 import ray
 from ray.exceptions import RayError
 
-from actors.component import call
+from actors import component
 from actors.errors import ActorError, HostUnavailable
 from actors.hosts import ray_cluster
 from actors.placement import Machine
@@ -68,4 +68,4 @@ def ask_reachable(
 
 
 def _call(function: str, arguments: Sequence[Any]) -> Any:
-    return call(function, *arguments)
+    return component.call(function, *arguments)

@@ -86,6 +86,10 @@ class Netlink:
             raise OSError(errno.ENODEV, f"{name} has no hardware address")
         return found
 
+    def mtu(self, name: str) -> int:
+        """Return a link's MTU. Raises OSError (ENODEV)."""
+        return int(struct.unpack("=I", attributes(self._link(name)[_LINK.size :])[_IFLA_MTU])[0])
+
     def add_pair(self, name: str, peer: str, namespace: int, mtu: int) -> None:
         """Add a veth pair, with `name` in this namespace and `peer` in `namespace` (a
         descriptor).

@@ -18,10 +18,10 @@ import click
 
 from cluster.cli.creation import kind_file
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.rootless.namespaces import INSIDE
 from cluster.machinery import config_files
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.meta import Object
+from cluster.rootless.namespaces import INSIDE
 
 API_VERSION, KIND = "raykube.dev/v1alpha1", "Cluster"
 _PIPED = "RAYKUBE_PIPED_CONFIG"

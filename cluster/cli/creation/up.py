@@ -28,8 +28,9 @@ from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.multihost import host_selection
 from cluster.cli.options import AUTO
 from cluster.cli.progress import Progress
-from cluster.cli.rootless import namespaces, reexec
-from cluster.cli.rootless.namespaces import Namespaces, NoNamespaces
+from cluster.cli.rootless import reexec
+from cluster.rootless import namespaces
+from cluster.rootless.namespaces import Namespaces, NoNamespaces
 
 CORES_PER_API_SERVER, API_SERVERS_MAX = 4, 4
 """For `--api-servers auto`."""

@@ -27,12 +27,13 @@ from cluster.cli.directory import clusters, state
 from cluster.cli.errors import NO_CLUSTER, CommandError
 from cluster.cli.experiments import experiment_files
 from cluster.cli.inspection import status
-from cluster.cli.rootless import namespaces, reexec
+from cluster.cli.rootless import reexec
 from cluster.cli.rootless.sockets import InsideNetwork
 from cluster.compose import copies
 from cluster.dashboard import feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
+from cluster.rootless import namespaces
 
 FEED_PERIOD_S = 0.2
 _PROBLEMS = {

@@ -22,10 +22,10 @@ from cluster.cli.directory import clusters, kubeconfig, state
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import status
 from cluster.cli.lifecycle import certificate_renewal
-from cluster.cli.rootless import namespaces
 from cluster.compose import ClusterSpec
 from cluster.kubelet.cgroups import detection
 from cluster.kubelet.network import availability
+from cluster.rootless import namespaces
 
 Level = Literal["ok", "warning", "error"]
 GIB = 1 << 30

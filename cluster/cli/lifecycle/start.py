@@ -20,8 +20,9 @@ from cluster.cli.lifecycle import startup
 from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.multihost import host_selection
 from cluster.cli.progress import Progress
-from cluster.cli.rootless import namespaces, reexec
+from cluster.cli.rootless import reexec
 from cluster.compose import ClusterSpec
+from cluster.rootless import namespaces
 
 FIXED = (
     "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",

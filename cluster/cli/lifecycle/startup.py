@@ -30,7 +30,7 @@ from cluster.cli.inspection import status_warnings
 from cluster.cli.lifecycle import supervisors
 from cluster.cli.multihost import shared_hosts
 from cluster.cli.progress import Progress
-from cluster.cli.rootless import namespaces
+from cluster.rootless import namespaces
 
 _LONGER = "try again with a longer --wait, or with --retain to see what runs"
 LONGEST_S = 600.0

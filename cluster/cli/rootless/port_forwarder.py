@@ -23,7 +23,6 @@ from urllib.parse import urlsplit
 from actors.log_file import log_to_file
 from actors.seams import system_seams
 from cluster.cli.directory import spec_file
-from cluster.cli.rootless import namespaces
 from cluster.cli.rootless.sockets import InsideNetwork
 from cluster.client import Client, ClientConfig, Informer
 from cluster.compose import ClusterSpec, api_address, published_ports
@@ -33,6 +32,7 @@ from cluster.kubelet.runtimes.records import Process
 from cluster.machinery.endpoints import Backend
 from cluster.proxy.rules import Frontend, Rule
 from cluster.proxy.userspace import UserspaceProxy
+from cluster.rootless import namespaces
 
 log = logging.getLogger(__name__)
 

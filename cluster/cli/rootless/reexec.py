@@ -13,17 +13,14 @@ from urllib.parse import urlsplit
 
 from cluster.cli.directory import clusters, kubeconfig, state
 from cluster.cli.errors import NOT_READY, CommandError
-from cluster.cli.rootless import namespaces
-from cluster.cli.rootless.namespaces import INSIDE, Namespaces
 from cluster.kubelet.cgroups import detection
+from cluster.kubelet.network import node_network
+from cluster.rootless import namespaces, outbound
+from cluster.rootless.namespaces import INSIDE, Namespaces
 
 _SAME_COMMAND = [sys.executable, "-P", "-m", "cluster.cli"]
 _FORWARDER = [sys.executable, "-P", "-m", "cluster.cli.rootless.port_forwarder"]
 _FORWARDER_S = 60.0
-_CLOSED = [f"{way}=none" for way in ("--tcp-ports", "--udp-ports", "--tcp-ns", "--udp-ns")]
-_PASTA = ["pasta", "--foreground", "--quiet", "--config-net", *_CLOSED]
-_SLIRP = ["slirp4netns", "--configure", "--mtu=65520", "--disable-host-loopback"]
-_FAILS_WITHIN_S = 1.0
 
 
 def is_for_this_user() -> bool:
@@ -44,9 +41,9 @@ def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
     """Run this command in new namespaces, connect them to the host and return its exit code."""
     missing, ways = _without_programs(), []
     try:
-        ways.append(_open_outbound(made))
-    except OutboundUnavailable as error:
-        missing.append(str(error))
+        ways.append(outbound.start(made.pid, node_network.host_mtu()))
+    except OSError as error:
+        missing.append(f"pods reach nothing beyond the cluster: {error}")
     environment = {**made.environment(), clusters.ADDRESSES: "{} {}".format(*addresses)}
     command = made.command([*_SAME_COMMAND, *sys.argv[1:]])
     code = subprocess.run(command, env=environment, check=False).returncode
@@ -90,37 +87,3 @@ def _start_forwarder(folder: Path, dependents: Sequence[int]) -> None:
             text = f"this host cannot reach the cluster's API server at {at.netloc}"
             raise CommandError(text, hint="raykube logs doorway", code=NOT_READY)
         time.sleep(0.1)
-
-
-class OutboundUnavailable(Exception):
-    """Outbound connectivity is unavailable. The message names what is missing."""
-
-
-def _open_outbound(made: Namespaces) -> subprocess.Popen[bytes]:
-    """Start pasta or slirp4netns for the namespaces. Raises OutboundUnavailable.
-
-    The process outlives the namespaces, so the caller must stop it.
-    """
-    target = str(made.pid)
-    if shutil.which("pasta"):
-        return _start_outbound([*_PASTA, target])
-    if shutil.which("slirp4netns"):
-        return _start_outbound([*_SLIRP, f"--userns-path=/proc/{target}/ns/user", target, "tap0"])
-    raise OutboundUnavailable("pods reach nothing beyond the cluster: install passt or slirp4netns")
-
-
-def _start_outbound(words: Sequence[str]) -> subprocess.Popen[bytes]:
-    process = subprocess.Popen(
-        words,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.PIPE,
-        cwd="/",
-        start_new_session=True,
-    )
-    try:
-        _, said = process.communicate(timeout=_FAILS_WITHIN_S)
-    except subprocess.TimeoutExpired:
-        return process
-    text = " ".join(said.decode(errors="replace").split())[-200:]
-    raise OutboundUnavailable(f"pods reach nothing beyond the cluster: {words[0]}: {text}")

@@ -14,7 +14,7 @@ import sys
 from typing import Any
 
 from actors.seams.network import Listener, ProtocolFactory, SystemNetwork
-from cluster.cli.rootless.namespaces import Namespaces
+from cluster.rootless.namespaces import Namespaces
 
 _SERVE = """
 import os, socket

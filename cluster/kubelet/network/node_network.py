@@ -106,11 +106,14 @@ class NodeNetwork:
 
 def mtu() -> int:
     """Return the pod MTU: the default route's MTU minus the overlay's overhead."""
+    return host_mtu() - overlay.OVERHEAD_BYTES
+
+
+def host_mtu() -> int:
+    """Return the MTU of the default route's interface."""
     links = [route.link for route in host_routes.table() if not route.to.prefixlen]
-    if not links:
-        return MTU - overlay.OVERHEAD_BYTES
-    with open(f"/sys/class/net/{links[0]}/mtu", encoding="utf-8") as file:
-        return int(file.read()) - overlay.OVERHEAD_BYTES
+    with Netlink() as netlink:  # /sys/class/net may show another network namespace.
+        return netlink.mtu(links[0]) if links and links[0] != REJECTED else MTU
 
 
 def set_up(data_dir: str, wanted: NodeNetwork) -> None:

@@ -1,0 +1,72 @@
+"""Starts pasta or slirp4netns, which forward traffic from namespaces to outside networks."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+_TUN = "/dev/net/tun"
+_LINK = "tap0"
+_PREFIX = "169.254.200"
+"""A link-local range. The programs' defaults would hide the host's address or 10.0.2.0/24."""
+_START_S = 30.0
+
+
+def why_not() -> str:
+    """Return why this host can run neither program, or ""."""
+    if not os.access(_TUN, os.R_OK | os.W_OK):
+        return f"{_TUN} is not accessible"
+    return "" if commands(0, 0) else "neither slirp4netns nor pasta is installed"
+
+
+def commands(pid: int, mtu: int) -> dict[str, list[str]]:
+    """Return the command of each installed program, for the namespaces of process `pid`.
+
+    By default, both programs map addresses to the host's loopback interface, where services often
+    have no authentication. The commands turn that off.
+    """
+    closed = [f"--{ports}=none" for ports in ("tcp-ports", "udp-ports", "tcp-ns", "udp-ns")]
+    options = {
+        "slirp4netns": [
+            "--configure", f"--cidr={_PREFIX}.0/24", "--disable-host-loopback", "--disable-dns",
+            str(pid), _LINK,
+        ],
+        "pasta": [
+            "--foreground", "--quiet", "--config-net", f"--address={_PREFIX}.100", "--netmask=24",
+            f"--gateway={_PREFIX}.2", "--no-map-gw", f"--ns-ifname={_LINK}", *closed, str(pid),
+        ],
+    }  # fmt: skip
+    return {name: [name, f"--mtu={mtu}", *options[name]] for name in options if shutil.which(name)}
+
+
+def start(pid: int, mtu: int) -> subprocess.Popen[bytes]:
+    """Start the first program that works. The caller must stop it. Raises OSError."""
+    errors = [why_not()]
+    for command in () if errors[0] else commands(pid, mtu).values():
+        try:
+            return run(command, pid)
+        except OSError as error:
+            errors.append(str(error))
+    raise OSError("; ".join(filter(None, errors)))
+
+
+def run(command: list[str], pid: int) -> subprocess.Popen[bytes]:
+    """Start a program, and wait until the namespace has a default route. Raises OSError."""
+    deadline_s = time.monotonic() + _START_S
+    with tempfile.TemporaryFile() as output:
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd="/"
+        )
+        while process.poll() is None and time.monotonic() < deadline_s:
+            if f"{_LINK}\t00000000\t" in Path(f"/proc/{pid}/net/route").read_text("utf-8"):
+                return process
+            time.sleep(0.01)
+        process.kill()
+        process.wait()
+        output.seek(0)
+        cause = " ".join(output.read().decode(errors="replace").split())[-200:]
+    raise OSError(f"{command[0]} failed: {cause or 'timed out'}")
