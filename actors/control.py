@@ -23,6 +23,8 @@ from typing import Any
 from actors.errors import ActorError, HostUnavailable
 
 REQUEST_SIZE_MAX = 64 * 1024
+LOCK = "supervisor.lock"
+"""The supervisor locks this file. Unlike the socket, the lock is visible to other hosts."""
 Handler = Callable[[dict[str, Any]], Awaitable[Any]]
 
 

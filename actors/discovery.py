@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-import os
 import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
+
+from actors import files
 
 FILE_NAME = "endpoints.json"
 
@@ -15,7 +16,7 @@ FILE_NAME = "endpoints.json"
 def publish(folder: str, picture: dict[str, Any]) -> None:
     """Atomically write `endpoints.json`. `picture` maps each actor's name to its state."""
     target = Path(folder) / FILE_NAME
-    temporary = target.with_suffix(f".{os.getpid()}")
+    temporary = target.with_suffix(f".{files.unique_suffix()}")
     temporary.write_text(json.dumps(picture, sort_keys=True))
     temporary.replace(target)
 

@@ -13,9 +13,14 @@ from typing import Any
 FULL_BELOW_BYTES = 1 << 20
 
 
+def unique_suffix() -> str:
+    """Return a suffix for temporary files that is unique among hosts with a shared home."""
+    return f"{os.uname().nodename}.{os.getpid()}"
+
+
 def replace(target: Path, content: bytes) -> None:
     """Replace a file atomically. The content is on the disk when this returns."""
-    temporary = target.with_name(f".{target.name}.{os.getpid()}")
+    temporary = target.with_name(f".{target.name}.{unique_suffix()}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         file.write(content)
@@ -58,6 +63,28 @@ def locked(folder: str | Path) -> Iterator[None]:
         yield
     finally:
         os.close(lock)
+
+
+def share_lock(path: Path) -> int:
+    """Take a shared lock on a file, and return the descriptor that holds the lock."""
+    lock = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+    except OSError:
+        os.close(lock)
+        raise
+    return lock
+
+
+def is_locked(path: Path) -> bool:
+    try:
+        with path.open("r+b") as lock:  # NFS grants an exclusive lock only to a writer.
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except FileNotFoundError:
+        pass
+    return False
 
 
 def replace_json(target: Path, value: Any) -> None:

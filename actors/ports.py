@@ -39,6 +39,15 @@ def reserve(folder: str, address: str, usual: Mapping[str, int]) -> dict[str, in
     return {name: own[name] for name in usual}
 
 
+def addresses(folder: str) -> set[str]:
+    """Return the addresses of the hosts that have reserved ports in this directory."""
+    return {note.stem.partition("-")[2] for note in Path(folder).glob(_note("", "*").name)}
+
+
+def release(folder: str, address: str) -> None:
+    _note(folder, address).unlink(missing_ok=True)
+
+
 def _note(folder: str, address: str) -> Path:
     """Return the path of the file that records a cluster's ports.
 

@@ -139,6 +139,7 @@ class Member:
             allowed=allowed,
             on_leadership=self._leadership_changed,
             on_fatal=self._failed,
+            current_peers=settings.current_peers,
         )
 
     async def stop(self) -> None:

@@ -24,6 +24,11 @@ class MemberSettings:
     """The `host:port` for other members. Defaults to this member's address in `peers`."""
     peers: Mapping[str, str] | None = None
     """The founding members' addresses by name. Used only while `data_dir` is empty."""
+    current_peers: Mapping[str, str] | None = None
+    """The members' addresses by name, for a store whose members may restart at new addresses.
+
+    They are dialled in addition to the recorded addresses, which then follow `peer_address`.
+    """
     state: str = "new"
     """`existing` for a member that was added to a running store."""
     identity: Mapping[str, str] | None = None

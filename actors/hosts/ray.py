@@ -19,6 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import ray
@@ -328,6 +329,7 @@ class SupervisorShell:
         return os.getpid()
 
     async def _run(self) -> None:
+        files.share_lock(Path(self._plan.folder, control.LOCK))  # until this process exits
         self._server = await control.serve(self._plan.folder, self._answer)
         if self._fence is not None:
             self._fence.start()

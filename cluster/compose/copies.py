@@ -7,7 +7,6 @@ that runs a store member keeps a replica in a subdirectory.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -30,7 +29,7 @@ FILES = (
     SPEC,
 )  # fmt: skip
 """SPEC is written last, because it makes a directory valid."""
-_LOCK = "replica.lock"
+LOCK = "replica.lock"
 
 
 def is_primary(folder: str) -> bool:
@@ -117,9 +116,8 @@ def maintaining(folder: str) -> Iterator[None]:
 
     The standby supervisor holds this lock while it runs.
     """
-    lock = os.open(os.path.join(folder, _LOCK), os.O_RDWR | os.O_CREAT, 0o600)
+    lock = files.share_lock(Path(folder, LOCK))
     try:
-        fcntl.flock(lock, fcntl.LOCK_SH)
         yield
     finally:
         os.close(lock)
@@ -127,11 +125,4 @@ def maintaining(folder: str) -> Iterator[None]:
 
 def is_maintained(folder: str) -> bool:
     """Return whether this host has a replica of the cluster directory that is kept up to date."""
-    try:
-        with open(os.path.join(folder, _LOCK), "rb") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return has_replica(folder)
-    except FileNotFoundError:
-        pass
-    return False
+    return files.is_locked(Path(folder, LOCK)) and has_replica(folder)

@@ -30,6 +30,8 @@ def member_actor(builder: ActorSpecBuilder, member: Instance) -> ActorSpec:
         "heartbeat_s": 0.2,  # This halves an idle store's messages. Elections start no later.
         "tls": tls,
     }
+    if builder.cluster.home:  # The addresses of a Ray cluster's hosts can change.
+        config["current_peers"] = peers
     if not builder.cluster.etcd:
         return builder.spec(member, group.kind, [ComponentSpec(_MEMBER, config)], files)
     config["client_urls"] = [f"https://{gateways[member.name]}"]

@@ -32,7 +32,7 @@ RAYLET_PORTS = (8076, 8077)
 _OPEN_PORTS = {
     "tcp": (6379, *RAYLET_PORTS, "10002:19999",
             6443, 2379, 2380, 23379, 21250, "21257:21259", 4443, 20250),
-    "udp": (4789,),
+    "udp": (4789, 21250),
 }  # fmt: skip
 """Ray's ports, and the ports that docs/ray-cluster.md lists."""
 _STUB_RESOLVER = "127.0.0.53"

@@ -156,17 +156,17 @@ class Configuration:
         moved = replace(self.members[member], peer_addresses=tuple(peer_addresses))
         return self._with(member, moved)
 
-    def publishing(self, told: Mapping[str, Peer]) -> Configuration:
+    def publishing(self, told: Mapping[str, Peer], *, may_move: bool = False) -> Configuration:
         """Return a configuration with the names and client addresses that members have
         announced.
 
-        Peer addresses are left unchanged.
+        Peer addresses change only with `may_move`.
         """
         after = self
         for member, peer in told.items():
             known = self.members.get(member)
             if known is not None:
-                at = known.peer_addresses
+                at = (peer if may_move else known).peer_addresses
                 after = after._with(member, replace(peer, peer_addresses=at, joining=known.joining))
         return after
 

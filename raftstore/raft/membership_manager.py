@@ -91,7 +91,9 @@ class MembershipManager:
         """
         self._unpublished = False
         told = {**self._transport.known, self._key: self._transport.me}
-        published = raft.configuration.publishing(told)
+        published = raft.configuration.publishing(
+            told, may_move=bool(self._transport.current_peers)
+        )
         if published != raft.configuration:
             try:
                 raft.change_members(lambda _: published, lambda outcome, result: None)

@@ -11,7 +11,7 @@ import asyncio
 import heapq
 import logging
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import count
 from typing import Any, Protocol
 
@@ -82,6 +82,7 @@ class RaftNode:
         allowed: Organizations,
         on_leadership: Callable[[], None],
         on_fatal: Callable[[BaseException], None],
+        current_peers: Mapping[str, str] | None = None,
     ) -> None:
         self._name, self._folder, self._machine = me.name, folder, machine
         self._bootstrap, self._listen = bootstrap, listen
@@ -97,7 +98,7 @@ class RaftNode:
             adopted=lambda cluster, member: self._discovery.adopt(cluster, member),
             refused=self._refused,
         )
-        self.transport = PeerTransport(me, events, tls, allowed)
+        self.transport = PeerTransport(me, events, tls, allowed, current_peers)
         self._reads: list[tuple[int, int, Callable[[bool], None]]] = []
         self._read_numbers = count()
         self._senders: dict[str, SnapshotSender] = {}

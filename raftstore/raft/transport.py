@@ -165,7 +165,10 @@ class PeerTransport:
         events: Events,
         tls: tuple[ssl.SSLContext, ssl.SSLContext] | None,
         allowed: Organizations,
+        current_peers: Mapping[str, str] | None = None,
     ) -> None:
+        self.current_peers = current_peers
+        """See `MemberSettings.current_peers`."""
         self.me, self.events, self.allowed = me, events, allowed
         self.identity: Identity | None = None
         self.known: dict[str, Peer] = {}
@@ -225,7 +228,7 @@ class PeerTransport:
             if peer not in self._members and peer not in self._removed
         }
         self._targets = strangers | {
-            peer: known.peer_addresses
+            peer: self._addresses(peer, known)
             for peer, known in self._members.items()
             if self.identity is None or peer != self.identity.key
         }
@@ -236,6 +239,15 @@ class PeerTransport:
                 self._dialling[peer] = self._tasks.keep(
                     "link", partial(self._keep_linked, peer), peer
                 )
+
+    def _addresses(self, peer: str, recorded: Peer) -> tuple[str, ...]:
+        """Return the addresses to try. A wrong one is harmless: a greeting names its receiver."""
+        if not self.current_peers:
+            return recorded.peer_addresses
+        if peer in self.known:
+            return self.known[peer].peer_addresses
+        current = self.current_peers.get(recorded.name)
+        return (current, *recorded.peer_addresses) if current else recorded.peer_addresses
 
     def greeted(self, link: Incoming, greeting: Any) -> None:
         """Handle a link's first message. Raises InvalidRequest if it is for another store or

@@ -104,8 +104,10 @@ def check(plan: Plan) -> None:
     for members in (plan.layout.members, plan.layout.aux_members):
         away = [member.machine for member in members if member.machine.away]
         if len(away) * 2 > len(members):
-            names = ", ".join(machine.host or machine.address for machine in away)
+            names = ", ".join(dict.fromkeys(machine.host or machine.address for machine in away))
             raise CommandError(
                 f"the Ray cluster does not have {names}, where most of this cluster's store is",
-                hint="start Ray there again (`ray start --address=...`), then `raykube start`",
+                hint="start Ray there again (`ray start --address=...`), then `raykube start`. "
+                "A host keeps its components at a new address only if it always ran with "
+                "`ray start --labels=host=NAME`, or if the hosts share the cluster's directory",
             )

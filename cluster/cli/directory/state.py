@@ -1,11 +1,12 @@
-"""Determines whether a cluster is running by probing its sockets rather than its files."""
+"""Determines whether a cluster is running by probing its sockets and locks."""
 
 from __future__ import annotations
 
 import socket
 from enum import StrEnum
+from pathlib import Path
 
-from actors import control
+from actors import control, files, ports, replica
 from actors.hosts import ray_head
 from cluster.cli.directory import clusters
 from cluster.compose import ClusterSpec
@@ -19,10 +20,16 @@ class State(StrEnum):
 
 
 def of(cluster: ClusterSpec) -> State:
-    if control.is_served(cluster.folder):
+    if control.is_served(cluster.folder) or runs_elsewhere(cluster.folder):
         return State.RUNNING
     has_head = ray_head.load(cluster.folder) is not None
     return State.STARTING if has_head and accepts(cluster.ray_address) else State.STOPPED
+
+
+def runs_elsewhere(folder: str) -> bool:
+    """Return whether a supervisor on another host uses this directory, through a shared home."""
+    host = replica.read_term(folder)[0].host
+    return not ports.is_this_host(host) and files.is_locked(Path(folder, control.LOCK))
 
 
 def exists_stopped(name: str) -> bool:

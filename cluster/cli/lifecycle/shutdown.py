@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from actors import control, placement, replica
@@ -13,10 +14,11 @@ from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster.cli import timeouts
-from cluster.cli.directory import host_records
+from cluster.cli.directory import host_records, state
 from cluster.cli.directory.host_records import HostRecord
 from cluster.cli.errors import CommandError
 from cluster.cli.lifecycle import host_cleanup, startup
+from cluster.cli.multihost import shared_home
 from cluster.compose import ClusterSpec, copies
 
 STOP_S, FORCED_STOP_S = 180.0, 30.0
@@ -33,6 +35,11 @@ def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool 
 
     This is idempotent. Raises CommandError if a host cannot be reached, unless `force` is set.
     """
+    if not force and state.runs_elsewhere(cluster.folder):
+        text = f"cluster {cluster.name} runs on {Machine.pinned(cluster.home).address}"
+        raise CommandError(
+            f"{text}, which Ray does not reach from here", hint="run the command there"
+        )
     with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
         control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
     known = host_records.recall(cluster.folder)
@@ -44,6 +51,9 @@ def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool 
             missing = timeouts.within(FORCED_ELSEWHERE_S if force else ELSEWHERE_S, "Ray", work)
         except HostUnavailable:
             missing = [each for each in known if not each.here]
+        if missing and shared_home.is_idle(cluster):
+            known = [each for each in known if each.here]
+            known, missing = known + [replace(each, here=True) for each in missing], []
         if missing and not force:
             raise _unreachable(cluster, missing)
         if missing:

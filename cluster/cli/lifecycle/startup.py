@@ -28,7 +28,7 @@ from cluster.cli.directory import (
 from cluster.cli.errors import EXISTS, NOT_READY, CommandError
 from cluster.cli.inspection import status_warnings
 from cluster.cli.lifecycle import supervisors
-from cluster.cli.multihost import shared_hosts
+from cluster.cli.multihost import shared_home, shared_hosts
 from cluster.cli.progress import Progress
 from cluster.rootless import namespaces
 
@@ -125,7 +125,7 @@ def _launch(
         )
     live = ray_host.machines()
     own = ray_host.own_machine(live)  # The host of the cluster directory.
-    used = host_records.return_to(host_records.recall(cluster.folder), live)
+    cluster, used = shared_home.hosts_for_start(cluster, live, progress)
     there = [machine for machine in used if not machine.away]
     is_new = not _has_started(cluster)
     if is_new:

@@ -14,7 +14,7 @@ from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.placement import Machine
 from cluster.cli import timeouts
-from cluster.cli.directory import clusters, host_records
+from cluster.cli.directory import clusters, host_records, state
 from cluster.cli.errors import EXISTS, NO_CLUSTER, CommandError
 from cluster.cli.lifecycle import supervisors
 from cluster.cli.multihost import forwarding
@@ -103,6 +103,8 @@ def runs_here(folder: str, need: HostRequirement, *, is_directed: bool) -> bool:
     if copies.is_primary(folder):
         if is_directed and copies.offer(folder) is None:
             return False  # The local cluster of this name has a private Ray head.
+        if state.runs_elsewhere(folder):
+            return False
         may_have_moved = Path(folder, copies.PLAN).exists() and len(host_records.recall(folder)) > 1
         return not may_have_moved or control.is_served(folder)
     if need is HostRequirement.COPY and copies.is_maintained(folder):

@@ -59,6 +59,13 @@ def missing_labels(node: Object) -> dict[str, str]:
     }
 
 
+def has_moved(node: Object) -> bool:
+    """Return whether the node's status lacks the address with which its kubelet now runs."""
+    provided = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP)
+    present = {each["address"] for each in (node.get("status") or {}).get("addresses") or ()}
+    return bool(provided and not present.issuperset(provided.split(",")))
+
+
 def addresses(node: Object, found: Sequence[Object]) -> list[Object]:
     """Compute `status.addresses`. Raises CloudError if the instance lacks the kubelet's address."""
     present = (node.get("status") or {}).get("addresses") or []

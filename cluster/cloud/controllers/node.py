@@ -66,7 +66,7 @@ class CloudNodeController(Controller):
     async def _refresh(self, key: str, node: Object) -> Result:
         """Refresh a node's addresses, which can change while its instance runs."""
         left_s = self._due_s.get(key, 0.0) - self.clock.now()
-        if left_s > 0:
+        if left_s > 0 and not instances.has_moved(node):
             return Result(left_s)
         found = await self._ask(node)
         if found is not None:

@@ -166,6 +166,10 @@ class NodeAgent:
         is_first = not self.registered.is_set()
         if is_first and any(have.get(key) != value for key, value in labels.items()):
             patch["metadata"] = {"labels": labels}
+        provided = (node["metadata"].get("annotations") or {}).get(node_object.PROVIDED_IP)
+        if is_first and facts.is_external and provided != facts.ips[0]:
+            annotations = {node_object.PROVIDED_IP: facts.ips[0]}
+            patch.setdefault("metadata", {})["annotations"] = annotations
         if not (node.get("spec") or {}).get("podCIDR"):
             patch["spec"] = node_object.pod_cidrs(facts.pod_cidr)
         if patch:

@@ -17,6 +17,7 @@ from cluster.cli.directory import clusters, host_records, key_files, state
 from cluster.cli.errors import STOPPED, USAGE, CommandError
 from cluster.cli.inspection import status
 from cluster.cli.lifecycle import start, systemd_unit
+from cluster.cli.multihost import shared_home
 
 ONE, TWO = Machine("10.1.0.1", "", "1", {}), Machine("10.1.0.2", "", "2", {})
 
@@ -141,3 +142,16 @@ def test_a_unit_for_systemd_starts_and_stops_the_cluster_in_its_own_home(
     assert f'"RAYKUBE_HOME={home}"' in settings["Service"]["Environment"]
     assert settings["Service"]["ExecStart"].endswith("cluster.cli start --name one --wait 0")
     assert settings["Service"]["ExecStop"].endswith("cluster.cli stop --name one")
+
+
+def test_only_a_new_ray_cluster_that_lacks_a_host_moves_a_cluster() -> None:
+    restarted = [replace(ONE, node_id="8"), replace(TWO, node_id="9")]
+    assert not shared_home.have_changed([ONE, TWO], restarted)
+    assert not shared_home.have_changed([ONE, TWO], [ONE])
+    assert shared_home.have_changed([ONE, TWO], restarted[:1])
+
+
+def test_nodes_that_joined_later_keep_their_names_when_a_cluster_moves() -> None:
+    cluster = clusters.create("one", nodes=2, removed_nodes=[1])
+    moved = shared_home.with_nodes(cluster, ["node-1", "node-5"])
+    assert moved.node_names == ["node-0", "node-1", "node-2", "node-5"]

@@ -161,3 +161,16 @@ def test_a_member_of_another_store_is_rejected() -> None:
         assert one.refusals == []
 
     run(scenario)
+
+
+def test_members_whose_recorded_addresses_are_outdated_find_each_other() -> None:
+    async def scenario(one: Side, other: Side) -> None:
+        one.transport.me = one.peer
+        for side, peer in ((one, other), (other, one)):
+            side.transport.current_peers = {other.peer.name: other.peer.peer_addresses[0]}
+            outdated = dataclasses.replace(peer.peer, peer_addresses=side.peer.peer_addresses)
+            side.transport.follow({peer.key: outdated}, ())
+        while not (other.key in one.transport.known and one.key in other.transport.known):
+            await asyncio.sleep(0.01)
+
+    run(scenario)

@@ -1,0 +1,85 @@
+"""A cluster in a shared home moves to the hosts of the next batch job."""
+
+from __future__ import annotations
+
+import json
+import socket
+from pathlib import Path
+
+import pytest
+from patience import eventually
+from profile_hosts import login, profile_hosts
+from ray_machines import NEEDS, Machine, ready_nodes
+
+pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(1200)]
+UP = ("up", "--ray-address=auto", "--nodes=auto", "--members=3", "--wait=4m")
+WRITER = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: writer}
+spec:
+  selector: {matchLabels: {app: writer}}
+  template:
+    metadata: {labels: {app: writer}}
+    spec:
+      nodeSelector: {kubernetes.io/hostname: node-2}
+      containers:
+      - name: writer
+        image: redis:7-alpine
+        command: [sh, -c, "echo $HOST_IP >>/data/hosts; trap exit TERM; sleep 9999 & wait"]
+        env: [{name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}]
+        volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}
+"""
+
+
+def expect_hosts(user: Machine, *addresses: str) -> None:
+    def has_run_there() -> bool:
+        written = user.kubectl("exec", "writer-0", "--", "cat", "/data/hosts")
+        assert written.split() == list(addresses)
+        return True
+
+    eventually(has_run_there, usual_s=90)
+
+
+def state(user: Machine) -> str:
+    return str(json.loads(user.raykube("clusters", "-o", "json"))[0]["state"])
+
+
+def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses() -> None:
+    with profile_hosts("slurm", 3, off=1) as hosts:
+        first, second = login(hosts), login(hosts, 2)
+        first.raykube(*UP)
+        hosts.power_on(3)
+        (hosts.shared / "writer.yaml").write_text(WRITER)
+        first.kubectl("apply", "-f", str(hosts.shared / "writer.yaml"))
+        expect_hosts(first, "10.77.0.3")
+
+        # Host 3 is forgotten at the end of the job, and its pod keeps running.
+        for switch in (hosts.power_off, hosts.power_on):
+            switch(1)
+            switch(2)
+        assert state(second) == "stopped"
+        assert "still run on its former hosts" in second.tried("raykube", *UP).stderr
+
+        hosts.power_off(3)
+        second.raykube(*UP)
+        expect_hosts(second, "10.77.0.3", "10.77.0.4")
+        assert ready_nodes(second) == {"node-0", "node-1", "node-2"}
+        for listing in (second.raykube("store", "members"), second.kubectl("get", "no", "-owide")):
+            assert "10.77.0.5" in listing
+            assert "10.77.0.2" not in listing
+
+        # Over NFS, another host's socket refuses connections.
+        (path := Path(hosts.home, ".raykube/default/supervisor.sock")).unlink()
+        with socket.socket(socket.AF_UNIX) as dead:
+            dead.bind(str(path))
+        assert state(first) == "running"
+
+        hosts.power_off(2)
+        hosts.power_off(1)
+        hosts.power_on(1)
+        first.raykube("down")
+        assert not Path(hosts.home, ".raykube").exists()
