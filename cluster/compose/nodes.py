@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
-from cluster.compose import cloud
+from cluster.compose import cloud, translation
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
 from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
 from cluster.compose.layout import DNS_PORT, FLEET_PORT, KUBELET_PORT, Instance, own_port
@@ -123,7 +123,8 @@ def node_actor(
         ingress, ingress_files = _ingress(builder, node, builder.cluster.pod_range(index))
         components.append(ingress)
         files += ingress_files
-    return builder.spec(node, "node", components, files)
+    spec = builder.spec(node, "node", components, files)
+    return translation.with_router(builder, spec, kubelet, proxy_client)
 
 
 def _registries(cluster: ClusterSpec) -> dict[str, Any]:
@@ -158,13 +159,14 @@ def _has_own_address(builder: ActorSpecBuilder, node: Instance) -> bool:
 def _ingress(builder: ActorSpecBuilder, node: Instance, pods: str) -> tuple[ComponentSpec, Files]:
     client, files = builder.client(f"{node.name}-ingress", "system:ingress")
     cluster = builder.cluster
+    has_free_ports = cluster.cloud_provider != "ray" or bool(cluster.load_balancer_pool)
     config = {
         "node_name": node.name,
         "address": ",".join([node.address, *gateways(pods)[1:]]),
         "folder": os.path.join(cluster.node_folder(node.name), "ingress"),
         "client": client,
         "beside": [*_beside(builder, node)],
-        "at_node": cluster.cloud_provider != "ray" or bool(cluster.load_balancer_pool),
+        "at_node": has_free_ports and not cluster.translated_network,
         "sees_clients": cluster.proxy_mode != "userspace",
     }
     return ComponentSpec("cluster.ingress.server:IngressProxy", config), files

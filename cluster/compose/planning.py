@@ -9,6 +9,7 @@ from typing import Any
 from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from actors.repairs import Repair
+from cluster.compose import translation
 from cluster.compose.actor_spec_builder import ActorSpecBuilder
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.control import manager_actor, scheduler_actor
@@ -18,6 +19,7 @@ from cluster.compose.nodes import fleet_actor, node_actor
 from cluster.compose.repairs import repairs
 from cluster.compose.servers import api_server_actor
 from cluster.compose.store import member_actor
+from cluster.kubelet.network.pod_networks import gateway
 from cluster.pki import KeyPair
 
 PUBLISHED_PORTS, REGISTRY = "published-ports", "registry"
@@ -75,14 +77,15 @@ def _actors(builder: ActorSpecBuilder) -> tuple[ActorSpec, ...]:
         *(scheduler_actor(builder, scheduler) for scheduler in placed.schedulers),
         *(node_actor(builder, index, node) for index, node in nodes),
         *(fleet_actor(builder, fleet) for fleet in placed.fleets),
-        *_host_services(builder.cluster, placed),
+        *_host_services(builder),
     )
 
 
-def _host_services(cluster: ClusterSpec, placed: Layout) -> Iterator[ActorSpec]:
+def _host_services(builder: ActorSpecBuilder) -> Iterator[ActorSpec]:
     """Yield the optional actors that listen on the supervisor's host, such as the local
     registry.
     """
+    cluster, placed = builder.cluster, builder.layout
 
     def actor(name: str, class_path: str, config: dict[str, Any]) -> ActorSpec:
         component = ComponentSpec(f"cluster.compose.{class_path}", config)
@@ -94,7 +97,12 @@ def _host_services(cluster: ClusterSpec, placed: Layout) -> Iterator[ActorSpec]:
     if cluster.published_ports and not cluster.in_namespaces:
         nodes = {node.name: node.address for node in placed.nodes}
         config = {"mappings": cluster.published_ports, "nodes": nodes}
-        yield actor(PUBLISHED_PORTS, "published_ports:PublishedPorts", config)
+        if cluster.translated_network:
+            config["gateways"] = {
+                f"node-{index}": gateway(cluster.pod_range(index)) for index in cluster.node_indices
+            }
+        spec = actor(PUBLISHED_PORTS, "published_ports:PublishedPorts", config)
+        yield translation.with_access(builder, spec)
     if port := cluster.local_registry:
         settings = {"port": port, "directory": cluster.path("registry"), "log": log(REGISTRY)}
         yield actor(REGISTRY, "local_registry:LocalRegistry", settings)

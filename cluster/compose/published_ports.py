@@ -60,11 +60,15 @@ class PublishedPorts:
 
     async def start(self, seams: Seams, config: Config) -> None:
         mappings = [PortMapping(**each) for each in config["mappings"]]
+        # With translated addresses, these ports are reached at a node's gateway address.
+        privileged = [each for each in mappings if each.protocol == "TCP" and each.node_port < 1024]
         proxy = self._proxy = UserspaceProxy(seams)
 
         async def serve() -> None:
             while True:  # The host's addresses change, and a port in use may become free.
                 desired = rules(mappings, config["nodes"], machine_addresses.table())
+                if gateways := config.get("gateways"):
+                    desired |= rules(privileged, gateways, machine_addresses.table())
                 self._problem = "; ".join(
                     f"failed to listen on {frontend.host}:{frontend.port}: {error.strerror}"
                     for frontend, error in (await proxy.apply(desired)).items()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from actors.component import ActorSpec, ComponentSpec
+from cluster.compose import translation
 from cluster.compose.actor_spec_builder import ENCRYPTION, ActorSpecBuilder
 from cluster.compose.cluster_spec import DOMAIN
 from cluster.compose.layout import Instance
@@ -64,4 +65,4 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     component = ComponentSpec("cluster.apiserver.server:ApiServer", config)
     hidden = ((account_key, builder.keys.accounts), (encryption_file, builder.keys.encryption))
     files += kubelet_files + store_files + front_files + hidden
-    return builder.spec(server, "api-server", [component], files)
+    return translation.with_access(builder, builder.spec(server, "api-server", [component], files))

@@ -242,11 +242,12 @@ class DnsServer:
             host, port, lambda: TcpServer(responder, self._tasks), reuse_port=True
         )
         self._listeners.append(listener)
+        port = port or listener.port
         udp = await seams.network.listen_udp(
-            host, listener.port, lambda: UdpServer(responder, self._tasks), reuse_port=True
+            host, port, lambda: UdpServer(responder, self._tasks), reuse_port=True
         )
         self._udp.append(udp)
-        self.address = self.address or ip_families.host_port(host, listener.port)
+        self.address = self.address or ip_families.host_port(host, port)
 
     def _on_change(self, *_: object) -> None:
         self._stale = True

@@ -30,6 +30,7 @@ from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
+from cluster.translation import peers
 
 T = TypeVar("T")
 WAIT_S = 60.0
@@ -290,9 +291,10 @@ class Cluster:
         if service["spec"].get("clusterIP") == "None":
             slices = self.list("endpointslices", place, f"kubernetes.io/service-name={name}")
         on_loopback = self._server.partition("//")[2].startswith("127.")
-        return service_address.choose(
+        address = service_address.choose(
             service, port, nodes, slices, ports.is_local, api_is_on_loopback=on_loopback
         )
+        return peers.local_address(nodes, "TCP", address)
 
     # ---- namespaces, faults, kubectl
 

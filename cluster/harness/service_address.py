@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 
 from cluster.machinery import endpoints, meta
 from cluster.machinery.meta import Object
+from cluster.translation import peers
 
 Address = tuple[str, int]
 
@@ -39,7 +40,9 @@ def choose(
         raise LookupError(f"the headless Service {name} has no ready pod: wait for one first")
     if api_is_on_loopback and chosen.get("nodePort"):
         return "127.0.0.1", chosen["nodePort"]  # A cluster without root forwards its NodePorts.
-    for entry in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ():
+    balancers = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+    # Without pod networks, a load balancer's address may be local, or its port another program's.
+    for entry in () if peers.of_nodes(nodes) else balancers:
         return entry.get("ip") or entry["hostname"], chosen["port"]
     ready = [
         each for node in nodes if meta.condition_is(node, "Ready") for each in _addresses(node)

@@ -27,10 +27,13 @@ from cluster.ingress.routes import ServicePort
 from cluster.ingress.servers import Places
 from cluster.ingress.sources import Sources
 from cluster.machinery import ip_families, rejection_reports
+from cluster.machinery.endpoints import Backend
 from cluster.machinery.isolation import Problem
 from cluster.machinery.meta import Object
 from cluster.machinery.rejection_reports import Report
 from cluster.machinery.status import ApiError
+from cluster.translation.closed_ports import ClosedPort
+from cluster.translation.node_network import real_address
 
 log = logging.getLogger(__name__)
 
@@ -167,7 +170,8 @@ class IngressProxy:
         """
         known = self._loaded.places if self._loaded else {}
         found = servers.within_limit(await self._sources.endpoints(plan.services), plan.services)
-        places = servers.all_placed(known, found)
+        reachable = {port: await self._real_addresses(each) for port, each in found.items()}
+        places = servers.all_placed(known, reachable)
         self._is_rejected = False
         wanted = plan, servers.emptied(places)
         if self._loaded and self._loaded.wanted == wanted and await self._follow(places):
@@ -175,6 +179,18 @@ class IngressProxy:
             self._refusal = self._refusal if self._loaded.attempt.refused else ""
         elif wanted != self._failed:
             await self._load(wanted, await self._attempt(plan), places)
+
+    async def _real_addresses(self, endpoints: Sequence[Backend]) -> list[Backend]:
+        """Return the addresses at which HAProxy, which runs outside pods, reaches endpoints."""
+        addresses = []
+        for each in endpoints:
+            try:
+                address = await real_address(self._seams.network, each.host, each.port)
+            except ClosedPort as error:
+                log.warning("Ingresses do not use the endpoint %s: %s", each.host, error)
+            else:
+                addresses.append(Backend(*address))
+        return addresses
 
     async def _check(self, plan: Plan) -> str:
         attempt = await self._attempt(plan)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import cast
+from typing import Protocol, cast, runtime_checkable
 
 from actors.seams import Seams
 from actors.seams.clock import TimerHandle
@@ -16,9 +16,18 @@ log = logging.getLogger(__name__)
 
 Address = tuple[str, int]
 
-_IDLE_TIMEOUT_S = 60.0
+_IDLE_TIMEOUT_S, _RETRY_S = 60.0, 1.0
 _CLIENTS_MAX = 2048
 _WAITING_MAX = 16
+
+
+@runtime_checkable
+class DatagramRouter(Protocol):
+    """A network in which an ordinary UDP socket does not reach every backend."""
+
+    async def open_datagrams(
+        self, backend: Address, protocol: asyncio.DatagramProtocol
+    ) -> asyncio.DatagramTransport: ...
 
 
 class _Flow(asyncio.DatagramProtocol):
@@ -27,7 +36,7 @@ class _Flow(asyncio.DatagramProtocol):
     def __init__(self, frontend: UdpFrontend, client: Address, backend: Backend) -> None:
         self.backend = backend
         self.waiting: list[bytes] = []
-        self.last_s = 0.0
+        self.last_s, self.is_closed = 0.0, False
         self._frontend = frontend
         self._client = client
         self._transport: asyncio.DatagramTransport | None = None
@@ -37,6 +46,8 @@ class _Flow(asyncio.DatagramProtocol):
         for data in self.waiting:
             transport.sendto(data, (self.backend.host, self.backend.port))
         self.waiting.clear()
+        if self.is_closed:
+            transport.close()
 
     def send(self, data: bytes) -> None:
         if self._transport is not None:
@@ -48,7 +59,11 @@ class _Flow(asyncio.DatagramProtocol):
         if addr[:2] == (self.backend.host, self.backend.port):
             self._frontend.reply(data, self._client)
 
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.is_closed = True
+
     def close(self) -> None:
+        self.is_closed = True
         if self._transport is not None:
             self._transport.close()
 
@@ -71,7 +86,8 @@ class UdpFrontend(asyncio.DatagramProtocol):
         client = (str(addr[0]), int(addr[1]))
         now_s = self._seams.clock.now()
         flow = self._flows.get(client)
-        if flow is None or flow.backend not in self._balancer.rule.backends_of(client[0]):
+        backends = self._balancer.rule.backends_of(client[0])
+        if flow is None or flow.is_closed or flow.backend not in backends:
             flow = self._open(client, now_s)
         if flow is not None:
             flow.last_s = now_s
@@ -93,11 +109,16 @@ class UdpFrontend(asyncio.DatagramProtocol):
         return flow
 
     async def _connect(self, flow: _Flow) -> None:
+        network, backend = self._seams.network, flow.backend
         try:
-            anywhere = "::" if ":" in flow.backend.host else "0.0.0.0"
-            transport = await self._seams.network.listen_udp(anywhere, 0, lambda: flow)
+            if isinstance(network, DatagramRouter):
+                transport = await network.open_datagrams((backend.host, backend.port), flow)
+            else:
+                anywhere = "::" if ":" in backend.host else "0.0.0.0"
+                transport = await network.listen_udp(anywhere, 0, lambda: flow)
         except OSError as error:
             log.warning("failed to open a socket for a UDP client: %s", error)
+            self._seams.clock.call_later(_RETRY_S, flow.close)
             return
         flow.opened(transport)
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 Address = tuple[str, int]
 
 LOCALHOST, ANY = "127.0.0.1", "0.0.0.0"
-DNS_PORT = 53
+DNS_PORT, FIRST_UNPRIVILEGED_PORT = 53, 1024
 _NODE_NUMBER = 1
 
 
@@ -27,7 +27,6 @@ class Scope(IntEnum):
     """Sockets for IPv6 only. A pod's only IPv6 address is ::1."""
     ALIAS = 3
     """Listeners that forward to an address outside the node."""
-    RELAY = 4
 
 
 class Kind(Enum):
@@ -54,6 +53,11 @@ def kind_of(host: str, network: int) -> Kind:
     return Kind.NODE if fourth == _NODE_NUMBER else Kind.POD
 
 
+def is_privileged_node_port(address: Address, network: int) -> bool:
+    """Check for a node's port that needs root. Published ports reach it through the relay."""
+    return kind_of(address[0], network) is Kind.NODE and address[1] < FIRST_UNPRIVILEGED_PORT
+
+
 def subnet_of(host: str) -> str:
     """Return the first three octets of a pod's address or CIDR, which identify the node."""
     return host.rpartition(".")[0]
@@ -68,6 +72,7 @@ class NodeMap(NamedTuple):
     first_port: int
     translates: bool = True
     """False if pods bind real addresses, and the node only relays between hosts."""
+    relay_port: int = 0
 
     @property
     def gateway(self) -> str:
@@ -76,7 +81,7 @@ class NodeMap(NamedTuple):
 
     @property
     def relay(self) -> Address:
-        return self.node_ip, self.first_port + Scope.RELAY
+        return self.node_ip, self.relay_port
 
     @property
     def network(self) -> int:
@@ -93,6 +98,12 @@ class NodeMap(NamedTuple):
         subnet, _, number = address[0].rpartition(".")
         is_pod = subnet == self.subnet and number.isdecimal() and _NODE_NUMBER < int(number) < 255
         return is_pod or address == (self.dns, DNS_PORT)
+
+    def is_proxied(self, address: Address) -> bool:
+        """Check whether this node's Service proxy chooses the backend for an address."""
+        if address[0] == self.gateway:
+            return is_privileged_node_port(address, self.network)
+        return self.kind_of(address[0]) is Kind.SERVICE and not self.serves(address)
 
     def to_real(self, address: Address, scope: Scope = Scope.POD) -> Address:
         """Return the real address for an address that this node serves."""

@@ -56,9 +56,9 @@ def request(
     raise sockets.error(errno.ETIMEDOUT)
 
 
-def tcp_alias(node: NodeMap, destination: Address) -> Address:
+def alias_for(node: NodeMap, protocol: str, destination: Address) -> Address:
     """Request an alias and block until the response arrives. Raises OSError."""
-    steps = request(node, "TCP", destination)
+    steps = request(node, protocol, destination)
     try:
         while True:
             poller = select.poll()

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import json
 import os
 import socket
 
 from cluster.translation import sockets
 from cluster.translation.addresses import ANY, DNS_PORT, LOCALHOST, Address, Kind, NodeMap, Scope
+from cluster.translation.closed_ports import ClosedPorts
 from cluster.translation.socket_table import PodSocket
 
 MAP_FILE = "translation.json"
 """The `NodeMap` in a node's directory."""
+LOCK_FILE = "translation.lock"
+"""Each translator holds a shared lock on this file, because it uses the ports of the map."""
 _EPHEMERAL_PORTS = range(32768, 61000)
 _PORT_ATTEMPTS = 100
 
@@ -26,8 +30,12 @@ def load_map(data_dir: str) -> NodeMap | None:
 
 
 class Pod:
-    def __init__(self, node: NodeMap, ip: str) -> None:
+    def __init__(self, node: NodeMap, ip: str, data_dir: str = "") -> None:
         self.node = node
+        self.closed_ports = ClosedPorts(data_dir)
+        if data_dir:
+            lock = os.open(os.path.join(data_dir, LOCK_FILE), os.O_RDWR | os.O_CREAT, 0o600)
+            fcntl.flock(lock, fcntl.LOCK_SH)
         self.is_on_host = not node.serves((ip, 0))
         """Whether the pod has `hostNetwork`. Only cluster destinations are then translated."""
         self.ip = node.gateway if self.is_on_host else ip

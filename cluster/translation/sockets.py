@@ -20,6 +20,12 @@ def error(number: int) -> OSError:
     return OSError(number, os.strerror(number))
 
 
+def error_number(failure: OSError) -> int:
+    if isinstance(failure, TimeoutError):
+        return errno.ETIMEDOUT
+    return failure.errno if failure.errno and failure.errno > 0 else errno.EINVAL
+
+
 def unmapped(address: Any) -> Address:
     host, port = address[:2]
     return host.removeprefix(_MAPPED) if "." in host else host, port

@@ -32,6 +32,8 @@ def connect(pod: Pod, call: Call, sock: PodSocket | None, destination: Address) 
     if sock is not None and sock.peer is not None:
         raise sockets.error(errno.EISCONN)
     if pod.kind_of(destination) is Kind.REAL:
+        if not pod.is_on_host:
+            pod.closed_ports.check(destination)
         if sock is not None:
             sock.local = None
             sock.copy.close()

@@ -38,7 +38,7 @@ def start(container_directory: str) -> Callable[[], None]:
     if node is None or not node.translates:
         return lambda: None
     with open(os.path.join(data_dir, "pods", below.partition("/")[0], "pod.json"), "rb") as file:
-        return start_for(Pod(node, json.load(file)["ip"]))
+        return start_for(Pod(node, json.load(file)["ip"], data_dir))
 
 
 def start_for(pod: Pod) -> Callable[[], None]:

@@ -6,6 +6,7 @@ from actors.seams import Seams
 from cluster.kubelet.probing import grpc_probe, http_probe
 from cluster.kubelet.runtimes.base import Runtime
 from cluster.machinery.meta import Object
+from cluster.translation.node_network import real_address
 
 _OUTPUT_BYTES_MAX = 10 * 1024
 _HOOK_EXEC_TIMEOUT_S = 3600.0
@@ -47,8 +48,9 @@ class Handlers:
 
     async def _grpc(self, action: Object, pod_ip: str, timeout_s: float) -> None:
         service = action.get("service") or ""
+        host, port = await real_address(self._seams.network, pod_ip, int(action["port"]))
         try:
-            await grpc_probe.check(pod_ip, int(action["port"]), service, timeout_s)
+            await grpc_probe.check(host, port, service, timeout_s)
         except grpc_probe.NotServing as failure:
             raise HandlerFailed(str(failure)) from None
 

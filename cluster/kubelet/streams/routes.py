@@ -22,6 +22,7 @@ from cluster.streaming import websocket
 from cluster.streaming.link import Link, end_when_idle
 from cluster.streaming.spdy.errors import SpdyError
 from cluster.streaming.websocket import HandshakeRefused, WebSocket, WebSocketChannel
+from cluster.translation.node_network import localhost_of
 
 IDLE_S = 4 * 3600.0
 """Upstream's streamingConnectionIdleTimeout."""
@@ -183,7 +184,8 @@ class Streams:
                 if network:
                     _, link = await dialing.connect(network, address, port, Link)
                 else:
-                    _, link = await self._seams.network.connect(address, port, Link)
+                    target = localhost_of(self._seams.network, address, port)
+                    _, link = await self._seams.network.connect(*target, Link)
         except TimeoutError:
             why = "i/o timeout"
         except OSError as error:

@@ -5,7 +5,9 @@ from __future__ import annotations
 from actors.seams import Seams
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.proxy.modes import Settings
+from cluster.proxy.translated.proxier import TranslatedProxy
 from cluster.proxy.userspace import UserspaceProxy
+from cluster.translation.node_network import NodeNetwork
 
 IN_KERNEL = False
 
@@ -14,6 +16,8 @@ def why_not() -> str:
     return ""
 
 
-def create(seams: Seams, settings: Settings) -> UserspaceProxy:
+def create(seams: Seams, settings: Settings) -> UserspaceProxy | TranslatedProxy:
+    if isinstance(seams.network, NodeNetwork):
+        return TranslatedProxy(seams, seams.network, settings.connections_max)
     held = HeldAddresses(settings.pods) if settings.pods else None
     return UserspaceProxy(seams, connections_max=settings.connections_max, held=held)
