@@ -12,8 +12,7 @@ from functools import lru_cache
 from itertools import accumulate
 from typing import Any, cast
 
-from backports import zstd
-
+from actors.zstandard import zstd
 from raftstore.types import KeyValue
 
 MIN_VALUE_BYTES = 384

@@ -24,8 +24,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import IO, cast
 
-from backports import zstd
-
+from actors.zstandard import zstd
 from cluster.kubelet.images.documents import BadImage
 from cluster.kubelet.runtimes.helpers import id_maps
 

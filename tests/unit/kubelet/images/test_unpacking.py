@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from backports import zstd
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from actors.zstandard import zstd
 from cluster.kubelet.images.documents import BadImage
 from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 
