@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from urllib.request import getproxies_environment
 
 from actors import added, files
 from actors.errors import ActorError
@@ -48,6 +49,9 @@ def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
         sys.exit(code)
     cluster, progress = clusters.load(name), Progress(quiet=quiet)
     if state.of(cluster) is state.State.STOPPED:
+        # Without these variables, as under systemd, the saved proxies stay in effect.
+        if {"http", "https"} & set(proxies := getproxies_environment()):
+            cluster = replace(cluster, proxies=proxies)
         _start(cluster, ray_address, Deadline(wait), progress)
         return
     progress.say(f"Cluster {name} is running already.")
@@ -72,7 +76,7 @@ def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
 
 def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
     """Return a stopped cluster's spec with the given options applied. Raises CommandError."""
-    fields = {_FIELDS.get(option, option) for option in options.given} & set(settings)
+    fields = {_FIELDS.get(option, option) for option in (*options.given, "proxies")} & set(settings)
     if "nodes" in fields:
         fields = fields - {"nodes"} if settings["each_machine"] else fields
         fields.add("each_machine")

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 
+from actors import tls
 from actors.seams import Network
 from cluster.http.client import Url, connect, encode_request
 from cluster.http.client_connection import Connection, ConnectionLost
@@ -28,7 +29,7 @@ class RequestFailed(Exception):
 
 
 class Unreachable(RequestFailed):
-    """The server cannot be reached because of a DNS, routing, connection or proxy failure."""
+    """Neither the server nor its proxy has responded: DNS, routing or the connection failed."""
 
 
 class NotTls(RequestFailed):
@@ -77,8 +78,13 @@ async def get(
     The Authorization header is not forwarded to other hosts.
     """
     sent, at = dict(headers), endpoint
-    for _ in range(_REDIRECTS_MAX):
-        connection = await _connect(network, at)
+    for redirects in range(_REDIRECTS_MAX):
+        try:
+            connection = await _connect(network, at)
+        except Unreachable as error:
+            if not redirects:
+                raise
+            raise RequestFailed(f"redirected by {endpoint.authority} to {error}") from None
         try:
             response = await _ask(connection, at, target, sent)
             url = _redirect(at, target, response)
@@ -100,7 +106,7 @@ async def _connect(network: Network, at: Endpoint) -> Connection:
     try:
         context = _context(at) if at.tls else None
         async with asyncio.timeout(CONNECT_S):
-            if proxy := proxies.choose(at.proxies, at.host, tls=at.tls):
+            if proxy := proxies.choose(at.proxies, at.host, at.port, tls=at.tls):
                 return await _connect_by(network, proxy, at, context)
             return await connect(network, at.host, at.port, context)
     except TimeoutError:
@@ -110,14 +116,16 @@ async def _connect(network: Network, at: Endpoint) -> Connection:
             hint = "set `plain_http: true` for the registry in --registries"
             raise NotTls(f"{at.authority} does not use TLS: {hint}") from None
         raise RequestFailed(f"{at.authority}: {error}") from None
-    except (OSError, ValueError) as error:
+    except OSError as error:
         raise Unreachable(f"{at.authority}: {error}") from None
+    except ValueError as error:
+        raise RequestFailed(f"{at.authority}: {error}") from None
 
 
 async def _connect_by(
     network: Network, proxy: Proxy, at: Endpoint, context: ssl.SSLContext | None
 ) -> Connection:
-    """Connect through a proxy, with a tunnel for TLS. Raises Unreachable or OSError."""
+    """Connect through a proxy, with a tunnel for TLS. Raises RequestFailed or OSError."""
     try:
         connection = await connect(network, proxy.host, proxy.port, None)
     except OSError as error:
@@ -131,14 +139,15 @@ async def _connect_by(
         raise Unreachable(f"{proxy}: {error}") from None
     if status != 200:
         connection.close()
-        raise Unreachable(f"{proxy} returned {status} for {at.authority}")
+        hint = "check HTTPS_PROXY and its credentials, or add the host to NO_PROXY"
+        raise RequestFailed(f"{proxy} returned {status} for {at.authority}: {hint}")
     return await connection.start_tls(context, at.host)
 
 
 async def _ask(
     connection: Connection, at: Endpoint, target: str, headers: Mapping[str, str]
 ) -> StreamedResponse:
-    proxy = None if at.tls else proxies.choose(at.proxies, at.host, tls=False)
+    proxy = None if at.tls else proxies.choose(at.proxies, at.host, at.port, tls=False)
     try:
         connection.send(_head("GET", _url(at, target) if proxy else target, at, proxy, headers))
         async with asyncio.timeout(SILENT_S):
@@ -160,8 +169,11 @@ def _head(
 
 
 def _context(at: Endpoint) -> ssl.SSLContext:
+    """Trust `ca` in addition to the host's CAs, because a registry may redirect to a CDN."""
+    context = tls.public_context("")
     try:
-        context = ssl.create_default_context(cafile=at.ca or None)
+        if at.ca:
+            context.load_verify_locations(at.ca)
     except OSError as error:
         cause = f"cannot load the ca file {at.ca} of {at.authority} on this node: {error.strerror}"
         raise RequestFailed(f"{cause}; install the file or correct `ca` in --registries") from None

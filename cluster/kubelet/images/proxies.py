@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import base64
 import ipaddress
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import unquote, urlsplit
 
 _PORT = 80
+_WITH_PORT = re.compile(r"(\[.*\]|[^:]*):(\d+)")
 
 
 @dataclass(frozen=True)
@@ -26,10 +28,10 @@ class Proxy:
         return f"proxy {self.host}:{self.port}"
 
 
-def choose(proxies: Mapping[str, str], host: str, *, tls: bool) -> Proxy | None:
+def choose(proxies: Mapping[str, str], host: str, port: int, *, tls: bool) -> Proxy | None:
     """Return the proxy, or None for a direct connection. Raises ValueError if it is not HTTP."""
     url = proxies.get("https" if tls else "http", "")
-    if not url or _is_excepted(proxies, host):
+    if not url or _is_excepted(proxies, host, port):
         return None
     found = urlsplit(url if "://" in url else f"http://{url}")
     if found.scheme != "http" or not found.hostname:
@@ -37,13 +39,17 @@ def choose(proxies: Mapping[str, str], host: str, *, tls: bool) -> Proxy | None:
     return Proxy(found.hostname, found.port or _PORT, _basic(found.username, found.password))
 
 
-def _is_excepted(proxies: Mapping[str, str], host: str) -> bool:
-    """Whether NO_PROXY matches by domain, address or CIDR. Loopback always matches."""
-    excepted = [each.strip().lower() for each in proxies.get("no", "").split(",")]
+def _is_excepted(proxies: Mapping[str, str], host: str, port: int) -> bool:
+    """Whether NO_PROXY matches by domain, address or CIDR, and port. Loopback always matches."""
+    excepted = []
+    for entry in proxies.get("no", "").lower().replace(",", " ").split():
+        match = _WITH_PORT.fullmatch(entry)
+        if match is None or int(match[2]) == port:
+            excepted.append((match[1] if match else entry).strip("[]"))
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
-        domains = [each.lstrip(".") for each in excepted if each]
+        domains = [each.removeprefix("*.").lstrip(".") for each in excepted if each]
         names = ("localhost", *domains)
         return "*" in domains or any(f".{host.lower()}".endswith(f".{name}") for name in names)
     return address.is_loopback or any(_holds(each, address) for each in excepted)

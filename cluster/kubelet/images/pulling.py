@@ -45,13 +45,15 @@ class Puller:
         if now_s < until_s:
             raise Unreachable(why)
         failures: list[Exception] = []
+        is_reachable = False
         async for client in self._clients(name, credentials):
             try:
                 return await self._pull_from(client, name)
             except (RegistryError, http.RequestFailed, BadImage, OSError) as error:
                 failures.append(error)
+                is_reachable |= client.has_responded or not isinstance(error, http.Unreachable)
         causes = "; ".join(map(str, failures))
-        if not all(isinstance(error, http.Unreachable) for error in failures):
+        if is_reachable:
             raise PullFailed(f"failed to pull and unpack image {str(name)!r}: {causes}")
         why = f"the registry {name.registry} cannot be reached: {causes}"
         known = {key: value for key, value in self._unreachable.items() if value[0] > now_s}

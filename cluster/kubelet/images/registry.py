@@ -55,6 +55,7 @@ class RepositoryClient:
         self._seams, self._at, self._name = seams, at, name
         self._credentials, self._retries = credentials, retries
         self._authorization = ""
+        self.has_responded = False
         if credentials is not None and credentials.registry_token:
             self._authorization = f"Bearer {credentials.registry_token}"
 
@@ -156,6 +157,7 @@ class RepositoryClient:
         clock = self._seams.clock
         for attempt in range(self._retries + 1):
             async with http.get(self._seams.network, at, target, headers) as response:
+                self.has_responded = True
                 retry_after = response.headers.get("retry-after", "")
                 wait_s = retry_delay_s(response.status, retry_after, attempt, clock.wall())
                 if wait_s is None or attempt == self._retries:

@@ -199,6 +199,13 @@ def test_the_host_files_setting_selects_which_images_use_host_files(store: Image
         ({"https": "http://p", "no": "example.com, .docker.io"}, "registry.docker.io", None),
         ({"https": "http://p", "no": "10.0.0.0/8"}, "10.1.2.3", None),
         ({"https": "http://p", "no": "10.0.0.0/8"}, "11.1.2.3", "proxy p:80"),
+        ({"https": "http://p", "no": "*.corp.test"}, "a.corp.test", None),
+        ({"https": "http://p", "no": "*.corp.test"}, "acorp.test", "proxy p:80"),
+        ({"https": "http://p", "no": "b.test a.test:443"}, "a.test", None),
+        ({"https": "http://p", "no": "a.test:5000"}, "a.test", "proxy p:80"),
+        ({"https": "http://p", "no": "10.1.2.3:443"}, "10.1.2.3", None),
+        ({"https": "http://p", "no": "[fd00::1]:443"}, "fd00::1", None),
+        ({"https": "http://p", "no": "fd00::1"}, "fd00::1", None),
         ({"https": "http://p"}, "127.0.0.1", None),
         ({"https": "http://p"}, "localhost", None),
     ],
@@ -206,7 +213,7 @@ def test_the_host_files_setting_selects_which_images_use_host_files(store: Image
 def test_the_proxy_is_chosen_from_the_environment(
     environment: Mapping[str, str], host: str, proxy: str | None
 ) -> None:
-    found = proxies.choose(environment, host, tls=True)
+    found = proxies.choose(environment, host, 443, tls=True)
     assert (str(found) if found else None) == proxy
 
 
@@ -234,7 +241,7 @@ class _Tunnel(socketserver.StreamRequestHandler):
         self.server.asked.append(line.split()[:2])  # type: ignore[attr-defined]
         to = self.server.to  # type: ignore[attr-defined]
         if not to:
-            self.wfile.write(b"HTTP/1.1 503 No\r\ncontent-length: 0\r\n\r\n")
+            self.wfile.write(b"HTTP/1.1 403 No\r\ncontent-length: 0\r\n\r\n")
             return
         host, _, port = to.partition(":")
         with socket.create_connection((host, int(port))) as there:
@@ -271,7 +278,9 @@ def through(store: ImageStore, proxy: Any, **settings_of: Any) -> LocalImages:
 
 
 @pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed")
-def test_tls_is_tunnelled_through_a_proxy(made: Any, store: ImageStore, tmp_path: Path) -> None:
+def test_tls_is_tunnelled_through_a_proxy(
+    made: Any, store: ImageStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     authority = Authority.create("registry-ca")
     pair = authority.issue("registry", names=["registry.test", "127.0.0.1"])
     files = {"ca": authority.pair.certificate, "cert": pair.certificate, "key": pair.key}
@@ -289,9 +298,26 @@ def test_tls_is_tunnelled_through_a_proxy(made: Any, store: ImageStore, tmp_path
         assert found.tags == ("registry.test/app:1",)
         assert ["CONNECT", "registry.test:443"] in proxy.asked
 
+        # The host's CAs stay trusted when the registry has a CA of its own.
+        monkeypatch.setenv("SSL_CERT_FILE", str(tls["ca"]))
+        (other := tmp_path / "other.ca").write_bytes(Authority.create("other").pair.certificate)
+        asyncio.run(through(store, proxy, ca=str(other)).pull("registry.test/app:1", None))
 
-def test_a_proxy_that_cannot_connect_counts_as_unreachable(store: ImageStore) -> None:
-    with tunnel("") as proxy:
-        error = asyncio.run(unreachable(through(store, proxy), "registry.test/app:1"))
-        assert "returned 503 for registry.test" in str(error)
-        assert error.instead == HOST_IMAGE
+
+def test_a_refusal_by_the_proxy_does_not_select_the_hosts_files(store: ImageStore) -> None:
+    with tunnel("") as proxy, pytest.raises(PullFailed, match="returned 403 for") as failure:
+        asyncio.run(through(store, proxy).pull("registry.test/app:1", None))
+    assert not isinstance(failure.value, Unreachable)
+
+
+def test_a_registry_whose_token_server_is_down_has_still_responded(
+    store: ImageStore, own: OwnRegistry
+) -> None:
+    images = LocalImages(store, settings.parse({"*": {"plain_http": True}}), system_seams())
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        name, own.token = f"{own.address}/app:1", "needed"
+        own.address = f"127.0.0.1:{closed.getsockname()[1]}"
+        with pytest.raises(PullFailed, match=own.address) as failure:
+            asyncio.run(images.pull(name, None))
+    assert not isinstance(failure.value, Unreachable)
