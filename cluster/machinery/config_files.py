@@ -130,6 +130,22 @@ def load(data: bytes, path: str, *, lenient: bool = False, yaml_1_1: bool = Fals
     return next(iter(documents), None)
 
 
+class _VerbatimLoader(Loader):
+    """Reads numbers and booleans as strings."""
+
+
+for _tag in ("bool", "int", "float"):
+    _VerbatimLoader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
+
+
+def verbatim(data: bytes, path: str) -> Object:
+    """Return the object in a valid file, with scalars such as 010, 1.10 and `no` as written."""
+    try:
+        return next(filter(None, yaml.load_all(text(data, path), _VerbatimLoader)), {})
+    except yaml.YAMLError:
+        return parse(data, path)  # Some valid JSON is not valid YAML.
+
+
 def _nodes(source: str) -> list[yaml.Node]:
     """Return the syntax tree of each document that is not empty."""
     try:

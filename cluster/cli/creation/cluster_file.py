@@ -44,7 +44,11 @@ def load(path: str, context: click.Context) -> dict[str, Any]:
         data = _content(path)
         directory = Path(path).parent if os.path.isfile(path) else Path()
         values, warnings = config_files.read(
-            data, shown, lambda document: _values(document, directory, context)
+            data,
+            shown,
+            lambda document: _values(
+                document, config_files.verbatim(data, shown), directory, context
+            ),
         )
     except ValueError as error:
         raise CommandError(str(error), hint="see docs/clusters.md", code=USAGE) from None
@@ -66,17 +70,37 @@ def _content(path: str) -> bytes:
 
 
 def _values(
-    document: Object, directory: Path, context: click.Context
+    document: Object, verbatim: Object, directory: Path, context: click.Context
 ) -> tuple[dict[str, Any], list[str]]:
     is_kinds = str(document.get("apiVersion")).startswith("kind.")
     versions = [kind_file.API_VERSION] if is_kinds else [API_VERSION]
     config_files.check_kind(document, KIND, versions)
     settings = {key: value for key, value in document.items() if key not in ("apiVersion", "kind")}
     if is_kinds:
-        translation = kind_file.translate(settings)
+        translation = kind_file.translate(_with_verbatim_strings(settings, verbatim))
         return _converted(translation.settings, context), translation.warnings
+    for field, option in fields(context.command).items():
+        if field in settings and _is_read_verbatim(option, verbatim[field]):
+            settings[field] = verbatim[field]
     with contextlib.chdir(directory):
         return _converted(settings, context), []
+
+
+def _is_read_verbatim(option: click.Parameter, written: Any) -> bool:
+    """Return whether a field is text or a decimal number, which YAML's types would alter."""
+    is_text = isinstance(option.type, click.types.StringParamType | click.Path) or option.multiple
+    return (is_text and "BOOL" not in (option.metavar or "")) or str(written).isdecimal()
+
+
+def _with_verbatim_strings(settings: Object, verbatim: Object) -> Object:
+    """Return a kind file's settings with the name and the nodes' labels as they were written."""
+    settings = settings | {"name": verbatim.get("name")}
+    if isinstance(settings.get("nodes"), list):
+        settings["nodes"] = [
+            node | {"labels": written.get("labels")} if isinstance(node, dict) else node
+            for node, written in zip(settings["nodes"], verbatim["nodes"], strict=True)
+        ]
+    return settings
 
 
 def _converted(settings: Mapping[str, Any], context: click.Context) -> dict[str, Any]:

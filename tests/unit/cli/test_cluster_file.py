@@ -16,6 +16,7 @@ from cluster.cli.creation.kind_file import CONTROL_PLANE
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, CommandError
+from cluster.cli.lifecycle import start
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
 
 OURS = "apiVersion: raykube.dev/v1alpha1\nkind: Cluster\n"
@@ -136,8 +137,8 @@ def test_a_single_node_kind_config_runs_pods() -> None:
         (OURS + "publish: ['70000:80']", "ports from 1 to 65535"),
         (OURS + "nodeTaint: [a=b]", "NoSchedule, PreferNoSchedule"),
         (KINDS + "nodes: [{role: worker}]", "at least one node must have the role control-plane"),
-        (OURS + "nodeLabel: {version: 1.10}", "nodeLabel.version: .*quotes"),
-        (KINDS + "nodes: [{labels: {version: 1.10}}]", "labels.version: .*quotes"),
+        (OURS + "nodeLabel: {version: [1]}", "nodeLabel.version: .*quotes"),
+        (KINDS + "nodes: [{labels: {version: [1]}}]", "labels.version: .*quotes"),
         (KINDS + "nodes: [{rol: worker}]", "did you mean role"),
         (KINDS + "nodes: [{extraMounts: [{hostPath: /a}]}]", "containerPath is required"),
         (KINDS + "nodes: [{extraPortMappings: [{containerPort: 80}]}]", "no random port"),
@@ -192,3 +193,22 @@ def test_up_on_a_running_cluster_does_not_advise_deleting_it(
 def test_a_malformed_flag_is_a_usage_error() -> None:
     with pytest.raises(click.BadParameter, match="such as 8080:80"):
         flags("-p", "8080")
+
+
+@pytest.mark.parametrize("text", ["010", "1.10", "1.0", "0x1f", "1_000", "no", "y", "True"])
+def test_names_and_labels_are_read_as_written(text: str) -> None:
+    ours = read(f"{OURS}name: {text}\nnodeLabel: {{{text}: {text}}}\n")
+    assert ours == flags(f"--name={text}", f"--node-label={text}={text}")
+    kinds = read(f"{KINDS}name: {text}\nnodes: [{{labels: {{rack: {text}}}}}]\n")
+    assert kinds.name == text
+    assert ("rack", text) in [(label.key, label.value) for label in kinds.node_labels]
+
+
+def test_numbers_are_decimal_as_in_flags() -> None:
+    assert read(f"{OURS}nodes: 010\nmembers: 1.0\n") == flags("--nodes=10", "--members=1")
+
+
+def test_up_applies_the_current_proxy_to_a_stopped_cluster() -> None:
+    clusters.create("default", proxies={"https": "http://old"})
+    for proxies in ({"https": "http://new"}, {}):
+        assert start.requested(flags(), {"proxies": proxies}).proxies == proxies
