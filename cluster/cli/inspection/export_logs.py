@@ -76,7 +76,7 @@ async def _from_api(client: Client, cluster: ClusterSpec, target: Path) -> None:
         for resource in ("nodes", "pods", "events")
     ]
     _write_json(target / "nodes.json", nodes)
-    _write_json(target / "pods.json", [without_environment(pod) for pod in pods])
+    _write_json(target / "pods.json", [without_credentials(pod) for pod in pods])
     _write(target / "events.txt", "".join(f"{line}\n" for line in diagnostics.event_lines(events)))
     remote = {meta.name(node) for node in nodes if logs.is_remote(cluster, meta.name(node))}
     for pod in pods:
@@ -94,22 +94,22 @@ async def _remote_logs(client: Client, pod: Object, target: Path) -> None:
         _write(directory / container / file, await wait_for(reading, REQUEST_S))
 
 
-def without_environment(pod: Object) -> Object:
-    """Return the pod without the values of its environment variables, which often hold
-    passwords.
-    """
-    spec, metadata = dict(pod["spec"]), dict(pod["metadata"])
-    for field in {"containers", "initContainers", "ephemeralContainers"} & set(spec):
-        spec[field] = [
-            each | {"env": [{k: v for k, v in var.items() if k != "value"} for var in each["env"]]}
-            if each.get("env")
-            else each
-            for each in spec[field]
-        ]
+def without_credentials(pod: Object) -> Object:
+    """Return the pod without the values of its environment variables and HTTP headers."""
+    spec, metadata = _without_values(pod["spec"]), dict(pod["metadata"])
     metadata.pop("managedFields", None)
     annotations = metadata["annotations"] = dict(metadata.get("annotations") or {})
     annotations.pop("kubectl.kubernetes.io/last-applied-configuration", None)
     return pod | {"metadata": metadata, "spec": spec}
+
+
+def _without_values(part: Any, field: str = "") -> Any:
+    if isinstance(part, list):
+        return [_without_values(each, field) for each in part]
+    if not isinstance(part, dict):
+        return part
+    secret = "value" if field in ("env", "httpHeaders") else None
+    return {key: _without_values(each, key) for key, each in part.items() if key != secret}
 
 
 def _write_json(path: Path, value: Any) -> None:

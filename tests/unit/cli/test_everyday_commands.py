@@ -70,11 +70,13 @@ def test_logs_of_a_stopped_cluster_are_exported_without_passwords(tmp_path: Path
     assert "hunter2" not in (target / "settings.json").read_text()
 
 
-def test_exported_pods_have_no_values_of_variables() -> None:
+def test_exported_pods_have_no_values_of_variables_or_headers() -> None:
     applied = {"kubectl.kubernetes.io/last-applied-configuration": "hunter2"}
     container = {"name": "web", "env": [{"name": "PASSWORD", "value": "hunter2"}]}
+    request = {"httpGet": {"httpHeaders": [{"name": "Authorization", "value": "hunter2"}]}}
+    container |= {"readinessProbe": request, "lifecycle": {"preStop": request}}
     pod = {"metadata": {"annotations": applied}, "spec": {"containers": [container]}}
-    text = json.dumps(export_logs.without_environment(pod))
+    text = json.dumps(export_logs.without_credentials(pod))
     assert "PASSWORD" in text
     assert "hunter2" not in text
 
