@@ -223,11 +223,20 @@ class Cluster:
     def wait_ready(
         self, kind: str, name: str, namespace: str = "", timeout_s: float = WAIT_S
     ) -> Object:
-        """Wait until a pod or all replicas are ready, a Job is complete, or a claim is bound."""
+        """Wait until a pod or all replicas are ready, a Job is complete, or a claim is bound.
+
+        Raises TimeoutError, or RuntimeError as soon as a Job or pod has failed permanently.
+        """
         group_kind = self._resource(kind).group_kind
         if group_kind not in readiness.TESTS:
             raise ValueError(f"readiness is not defined for {group_kind}: use wait() with a check")
-        return self.wait(kind, name, readiness.TESTS[group_kind], namespace, timeout_s)
+
+        def is_ready(obj: Object) -> bool:
+            if cause := readiness.failure(group_kind, obj):
+                raise RuntimeError(f"{kind} {name} has failed: {cause}")
+            return readiness.TESTS[group_kind](obj)
+
+        return self.wait(kind, name, is_ready, namespace, timeout_s)
 
     def wait_gone(
         self, kind: str, name: str, namespace: str = "", timeout_s: float = WAIT_S

@@ -37,6 +37,18 @@ def pod(obj: Object) -> bool:
     return meta.condition_is(obj, "Ready") or _status(obj).get("phase") == "Succeeded"
 
 
+def failure(group_kind: str, obj: Object) -> str:
+    """Return why an object can never become ready, or ""."""
+    causes = []
+    if group_kind == "Job.batch" and meta.condition_is(obj, "Failed"):
+        causes = [each for each in _status(obj)["conditions"] if each["type"] == "Failed"]
+    if group_kind == "Pod" and _status(obj).get("phase") == "Failed":
+        owners = {owner["kind"] for owner in obj["metadata"].get("ownerReferences") or ()}
+        # Other owners, such as StatefulSets, may create a new pod with the same name.
+        causes = [_status(obj)] if owners <= {"Job", "ReplicaSet", "DaemonSet"} else []
+    return "".join(each.get("message") or each.get("reason") or "see its logs" for each in causes)
+
+
 TESTS: Mapping[str, Test] = {
     "Pod": pod,
     "ReplicationController": _replicas,

@@ -106,3 +106,14 @@ def test_the_example_tests_an_operator_through_the_loss_of_its_api_server() -> N
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(EXAMPLE)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(120))
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_waiting_for_a_failed_job_raises_its_cause(cluster: Cluster) -> None:
+    pod = {"restartPolicy": "Never", "nodeSelector": {"no": "node"}}
+    pod["containers"] = [{"name": "work", "image": "busybox"}]
+    spec = {"activeDeadlineSeconds": 1, "template": {"spec": pod}}
+    job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "late"}, "spec": spec}
+    with cluster.namespace() as namespace:
+        cluster.apply(job, namespace)
+        with pytest.raises(RuntimeError, match=r"job late has failed: .*deadline"):
+            cluster.wait_ready("job", "late", namespace, seconds())
