@@ -70,7 +70,7 @@ from cluster.machinery import feature_gates, keys, resources
 from cluster.machinery.builtin import table
 from cluster.machinery.codec import json_codec
 from cluster.machinery.customresources import definition
-from cluster.machinery.release import GIT_VERSION, MAJOR, MINOR
+from cluster.machinery.release import GIT_VERSION, GO_ARCHITECTURES, MAJOR, MINOR
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
 from cluster.storage import cache, compactor, encryption, views
@@ -616,5 +616,5 @@ def version() -> dict[str, str]:
         "buildDate": "1970-01-01T00:00:00Z",
         "goVersion": "",
         "compiler": f"python{platform.python_version()}",
-        "platform": f"linux/{platform.machine()}",
+        "platform": f"linux/{GO_ARCHITECTURES.get(platform.machine(), platform.machine())}",
     }

@@ -13,9 +13,7 @@ from cluster.kubelet.runtimes.images import Image
 from cluster.machinery import declared_features, ip_families, meta
 from cluster.machinery.extended_resources import is_extended
 from cluster.machinery.meta import Object
-from cluster.machinery.release import GIT_VERSION
-
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+from cluster.machinery.release import GIT_VERSION, GO_ARCHITECTURES
 
 UNINITIALIZED = "node.cloudprovider.kubernetes.io/uninitialized"
 PROVIDED_IP = "alpha.kubernetes.io/provided-node-ip"
@@ -37,7 +35,7 @@ _NAMES_MAX = 5
 
 
 def architecture() -> str:
-    return _ARCHITECTURES.get(platform.machine(), platform.machine())
+    return GO_ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
 def labels(node_name: str, more: Mapping[str, str]) -> dict[str, str]:

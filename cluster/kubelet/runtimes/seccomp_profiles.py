@@ -20,6 +20,7 @@ from cluster.kubelet.runtimes.helpers.bundle import SECCOMP_PROGRAM
 from cluster.kubelet.runtimes.isolation import capabilities_of, kernel_version
 from cluster.kubelet.runtimes.libseccomp import OPERATORS, Comparison, Filter, number_of
 from cluster.machinery.meta import Object
+from cluster.machinery.release import GO_ARCHITECTURES
 
 _ERRNO, _TRACE, _ALLOW, _LOG = 0x00050000, 0x7FF00000, 0x7FFF0000, 0x7FFC0000
 _ACTIONS = {
@@ -33,7 +34,6 @@ _ACTIONS = {
     "SCMP_ACT_ALLOW": _ALLOW,
 }
 _WITH_NUMBER = (_ERRNO, _TRACE)
-_GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def file_of(spec: ContainerSpec, node_folder: str) -> str:
@@ -134,7 +134,7 @@ def _holds(rule: Object, kept: Collection[str], machine: str) -> bool:
     """Whether a rule applies to this container and architecture."""
     wanted, unwanted = rule.get("includes") or {}, rule.get("excludes") or {}
     have = {f"CAP_{name}" for name in kept}
-    here = _GO_ARCHITECTURES.get(machine, machine)
+    here = GO_ARCHITECTURES.get(machine, machine)
     return (
         have.issuperset(wanted.get("caps") or ())
         and have.isdisjoint(unwanted.get("caps") or ())
