@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 from image_archives import needs
+from package_sources import add_apt_source
 from profile_hosts import hide, login, profile_hosts
 from ray_machines import NEEDS
 
@@ -38,39 +37,22 @@ def proot_files() -> list[Path]:
     return [Path("/usr/bin/proot"), Path(re.findall(r"/\S+libtalloc\S+", listing)[0])]
 
 
-def add_apt_source(hosts: Hosts, options: str) -> None:
-    """Make an unsigned repository with proot and its library the only source of host 1."""
-    repository, entries = hosts.shared / "apt", []
-    architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
-    packages = {"proot": "Depends: test-library\n", "test-library": ""}
-    for (name, depends), file in zip(packages.items(), proot_files(), strict=True):
-        tree, archive = repository / name, repository / f"{name}.deb"
-        for directory in (tree / "DEBIAN", tree / file.parent.relative_to("/")):
-            directory.mkdir(parents=True, exist_ok=True)
-        shutil.copy(file, tree / file.relative_to("/"))
-        control = f"Package: {name}\nVersion: 99\nArchitecture: {architecture}\n{depends}"
-        (tree / "DEBIAN/control").write_text(f"{control}Maintainer: test\nDescription: test\n")
-        subprocess.run(["dpkg-deb", "-Znone", "--build", tree, archive], check=True)
-        size, digest = archive.stat().st_size, hashlib.sha256(archive.read_bytes()).hexdigest()
-        entries.append(f"{control}Filename: ./{name}.deb\nSize: {size}\nSHA256: {digest}\n")
-    (repository / "Packages").write_text("\n".join(entries))
-    settings = hosts.system(1) / "etc/apt"
-    shutil.rmtree(settings)
-    settings.mkdir()
-    (settings / "sources.list").write_text(f"deb {options} copy:{repository} ./\n")
+def add_proot_source(hosts: Hosts, options: str) -> None:
+    program, library = proot_files()
+    add_apt_source(hosts, {"proot": program, "test-library": library}, options)
 
 
 def test_install_helpers_uses_only_sources_that_apt_trusts() -> None:
     with profile_hosts("restricted", 1, ray=False, registry=False) as hosts:
         user = login(hosts)
         hide(hosts, 1, *proot_files())
-        add_apt_source(hosts, "")
+        add_proot_source(hosts, "")
         refused = user.tried("raykube", "install-helpers")
         assert refused.returncode == 1
         assert "does not have a Release file" in refused.stderr
         assert "install proot with the system's package manager" in refused.stderr
 
-        add_apt_source(hosts, "[trusted=yes]")
+        add_proot_source(hosts, "[trusted=yes]")
         paths = dict(line.split() for line in user.raykube("install-helpers").splitlines())
         assert paths["nft"] == "/usr/sbin/nft"
         assert user.run(paths["proot"], "-0", "id", "-un") == "root\n"
@@ -85,7 +67,7 @@ def test_a_worker_receives_system_programs_and_downloaded_programs() -> None:
         user = login(hosts)
         hide(hosts, 1, *proot_files())
         hide(hosts, 2, *proot_files(), *HELPERS, *Path("/usr/lib").glob("*/xtables/*comment.so"))
-        add_apt_source(hosts, "[trusted=yes]")
+        add_proot_source(hosts, "[trusted=yes]")
         user.raykube("install-helpers")
         response = user.run("python", "-c", ASK_WORKER, USE_ALL).splitlines()[-1]
     (soft, hard), (code, output) = json.loads(response)
