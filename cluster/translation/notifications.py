@@ -8,7 +8,7 @@ import fcntl
 import os
 import socket
 import struct
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from typing import NamedTuple, TypeVar
 
 from cluster.translation import sockets
@@ -31,6 +31,7 @@ T = TypeVar("T")
 Steps = Generator[Wait, None, T]
 Result = int | None
 """A call's return value, or None to let the kernel execute the call."""
+Handler = Callable[["Call"], Result]
 
 
 class Call:

@@ -48,10 +48,10 @@ def call_numbers() -> dict[str, int]:
     return {name: numbers[column] for name, numbers in _NUMBERS.items()}
 
 
-def install() -> int:
+def install(other_calls: Sequence[int] = ()) -> int:
     """Install the filter in the calling thread, and return its listener. Raises OSError."""
     libc = ctypes.CDLL(None, use_errno=True)
-    code = _assemble([*_dispatch(), *_checks()])
+    code = _assemble([*_dispatch(other_calls), *_checks()])
     buffer = ctypes.create_string_buffer(code)
     program = struct.pack("HP", len(code) // 8, ctypes.addressof(buffer))
     libc.prctl(*map(ctypes.c_ulong, (_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)))
@@ -63,11 +63,12 @@ def install() -> int:
     raise OSError(number, f"failed to install a seccomp listener: {os.strerror(number)}")
 
 
-def _dispatch() -> Iterator[_Line]:
+def _dispatch(other_calls: Sequence[int]) -> Iterator[_Line]:
     _, audit_number, calls_of_32_bits = _architecture()
     yield from (_load(4), (_EQUAL, audit_number, "native", ""), _load(0))
     yield from _jump_if(calls_of_32_bits, "unsupported")
     yield from (_return(_ALLOW), "native", _load(0))
+    yield from _jump_if(other_calls, "notify")
     numbers = call_numbers()
     for label, names in {
         "socket": ["socket"],

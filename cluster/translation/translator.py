@@ -16,11 +16,11 @@ import signal
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from cluster.translation import seccomp_filter
 from cluster.translation.calls import Calls
-from cluster.translation.notifications import Call, Result, Steps, Wait
+from cluster.translation.notifications import Call, Handler, Result, Steps, Wait
 from cluster.translation.pod import Pod, load_map
 from cluster.translation.socket_table import SocketTable
 
@@ -28,24 +28,25 @@ _RESUME_S, _SWEEP_S = 0.1, 1.0
 _SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1
 
 
-def start(container_directory: str) -> Callable[[], None]:
+def start(container_directory: str, handlers: Mapping[int, Handler]) -> Callable[[], None]:
     """Start the translator for a container, if its node translates addresses. Raises OSError.
 
     Call the result once in a forked child, to translate that process and its descendants.
+    `handlers` respond to other system calls, by number.
     """
     data_dir, _, below = container_directory.rpartition("/pods/")
     node = load_map(data_dir) if data_dir else None
     if node is None or not node.translates:
         return lambda: None
     with open(os.path.join(data_dir, "pods", below.partition("/")[0], "pod.json"), "rb") as file:
-        return start_for(Pod(node, json.load(file)["ip"], data_dir))
+        return start_for(Pod(node, json.load(file)["ip"], data_dir), handlers)
 
 
-def start_for(pod: Pod) -> Callable[[], None]:
+def start_for(pod: Pod, handlers: Mapping[int, Handler] | None = None) -> Callable[[], None]:
     ours, theirs = socket.socketpair()
 
     def install() -> None:
-        listener = seccomp_filter.install()
+        listener = seccomp_filter.install(list(handlers or ()))
         socket.send_fds(theirs, [b"l"], [listener])
         os.close(listener)
 
@@ -53,7 +54,7 @@ def start_for(pod: Pod) -> Callable[[], None]:
         signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         for listener in socket.recv_fds(ours, 1, 1)[1]:
             try:
-                _Translator(pod, listener).run()
+                _Translator(pod, listener, handlers or {}).run()
             finally:
                 os.close(listener)  # Further calls fail with ENOSYS instead of hanging.
 
@@ -62,7 +63,8 @@ def start_for(pod: Pod) -> Callable[[], None]:
 
 
 class _Translator:
-    def __init__(self, pod: Pod, listener: int) -> None:
+    def __init__(self, pod: Pod, listener: int, handlers: Mapping[int, Handler]) -> None:
+        self._handlers = handlers
         self._listener, self._table = listener, SocketTable()
         self._calls = Calls(pod, self._table)
         self._waiting: dict[Call, tuple[Steps[Result], Wait, float]] = {}
@@ -82,7 +84,7 @@ class _Translator:
                 self._sweep_at_s = self._sweep_at_s or now_s + _SWEEP_S
                 with contextlib.suppress(FileNotFoundError, InterruptedError):
                     call = Call(self._listener)
-                    self._advance(call, self._calls.execute(call))
+                    self._advance(call, self._execute(call))
             elif ready.get(self._listener, 0) & (select.POLLHUP | select.POLLNVAL):
                 return
             if self._sweep_at_s is not None and now_s >= self._sweep_at_s:
@@ -90,6 +92,11 @@ class _Translator:
                 if self._table.held():
                     self._table.sweep()
                     self._sweep_at_s = time.monotonic() + _SWEEP_S
+
+    def _execute(self, call: Call) -> Steps[Result]:
+        if handler := self._handlers.get(call.number):
+            return handler(call)
+        return (yield from self._calls.execute(call))
 
     def _poll(self) -> dict[int, int]:
         poller = select.poll()

@@ -6,6 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from cluster.kubelet.volumes import directories
 from cluster.machinery.meta import Object
 
 
@@ -17,7 +18,7 @@ def add(data_dir: str, pod: Object, container: str, container_id: str, log_path:
     if not os.path.exists(log_path):
         return
     folder = _folder(data_dir)
-    folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+    directories.create(str(folder))
     link = folder / f"{_prefix(pod)}{container}-{container_id}.log"
     link.unlink(missing_ok=True)
     link.symlink_to(os.path.relpath(log_path, folder))

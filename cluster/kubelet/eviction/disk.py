@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 from dataclasses import dataclass
 
 _BLOCK_BYTES = 512
@@ -19,18 +20,18 @@ class DiskFootprint:
         return DiskFootprint(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
 
 
-def of_folder(path: str) -> DiskFootprint:
+def of_folder(path: str, changed_after_ns: int = 0, skipped: Collection[str] = ()) -> DiskFootprint:
     """Measure a directory, or return zeros if it is missing. Hard links count once."""
     size = inodes = 0
     seen: set[int] = set()
     try:
-        device = os.lstat(path).st_dev
+        device = os.stat(path).st_dev
     except OSError:
         return DiskFootprint()
     waiting = [path]
     while waiting and inodes < _ENTRIES_MAX:
         try:
-            entries = list(os.scandir(waiting.pop()))
+            entries = [each for each in os.scandir(waiting.pop()) if each.path not in skipped]
         except OSError:  # It was removed or is not accessible.
             continue
         for entry in entries:
@@ -44,6 +45,7 @@ def of_folder(path: str) -> DiskFootprint:
                 waiting.append(entry.path)
             elif found.st_nlink > 1:
                 seen.add(found.st_ino)
-            size += found.st_blocks * _BLOCK_BYTES
-            inodes += 1
+            if found.st_ctime_ns > changed_after_ns:
+                size += found.st_blocks * _BLOCK_BYTES
+                inodes += 1
     return DiskFootprint(size, inodes)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 from collections.abc import Mapping
 
@@ -10,7 +11,9 @@ from cluster.kubelet.eviction.disk import DiskFootprint, of_folder
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.ranking import Candidate
 from cluster.kubelet.eviction.thresholds import SignalValue
+from cluster.kubelet.runtimes import root_copies
 from cluster.kubelet.runtimes.base import Usage
+from cluster.kubelet.runtimes.helpers.bundle import ROOTFS
 from cluster.kubelet.stats import node_usage
 from cluster.machinery.meta import Object
 
@@ -62,9 +65,14 @@ def candidate(
 
 
 def volumes(data_dir: str, pod: Object) -> dict[str, DiskFootprint]:
-    """Measure a pod's disk-backed emptyDir volumes. Memory-backed volumes count as memory usage."""
-    found = {}
-    folder = os.path.join(data_dir, "pods", pod["metadata"]["uid"], "volumes", "emptyDir")
+    """Measure a pod's disk-backed emptyDir volumes, and the writable files that it gets mounted.
+
+    Memory-backed volumes count as memory usage.
+    """
+    base = os.path.join(data_dir, "pods", pod["metadata"]["uid"])
+    # These hold /etc/hosts and the termination logs. No volume's name contains a slash.
+    found = {f"/{name}": of_folder(os.path.join(base, name)) for name in ("etc", "messages")}
+    folder = os.path.join(base, "volumes", "emptyDir")
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("emptyDir") is not None and volume["emptyDir"].get("medium") != "Memory":
             found[volume["name"]] = of_folder(os.path.join(folder, volume["name"]))
@@ -78,8 +86,15 @@ def layers(data_dir: str, pod: Object) -> dict[str, DiskFootprint]:
     base = os.path.join(data_dir, "pods", pod["metadata"]["uid"], "containers")
     for container in pod["spec"].get("containers") or ():
         name = container["name"]
-        found[name] = of_folder(os.path.join(base, name)) + of_folder(os.path.join(logs, name))
+        found[name] = _bundles(os.path.join(base, name)) + of_folder(os.path.join(logs, name))
     return found
+
+
+def _bundles(parent: str) -> DiskFootprint:
+    """Measure a container's bundles. In a copy of the image, only changed files count."""
+    roots = glob.glob(f"{glob.escape(parent)}/*/{ROOTFS}")
+    changes = (of_folder(root, root_copies.copied_at_ns(os.path.dirname(root))) for root in roots)
+    return sum(changes, of_folder(parent, skipped=roots))
 
 
 def disk_usage(

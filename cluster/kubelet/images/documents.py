@@ -62,6 +62,7 @@ class ImageConfig:
     working_dir: str = ""
     stop_signal: str = ""
     diff_ids: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
 
 
 def digest_of(data: bytes) -> str:
@@ -113,7 +114,14 @@ def config(document: Object) -> ImageConfig:
         working_dir=_text(run, "WorkingDir"),
         stop_signal=_text(run, "StopSignal"),
         diff_ids=_words(root, "diff_ids"),
+        volumes=_volumes(run),
     )
+
+
+def _volumes(run: Object) -> tuple[str, ...]:
+    volumes = run.get("Volumes")
+    paths = volumes if isinstance(volumes, dict) else ()
+    return tuple(path for path in paths if "\0" not in path)
 
 
 class ManifestSearch:

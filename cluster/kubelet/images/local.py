@@ -75,8 +75,6 @@ class LocalImages:
             )
         self.store, self.roots = store, Roots(store)
         self.host_files = host_files
-        self.can_run = True
-        """Whether containers can run from image files on this host. If not, pulling is useless."""
         self._registries = registries
         self._puller = Puller(seams, store, registries, architecture()) if seams else None
 
@@ -85,7 +83,7 @@ class LocalImages:
         stored = self._find(reference, name)
         if stored is not None:
             return _image(stored)
-        is_host = name.name == HOST_NAME or not self.can_run or not self._asks(name)
+        is_host = name.name == HOST_NAME or not self._asks(name)
         return HOST_IMAGE if is_host else None
 
     def _asks(self, name: Reference) -> bool:

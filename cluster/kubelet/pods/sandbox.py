@@ -156,6 +156,7 @@ class Sandboxes:
         for name, text in files.items():
             with open(os.path.join(folder, name), "w", encoding="utf-8") as file:
                 file.write(text)
+                os.fchmod(file.fileno(), 0o644)
 
 
 def _host_file(path: str) -> str:

@@ -8,18 +8,29 @@ from __future__ import annotations
 import os
 import resource
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.images.local import UnpackedImage
-from cluster.kubelet.runtimes import image_process, isolation, oci_config, records, seccomp_profiles
+from cluster.kubelet.runtimes import (
+    image_process,
+    isolation,
+    oci_config,
+    proot,
+    records,
+    root_copies,
+    seccomp_profiles,
+)
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import bundle, capabilities, id_maps, paths, users
 from cluster.kubelet.runtimes.helpers.bundle import Json
 from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
+from cluster.kubelet.volumes import directories
 
+_OPEN_FILES = 1 << 20
+"""The highest soft limit. Some programs allocate memory for every possible descriptor."""
 _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 
 
@@ -36,15 +47,18 @@ def write(
     `record` holds the fields that the runtime adds to `spec.json`.
     """
     from_image = image_process.of(spec, image)
+    kept = ("root", "image_lock", "image_id", "stop_signal")
+    record = record | {key: from_image[key] for key in kept if key in from_image}
     program = _program(spec, from_image)
-    if placement.isolation == "plain":
-        cwd = program.cwd if os.path.isdir(program.cwd) else os.path.join(folder, "cwd")
-        env = {**program.env, "RAYKUBE_MOUNTS": os.path.join(folder, "mounts")}
-        program = replace(program, cwd=cwd, env=env)
-        if os.geteuid() != 0:
-            program = replace(program, uid=os.geteuid(), gid=os.getegid())
-    if placement.isolation == "user" or os.geteuid() != 0:
-        program = replace(program, groups=[program.gid])
+    if placement.has_single_id and image is not None and _may_change_ids(spec, program):
+        placement = replace(placement, emulates_ids=not record["executor"])
+    program = _adapt(program, placement, folder)
+    remove(folder)
+    try:
+        spec = _create_root(folder, spec, record, image_process.volumes(spec, image), data_dir)
+    except OSError as error:
+        remove(folder)
+        raise RuntimeFailure("CreateContainerError", str(error)) from None
     process = oci_config.process(spec, program, _limits())
     staged = {at: each for at, each in enumerate(spec.mounts) if _is_staged(each, placement)}
     volumes = [
@@ -55,8 +69,6 @@ def write(
     seccomp_profiles.add(config, spec, placement.isolation, data_dir)
     if record["is_pause"]:
         config["annotations"][bundle.PAUSE] = "true"
-    kept = ("root", "image_lock", "image_id", "stop_signal")
-    record = record | {key: from_image[key] for key in kept if key in from_image}
     record |= {
         "pod_uid": spec.pod_uid,
         "name": spec.name,
@@ -64,17 +76,61 @@ def write(
         "id": spec.container_id,
         "isolation": placement.isolation,
         "first_user": placement.first_user,
+        "emulates_ids": placement.emulates_ids,
         "staged": [each.__dict__ | {"at": f"staged/{at}"} for at, each in staged.items()],
         "stdin": spec.stdin,
         "stdin_once": spec.stdin_once,
         "log": spec.log_path,
     }
-    records.remove_tree(folder)
-    os.makedirs(os.path.join(folder, "cwd" if placement.isolation == "plain" else bundle.ROOTFS))
-    os.makedirs(os.path.dirname(spec.log_path), mode=0o755, exist_ok=True)
+    if placement.isolation == "plain":
+        os.mkdir(os.path.join(folder, "cwd"))
+    directories.create(os.path.dirname(spec.log_path))
     user = {"uid": program.uid, "gid": program.gid, "groups": program.groups}
     for name, content in (("config.json", config), ("user.json", user), ("spec.json", record)):
         bundle.write_json(os.path.join(folder, name), content)
+
+
+def remove(folder: str) -> None:
+    root_copies.remove(folder)
+    records.remove_tree(folder)
+
+
+def _create_root(
+    folder: str, spec: ContainerSpec, record: Json, volumes: Sequence[str], data_dir: str
+) -> ContainerSpec:
+    """Create the bundle's root directory, and return `spec` with the image's `volumes` added."""
+    os.makedirs(folder)
+    if "proot" in record:
+        pod_folder = os.path.join(data_dir, "pods", spec.pod_uid)
+        root = proot.create_root(folder, pod_folder, spec, record, volumes)
+        record["proot"] = record["proot"] | root
+        return spec
+    directories.create(os.path.join(folder, bundle.ROOTFS))
+    if "root" not in record:
+        return spec
+    if record["copies_root"]:
+        root_copies.create(folder, record["root"])
+    mounts = root_copies.create_volumes(folder, record["root"], volumes)
+    return replace(spec, mounts=[*mounts, *spec.mounts])
+
+
+def _adapt(program: Program, placement: Placement, folder: str) -> Program:
+    """Replace the settings that the container's isolation level cannot provide."""
+    if placement.has_single_id and not placement.emulates_ids:
+        return replace(program, groups=[program.gid])
+    if placement.isolation != "plain":
+        return program
+    if os.geteuid() != 0:
+        program = replace(program, uid=os.geteuid(), gid=os.getegid(), groups=[os.getegid()])
+    cwd = program.cwd if os.path.isdir(program.cwd) else os.path.join(folder, "cwd")
+    env = {**program.env, "RAYKUBE_MOUNTS": os.path.join(folder, "mounts")}
+    return replace(program, cwd=cwd, env=env)
+
+
+def _may_change_ids(spec: ContainerSpec, program: Program) -> bool:
+    return program.uid == 0 and bool(
+        isolation.capabilities_of(spec) & {"CHOWN", "SETGID", "SETUID"}
+    )
 
 
 def _program(spec: ContainerSpec, from_image: Json) -> Program:
@@ -102,10 +158,11 @@ def _limits() -> Limits:
     with open("/proc/self/oom_score_adj", encoding="utf-8") as file:
         own_score = int(file.read())
     may_lower = "SYS_RESOURCE" in available and id_maps.available().is_complete
+    _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     return Limits(
         capabilities=available,
         oom_score_adj_min=-1000 if may_lower else own_score,
-        open_files=resource.getrlimit(resource.RLIMIT_NOFILE),
+        open_files=(min(open_files_max, _OPEN_FILES), open_files_max),
     )
 
 
@@ -115,7 +172,7 @@ def _is_staged(mount: Mount, placement: Placement) -> bool:
     `helpers.rootfs` creates such mounts for mount propagation and for user namespaces.
     """
     needs_work = mount.propagation != "None" or bool(placement.first_user)
-    return needs_work and placement.isolation != "plain"
+    return needs_work and placement.has_mounts
 
 
 def _volume(mount: Mount, source: str) -> Volume:

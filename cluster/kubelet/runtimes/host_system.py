@@ -7,6 +7,7 @@ top-level directory.
 
 from __future__ import annotations
 
+import copy
 import os
 import pwd
 import stat
@@ -33,21 +34,43 @@ class HostSystem:
 
     def __init__(self, private: Iterable[str]) -> None:
         self._private = list(private)
-        self._known: dict[bool, tuple[float, dict[str, Any]]] = {}
+        self._known: tuple[float, dict[str, Any]] = (-KNOWN_S, {})
 
-    def record(self, *, in_user_namespace: bool = False) -> dict[str, Any]:
+    def record(self) -> dict[str, Any]:
         """Return the host files to expose and to hide.
 
         `folders` become overlays, `mounts` become read-only bind mounts, and `directories`, `files`
         and `links` are copied. The result is cached, and this call blocks.
         """
-        scanned_s, system = self._known.get(in_user_namespace, (-KNOWN_S, {}))
+        scanned_s, system = self._known
         if time.monotonic() - scanned_s >= KNOWN_S:
             system = _scan(self._private)
-            if in_user_namespace:
-                _split_at_mounts(system, {point for point, _ in host_mounts.mounts()})
-            self._known[in_user_namespace] = time.monotonic(), system
+            self._known = time.monotonic(), system
         return system
+
+    def for_user_namespace(self, targets: Iterable[str]) -> dict[str, Any]:
+        """Return a record for a container with volumes at `targets`.
+
+        In a user namespace, the kernel refuses an overlay of a directory with a mount below it. It
+        also cannot add a mount point to a subdirectory whose owner is not mapped.
+        """
+        system = copy.deepcopy(self.record())
+        missing = [each for each in map(_resolve_parent, targets) if not os.path.exists(each)]
+        system["hidden"] += missing
+        _split_above(system, {*missing, *(point for point, _ in host_mounts.mounts())})
+        return system
+
+    def without_overlays(self, targets: Iterable[str]) -> dict[str, Any]:
+        """Return a record in which no hidden file and no target is inside a host directory."""
+        system = copy.deepcopy(self.record())
+        system["hidden"] += map(_resolve_parent, targets)
+        _split_above(system, set(system["hidden"]))
+        return system | {"folders": [], "mounts": sorted(system["folders"] + system["mounts"])}
+
+
+def _resolve_parent(path: str) -> str:
+    parent, name = os.path.split(os.path.normpath(path))
+    return os.path.join(os.path.realpath(parent), name)
 
 
 def for_probe() -> dict[str, Any]:
@@ -78,12 +101,8 @@ def _scan(private: Iterable[str]) -> dict[str, Any]:
     }
 
 
-def _split_at_mounts(system: dict[str, Any], mount_points: set[str]) -> None:
-    """Replace each overlay that has a mount below it by the entries of its directory.
-
-    In a user namespace, the kernel refuses such an overlay, because the overlay would reveal the
-    files that the mount covers.
-    """
+def _split_above(system: dict[str, Any], mount_points: set[str]) -> None:
+    """Replace each overlay that contains one of the mount points by its directory's entries."""
     hidden, pending = system["hidden"], system["folders"]
     system["mounts"] = [each for each in system["mounts"] if not _is_below(each, pending)]
     system["folders"] = []
@@ -108,7 +127,7 @@ def _add_entries(system: dict[str, Any], directory: str) -> list[str]:
         if entry.is_symlink():
             system["links"][entry.path] = os.readlink(entry.path)
         elif entry.is_file():
-            is_small = entry.stat().st_size <= _COPY_BYTES_MAX
+            is_small = directory.startswith("/etc") and entry.stat().st_size <= _COPY_BYTES_MAX
             system["files" if is_small else "mounts"].append(entry.path)
     return [each.path for each in entries if each.is_dir(follow_symlinks=False)]
 

@@ -40,6 +40,15 @@ def of(spec: ContainerSpec, image: UnpackedImage | None) -> dict[str, Any]:
     }
 
 
+def volumes(spec: ContainerSpec, image: UnpackedImage | None) -> list[str]:
+    """Return the VOLUME paths of an image that would otherwise be on a read-only root."""
+    if image is None or not spec.read_only_root:
+        return []
+    covered = tuple(f"{mount.target.rstrip('/')}/" for mount in spec.mounts)
+    paths = {os.path.normpath(f"/{each.lstrip('/')}") for each in image.config.volumes} - {"/"}
+    return sorted(path for path in paths if not f"{path}/".startswith(covered))
+
+
 def stop_signal(name: str) -> int:
     """Parse a STOPSIGNAL such as SIGQUIT, QUIT, 3 or SIGRTMIN+3. The default is SIGTERM."""
     if name.isdecimal():

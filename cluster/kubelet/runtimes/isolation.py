@@ -1,7 +1,8 @@
-"""The isolation levels of the process runtime, and the warning for the weakest level.
+"""The isolation levels of the process runtime, and the warnings for the weak levels.
 
 - "root": a container has namespaces and a root file system of its own.
 - "user": the same, inside a user namespace; all its users map to one host user.
+- "proot": a container has no namespaces, but sees its own files through proot.
 - "plain": a container has only its own session, directory and environment.
 """
 
@@ -11,13 +12,23 @@ import os
 import re
 
 from cluster.kubelet.runtimes.base import ContainerSpec, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import capabilities, id_maps, sysctl
+from cluster.kubelet.runtimes.helpers import capabilities, id_maps, landlock, sysctl
 
 PLAIN_WARNING = (
     "this node cannot give containers their own file system (no root and no user namespaces, or no "
     "overlayfs): the pod can read all that the node's user can, keys and other pods included, and "
     "its volumes are under $RAYKUBE_MOUNTS instead of at their mountPath"
 )
+
+
+def proot_warning() -> str:
+    warning = (
+        "this node cannot create namespaces, so containers run under proot without isolation: the "
+        "pod can reach all files and processes of the node's user, keys and other pods included"
+    )
+    if landlock.is_available():
+        return warning
+    return f"{warning}, and read-only mounts are writable because the kernel lacks Landlock 2"
 
 
 def kernel_version() -> tuple[int, ...]:

@@ -89,6 +89,13 @@ class Placement:
     cgroup_mounts: Mapping[str, str] = field(default_factory=dict)
     """The container's own cgroup directories, by their path in the container."""
     shares_host_kernel: bool = True
+    has_single_id: bool = False
+    """Whether the container is in a user namespace that maps only one ID."""
+    emulates_ids: bool = False
+
+    @property
+    def has_mounts(self) -> bool:
+        return "mount" in self.namespaces
 
 
 def process(spec: ContainerSpec, program: Program, limits: Limits) -> Json:
@@ -115,7 +122,7 @@ def build(
 ) -> Json:
     """Build the whole configuration except for seccomp."""
     linux = {
-        **_namespaces(placement.namespaces, process, placement.isolation, placement.first_user),
+        **_namespaces(placement, process),
         **_protected_paths(spec, placement),
         "resources": {"devices": _device_rules(spec, volumes)},
         "sysctl": {},
@@ -126,7 +133,7 @@ def build(
         linux["cgroupsPath"] = placement.cgroups_path
     if any(each.mount.propagation == "Bidirectional" for each in volumes):
         linux["rootfsPropagation"] = "rshared"
-    system = [] if placement.isolation == "plain" else _system_mounts(spec, placement)
+    system = _system_mounts(spec, placement) if placement.has_mounts else []
     return {
         "ociVersion": VERSION,
         "root": {"path": placement.rootfs, "readonly": spec.read_only_root},
@@ -139,13 +146,14 @@ def build(
     }
 
 
-def _namespaces(paths: Mapping[str, str], process: Json, isolation: str, first_user: int) -> Json:
+def _namespaces(placement: Placement, process: Json) -> Json:
     """Build `linux.namespaces`, with a user namespace and its mappings where one is needed."""
+    paths, first_user = placement.namespaces, placement.first_user
     listed = [{"type": kind} | ({"path": path} if path else {}) for kind, path in paths.items()]
     ids = process["user"]["uid"], process["user"]["gid"]
     if first_user:
         mappings = [{"containerID": 0, "hostID": first_user, "size": mapped_users.LENGTH}] * 2
-    elif isolation == "user" and ids != (0, 0):
+    elif placement.has_single_id and not placement.emulates_ids and ids != (0, 0):
         # Only one ID is available. A nested namespace gives it the number that the pod asks for.
         mappings = [{"containerID": each, "hostID": 0, "size": 1} for each in ids]
     else:

@@ -35,10 +35,13 @@ from cluster.kubelet.runtimes import (
     executors,
     host_system,
     isolation,
+    pod_directories,
     pod_ipc,
     process_usage,
+    proot,
     reap,
     records,
+    root_copies,
 )
 from cluster.kubelet.runtimes.base import (
     Container,
@@ -114,6 +117,12 @@ class ProcessRuntime:
         self.isolation = "plain"
         self._own_users = False
         """Whether containers can get a user namespace on a node without root."""
+        self._proot: dict[str, Any] = {}
+        """The result of `proot.set_up`, if containers run under proot."""
+        self._why_no_images = ""
+        self._copies_roots = False
+        """Whether each container gets a copy of its image, because overlayfs is unavailable."""
+        self._root_removals: dict[str, asyncio.Task[None]] = {}
         self._log_limits = (log_size_bytes_max, log_files_max)
         self._host = host_system.HostSystem([self.data_dir, *private])
         self._folders: dict[str, str] = {}
@@ -148,6 +157,7 @@ class ProcessRuntime:
         layers.
         """
         is_possible = self.isolation == "root" and isolation.kernel_version() >= (5, 19)
+        is_possible = is_possible and not self._copies_roots
         return is_possible and not self._installed.get(handler, BUILTIN).command
 
     @property
@@ -157,6 +167,8 @@ class ProcessRuntime:
 
     @property
     def warning(self) -> str:
+        if self._proot:
+            return isolation.proot_warning()
         return "" if self._is_apart else isolation.PLAIN_WARNING
 
     @property
@@ -171,10 +183,13 @@ class ProcessRuntime:
         else:
             self._own_users = await self._works("user")
         probe = partial(self._probe, "root") if self.isolation == "root" else None
-        self._default = await executors.choose(self._requested, self._installed, probe)
+        # Only the built-in executor can emulate other users.
+        is_builtin = self._requested == executors.AUTO and id_maps.available().is_single
+        requested = BUILTIN.name if is_builtin else self._requested
+        self._default = await executors.choose(requested, self._installed, probe)
         self.executor = await asyncio.to_thread(self._default.describe)
-        if self._images is not None:
-            self._images.can_run = self._is_apart
+        if not self._is_apart:
+            await self._set_up_proot()
         for folder in records.folders(self.data_dir):
             container = records.load(folder)
             if container is not None:
@@ -188,6 +203,12 @@ class ProcessRuntime:
         for uid in list(self._holders):
             self._end_holder_if_alone(uid)
 
+    async def _set_up_proot(self) -> None:
+        try:
+            self._proot = await asyncio.to_thread(proot.set_up, self.data_dir)
+        except OSError as error:
+            self._why_no_images = f"the node cannot create namespaces and mounts, and {error}"
+
     def _migrate(self, folder: str) -> None:
         try:
             legacy.migrate(folder)
@@ -195,10 +216,15 @@ class ProcessRuntime:
             log.warning("exec will not work in container %s until it restarts: %s", folder, error)
 
     async def _works(self, kind: str) -> bool:
-        problem = await self._probe(kind, BUILTIN)
-        if problem:
-            log.info("containers cannot have the isolation level %s: %s", kind, problem)
-        return not problem
+        for copies_roots in (False, True):
+            self._copies_roots = copies_roots
+            if not (problem := await self._probe(kind, BUILTIN)):
+                return True
+            root = "a copied root" if copies_roots else "overlayfs"
+            log.info(
+                "containers cannot have the isolation level %s with %s: %s", kind, root, problem
+            )
+        return False
 
     async def _probe(self, kind: str, executor: Executor) -> str:
         """Test an OCI runtime by running a container with it, and return an error message or ""."""
@@ -338,34 +364,42 @@ class ProcessRuntime:
         if self._images is None or not spec.image:
             return None
         try:
-            found = await self._images.prepare(spec.image) if self._images.can_run else None
+            found = await self._images.prepare(spec.image)
         except PullFailed as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from None
         if found is None and self._images.host_files == "never":
-            text = f"image {spec.image} cannot be used here, and `raykube up --host-files never`"
+            text = f"image {spec.image} is not present, and `raykube up --host-files never`"
             raise RuntimeFailure(
                 "CreateContainerError", f"{text} forbids using the host's file system"
             )
         return found
 
-    def _isolation_for(self, spec: ContainerSpec) -> str:
+    async def _isolation_for(self, spec: ContainerSpec, image: UnpackedImage | None) -> str:
         """Choose a container's isolation level.
 
-        Raises RuntimeFailure if the container must run as a user that this node cannot provide.
+        Raises RuntimeFailure if this node cannot provide the container's image or user.
         """
-        if self._own_users and self.isolation == "plain":
-            return "user"
+        if self._is_apart:
+            return "root" if self.isolation == "root" else "user"
+        if image is not None and not self._proot:
+            await self._set_up_proot()  # The user may have installed proot in the meantime.
+        if self._proot:
+            return "proot"
+        if image is not None:
+            text = f"failed to run image {spec.image}: {self._why_no_images}"
+            raise RuntimeFailure("CreateContainerError", text)
         if (spec.uid is not None or spec.gid is not None) and os.geteuid() != 0:
             raise RuntimeFailure(
                 "CreateContainerConfigError",
-                f"container {spec.name}: runAsUser and runAsGroup need a node run as root",
+                f"container {spec.name} cannot use runAsUser or runAsGroup: {self._why_no_images}",
             )
         return self.isolation
 
     async def _run(self, spec: ContainerSpec, image: UnpackedImage | None) -> Container:
         folder = records.folder_of(self.data_dir, spec.pod_uid, spec.name, spec.attempt)
         executor = BUILTIN if spec.name == HOLDER else self._executor_for(spec.sandbox)
-        await self._write_bundle(folder, spec, image, self._isolation_for(spec), executor)
+        kind = await self._isolation_for(spec, image)
+        await self._write_bundle(folder, spec, image, kind, executor)
         return self._started(folder, await self._launch(folder))
 
     def _executor_for(self, sandbox: PodSandbox | None) -> Executor:
@@ -386,18 +420,16 @@ class ProcessRuntime:
         sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
         record: dict[str, Any] = {
             "executor": executor.command,
+            "copies_root": self._copies_roots,
             "grace_s": sandbox.grace_s,
             "is_pause": spec.name == HOLDER,
             "log_size_bytes_max": self._log_limits[0],
             "log_files_max": self._log_limits[1],
         }
-        if spec.name == _PROBE_NAME:
-            record["system"] = host_system.for_probe()
-        elif kind != "plain" and image is None and spec.name != HOLDER:
-            is_nested = kind == "user" or not id_maps.available().is_complete
-            record["system"] = await asyncio.to_thread(
-                self._host.record, in_user_namespace=is_nested
-            )
+        if kind == "proot":
+            record["proot"] = self._proot
+        if kind != "plain" and image is None and spec.name != HOLDER:
+            record["system"] = await asyncio.to_thread(self._host_files, spec, kind)
         placement = Placement(
             isolation=kind,
             rootfs="/" if kind == "plain" else os.path.join(folder, bundle.ROOTFS),
@@ -406,6 +438,7 @@ class ProcessRuntime:
             shared_memory=pod_ipc.shared_memory(self.data_dir, sandbox) if kind == "root" else "",
             system_directories=record["system"]["folders"] if "system" in record else (),
             shares_host_kernel=executor.shares_host_kernel,
+            has_single_id=kind == "user" or (kind == "root" and id_maps.available().is_single),
         )
         tree = self._groups if sandbox.cgroup_parent else None
         path = f"{sandbox.cgroup_parent}/{spec.container_id}"
@@ -422,13 +455,23 @@ class ProcessRuntime:
         except OSError as error:
             raise RuntimeFailure("CreateContainerError", f"control group: {error}") from None
 
+    def _host_files(self, spec: ContainerSpec, kind: str) -> dict[str, Any]:
+        if spec.name == _PROBE_NAME:
+            return host_system.for_probe()
+        targets = [each.target for each in spec.mounts]
+        if self._copies_roots:
+            return self._host.without_overlays(targets)
+        if kind == "user" or not id_maps.available().is_complete:
+            return self._host.for_user_namespace(targets)
+        return self._host.record()
+
     def _namespaces(self, spec: ContainerSpec, sandbox: PodSandbox, kind: str) -> dict[str, str]:
         """Return the namespaces for a container, each as a path to join or "" to create one.
 
         Raises RuntimeFailure.
         """
         found = {"network": path} if (path := self.network(spec.pod_uid)) else {}
-        if kind == "plain":
+        if kind in ("plain", "proot"):
             return found
         found |= {"mount": "", "uts": ""}
         if not sandbox.host_ipc:
@@ -554,6 +597,11 @@ class ProcessRuntime:
         if container is not None:
             self._known[container_id] = container
         self._remove_group(container_id)
+        if self._copies_roots:  # Finished pods would otherwise each keep a copy of their image.
+            removal = asyncio.to_thread(root_copies.remove, self._folders[container_id])
+            self._root_removals[container_id] = self._tasks.run(
+                "root removal", removal, container_id
+            )
         self._ended[container_id].set()
         pod_uid = self._known[container_id].pod_uid
         if self._holders.get(pod_uid) == container_id:
@@ -620,7 +668,9 @@ class ProcessRuntime:
         self._ended.pop(container_id)
         self._release_image(container_id)
         self._remove_group(container_id)
-        await asyncio.to_thread(records.remove_tree, self._folders.pop(container_id))
+        if removal := self._root_removals.pop(container_id, None):
+            await asyncio.wait([removal])
+        await asyncio.to_thread(bundles.remove, self._folders.pop(container_id))
 
     def _remove_group(self, container_id: str) -> None:
         """Remove a container's cgroup.
@@ -648,6 +698,9 @@ class ProcessRuntime:
                 await self.kill(container_id)
             await self.remove(container_id)
         self._by_pod.pop(pod_uid, None)
+        await asyncio.to_thread(
+            pod_directories.remove, os.path.join(self.data_dir, "pods", pod_uid)
+        )
         await self.stop_pod(pod_uid)
 
     async def usage(self) -> dict[str, Usage]:

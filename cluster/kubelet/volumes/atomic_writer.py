@@ -13,6 +13,8 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from cluster.kubelet.volumes import directories
+
 _DATA = "..data"
 
 
@@ -76,7 +78,7 @@ def _current(folder: str) -> str | None:
 
 
 def _write_file(path: str, file: File) -> None:
-    os.makedirs(os.path.dirname(path), mode=0o755, exist_ok=True)
+    directories.create(os.path.dirname(path))
     with open(path, "wb") as out:
         out.write(file.data)
     os.chmod(path, file.mode)

@@ -169,8 +169,8 @@ class VolumeManager:
             )
 
     async def _own(self, pod: Object, path: str) -> None:
-        group, policy = ownership.group_of(pod)
-        if group is not None and os.geteuid() == 0:
+        group, policy = ownership.applicable_group(pod)
+        if group is not None:
             await asyncio.to_thread(ownership.give, os.path.realpath(path), group, policy)
 
     def _folder(self, pod: Object, volume: Object) -> str:
@@ -216,8 +216,10 @@ class VolumeManager:
         if not text:
             spread = mount.get("mountPropagation") or "None"
             return Mount(os.path.realpath(root), target, read_only, spread, recursive=recursive)
-        place = os.path.join(self._sub_paths(pod["metadata"]["uid"]), container["name"])
-        source = _part(root, text, name, os.path.join(place, str(index)))
+        place = os.path.join(self._sub_paths(pod["metadata"]["uid"]), container["name"], str(index))
+        source = _part(root, text, name, place)
+        if source != place and payload.kind_of(volumes[name]) in payload.WRITTEN:
+            source = sub_paths.copy(source, place)
         return Mount(source, target, read_only, recursive=recursive)
 
     def _inside(self, pod: Object, mount: Object, outer: Mount) -> list[Mount]:
@@ -326,7 +328,7 @@ def _part(root: str, text: str, name: str, place: str) -> str:
     except OSError as error:
         raise ConfigError(f"subPath {text!r} of volume {name!r}: {error.strerror}") from error
     try:
-        if os.geteuid() != 0:
+        if not mounting.can_mount():
             return path
         sub_paths.bind(descriptor, place)
         return place

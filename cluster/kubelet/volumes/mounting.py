@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 
 from cluster.kubelet.runtimes import host_mounts
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.kubelet.runtimes.helpers import capabilities, linux
 
 _TIMEOUT_S = 120.0
 _CAP_SYS_RESOURCE = 24
@@ -20,6 +20,11 @@ BUSY_LATER = linux.MNT_DETACH
 FILE_SYSTEMS = ("ext4", "xfs")
 _BLANK = 2
 """The exit code of blkid for a device without a file system."""
+
+
+def can_mount() -> bool:
+    """Whether this process may mount. Root in an unprivileged container may not."""
+    return os.geteuid() == 0 and "SYS_ADMIN" in capabilities.available()
 
 
 def is_mounted(path: str) -> bool:

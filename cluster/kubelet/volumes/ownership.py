@@ -10,6 +10,7 @@ import os
 import stat
 
 from cluster.kubelet.pods import pod_worker
+from cluster.kubelet.runtimes.helpers import id_maps
 from cluster.machinery.meta import Object
 
 _FOLDER_BITS = stat.S_ISGID | 0o770
@@ -21,6 +22,18 @@ def group_of(pod: Object) -> tuple[int | None, str]:
     """Return (fsGroup, fsGroupChangePolicy)."""
     context = pod["spec"].get("securityContext") or {}
     return context.get("fsGroup"), context.get("fsGroupChangePolicy") or "Always"
+
+
+def applicable_group(pod: Object) -> tuple[int | None, str]:
+    """Return `group_of` as this node can apply it. Raises ValueError for an unmapped group.
+
+    On a node with a single ID, the group is None, because each container's user owns all files.
+    """
+    (group, policy), ids = group_of(pod), id_maps.available()
+    if group is not None and not ids.is_single and not ids.has_gid(group):
+        text = "use a lower ID, or extend the user's range in /etc/subgid"
+        raise ValueError(f"fsGroup {group} is not mapped in the node's user namespace: {text}")
+    return None if ids.is_single else group, policy
 
 
 def user_of(pod: Object) -> int | None:

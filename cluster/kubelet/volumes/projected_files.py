@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping
 from dataclasses import replace
 
+from cluster.kubelet.runtimes.helpers import id_maps
 from cluster.kubelet.volumes import atomic_writer, mounting, ownership, payload
 from cluster.machinery.meta import Object
 
@@ -23,14 +24,18 @@ def bring_up_to_date(
     """
     os.makedirs(folder, exist_ok=True)
     # Files on disk are from an earlier release. A running container still uses that directory.
-    if _is_sensitive(volume) and os.geteuid() == 0 and _is_empty_directory(folder):
+    if _is_sensitive(volume) and _is_empty_directory(folder) and mounting.can_mount():
         mounting.tmpfs(folder, None)
     os.chmod(folder, 0o755)
     files = payload.files(pod, volume, objects, allocatable)
-    group, _ = ownership.group_of(pod)
-    if os.geteuid() != 0:
-        files = {path: replace(file, owner=0) for path, file in files.items()}
-    if group is None or os.geteuid() != 0:
+    group, _ = ownership.applicable_group(pod)
+    ids = id_maps.available()
+    for path, file in files.items():
+        if ids.is_single:  # The kubelet and the containers both read the file as its owner.
+            files[path] = replace(file, owner=0, mode=file.mode | 0o400)
+        elif not ids.has_uid(file.owner):  # The container's start reports the unmapped user.
+            files[path] = replace(file, owner=0)
+    if group is None:
         atomic_writer.write(folder, files)
         return
     files = {path: replace(file, mode=file.mode | 0o440) for path, file in files.items()}

@@ -8,6 +8,7 @@ descriptor itself is bind-mounted, so containers get exactly what was checked.
 from __future__ import annotations
 
 import os
+import shutil
 import stat
 
 from cluster.kubelet.containers.environment import ConfigError
@@ -70,6 +71,18 @@ def _opened(folder: int, part: str) -> int:
 
 def _is_link(descriptor: int) -> bool:
     return stat.S_ISLNK(os.fstat(descriptor).st_mode)
+
+
+def copy(source: str, target: str) -> str:
+    """Copy a subPath that cannot be bind-mounted, and that an update of its volume would delete."""
+    os.makedirs(os.path.dirname(target), mode=0o750, exist_ok=True)
+    if os.path.isdir(target):
+        shutil.rmtree(target)
+    elif os.path.exists(target):
+        os.unlink(target)
+    if os.path.isdir(source):
+        return shutil.copytree(source, target, symlinks=True)
+    return shutil.copy(source, target)
 
 
 def _clear(target: str) -> None:

@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
 import pytest
+import server_images
+from patience import comes_true
 from unprivileged_runtime import Node, equal, run
 
+from cluster.kubelet.eviction import measurements
+from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.names import parse
 from cluster.kubelet.images.store import ImageStore
+from cluster.kubelet.runtimes.base import Mount, RuntimeFailure, Seccomp
+from cluster.kubelet.runtimes.helpers import landlock
+from cluster.kubelet.runtimes.interactive import StreamOptions
 
 BUSYBOX = "/bin/busybox"
 IMAGE = "busybox:1"
@@ -20,6 +28,9 @@ pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root to become another user"),
     pytest.mark.skipif(not os.path.exists(BUSYBOX), reason="busybox-static is not installed"),
 ]
+needs_proot = pytest.mark.skipif(not shutil.which("proot"), reason="proot is not installed")
+RESTRICTED = pytest.param("restricted", marks=needs_proot)
+IDLE = ("sh", "-c", "trap 'exit 7' TERM; echo up; sleep 1000 & wait")
 
 
 @pytest.fixture(scope="module")
@@ -31,12 +42,14 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> str:
     printf 'root:x:0:0::/root:/bin/sh\napp:x:999:998::/data:/bin/sh\n' > etc/passwd
     printf 'root:x:0:\napp:x:998:\nextra:x:2000:app\n' > etc/group
     echo secret | tee etc/shadow sealed/file closed/file far; mknod null c 1 3
+    echo initial > data/file; mkdir -p usr/bin; cp /usr/bin/setpriv /usr/bin/stat usr/bin
+    rm bin/sh; cp /bin/sh bin; cp -L --parents $(ldd usr/bin/* | grep -o '\\s/\\S*' | sort -u) .
     chown 0:42 etc/shadow; chown 999:998 data; chown 3000000:3000000 far
     chmod 0 etc/shadow closed; chmod 555 sealed; chmod 4755 far
     """
     subprocess.run(["sh", "-ec", script], cwd=root, check=True, stdout=subprocess.DEVNULL)
     images = ImageStore(str(tmp_path_factory.mktemp("store")))
-    packing.from_root(images, str(root), "amd64", parse(IMAGE))
+    packing.from_root(images, str(root), "amd64", parse(IMAGE), {"Volumes": {"/data": {}}})
     return images.folder
 
 
@@ -69,3 +82,134 @@ def test_hosts_with_different_id_mappings_share_an_image_store(home: Path) -> No
     run("single", use_image_and_host_files, home)
     run("subordinate", remove_image, home)
     assert not list(home.glob("images/roots/[!.]*"))
+
+
+async def change_users_and_use_volumes(node: Node) -> None:
+    show = "sh -c 'id -u; id -g; stat -c %u /data; setpriv --reuid 0 true 2>/dev/null || echo no'"
+    drop = (
+        "setpriv --reuid app --regid=app --clear-groups --nnp --inh-caps=-all --bounding-set=-all"
+    )
+    script = f"chown -R app:app /data; chown app /missing 2>/dev/null || {drop} {show}; id -u"
+    expected = ["999", "998", "999", "no"]
+    equal(await node.output(IMAGE, script, seccomp=Seccomp("RuntimeDefault")), [*expected, "0"])
+    equal(await node.output(IMAGE, show, uid=999, groups=[5]), expected)
+    container = await node.start(IMAGE, *IDLE)
+    equal(await node.exec(container, "su app -c 'id -u'; echo x > /etc/group"), (0, "999"))
+    equal(await node.output(IMAGE, "head -1 /etc/group; umask"), ["root:x:0:", "0022"])
+    pod = {
+        "metadata": {"uid": container.pod_uid, "name": "p"},
+        "spec": {"containers": [{"name": "main"}]},
+    }
+    await node.exec(container, "head -c 1000000 /dev/zero > /large")
+    equal(measurements.layers(node.data_dir, pod)["main"].size_bytes // 1_000_000, 1)
+
+    (volume := node.home / "volume").mkdir()
+    mounts = [Mount(str(volume), "/usr/share/new/volume")]
+    for image in (IMAGE, ""):
+        await node.output(image, "echo a >> /usr/share/new/volume/file", mounts=mounts)
+    equal((volume / "file").read_text(), "a\na\n")
+    if node.host != "restricted" or landlock.is_available():
+        mounts = [Mount(str(volume), "/v", read_only=True)]
+        script = "for d in /data /etc /v /dev/shm; do mkdir $d/x 2>/dev/null && echo $d; done"
+        script += "; cat /data/file"
+        output = await node.output(IMAGE, script, mounts=mounts, read_only_root=True)
+        equal(output, ["/data", "/dev/shm", "initial"])
+
+
+@pytest.mark.parametrize("host", ["subordinate", "single", "no-overlay", "user", RESTRICTED])
+def test_containers_change_users_and_have_private_roots_and_volumes(home: Path, host: str) -> None:
+    run(host, change_users_and_use_volumes, home, "auto")
+
+
+def has_no_container_processes() -> bool:
+    return subprocess.call(["pgrep", "-f", "^(sleep|[^ ]*proot) "], stdout=subprocess.DEVNULL) == 1
+
+
+async def follow_lifecycle(node: Node) -> None:
+    assert "without isolation" in node.runtime.warning
+    for script, code in (("setsid sleep 1000 & exit 3", 3), ("/bin/true; kill -SEGV $$", 139)):
+        equal(await node.exit_code(await node.start(IMAGE, "sh", "-c", script)), code)
+    with pytest.raises(RuntimeFailure, match='"python3": executable file not found'):
+        await node.start(IMAGE, "python3")
+    assert has_no_container_processes()
+
+    container = await node.start(IMAGE, *IDLE, env={"a.b": "c"}, working_dir="/new")
+    await node.logged(container, "up")
+    await node.runtime.stop()
+    await node.start_runtime()
+    # GNU stat uses statx, and dash's `test -r` uses faccessat2.
+    script = "pwd >/dev/stdout; stat -c %s /far; test -r /mnt || ls /proc/self/fd | wc -l; exit 4"
+    equal(await node.exec(container, script), (4, "/new\n7\n4"))
+    await node.exec(container, "setsid sleep 1000 >/dev/null 2>&1 &")
+    options = StreamOptions(stdin=True, stdout=True, tty=True)
+    command = await node.runtime.open(
+        container.container_id, ["sh", "-c", "tty </dev/tty"], options
+    )
+    equal(await command.wait(), 0)
+    await command.close()
+    await node.runtime.signal(container.container_id)
+    equal(await node.exit_code(container), 7)
+    await comes_true(has_no_container_processes)
+
+    container = await node.start(IMAGE, *IDLE)
+    await node.logged(container, "up")
+    status = Path(f"/proc/{await node.runtime.host_pid(container.container_id)}/status").read_text()
+    os.kill(int(status.partition("TracerPid:")[2].split()[0]), signal.SIGKILL)
+    assert await node.exit_code(container) != 0
+    assert has_no_container_processes()
+    for uid in node.runtime.pod_uids():
+        await node.runtime.remove_pod(uid)
+    equal([*Path("/dev/shm").iterdir(), *Path(node.data_dir).glob("pod??*")], [])
+
+
+@needs_proot
+def test_proot_reports_exit_codes_runs_commands_and_leaves_no_process(home: Path) -> None:
+    run("restricted", follow_lifecycle, home)
+
+
+async def run_without_proot(node: Node) -> None:
+    await node.runtime.stop()
+    path, os.environ["PATH"] = os.environ["PATH"], "/missing"
+    await node.start_runtime()
+    with pytest.raises(RuntimeFailure, match=r"cannot create namespaces.*raykube install-helpers"):
+        await node.start(IMAGE, "/bin/true")
+    os.environ["PATH"] = path
+    equal(await node.output(IMAGE, "cat /far"), ["secret"])
+
+
+@needs_proot
+def test_an_image_is_not_replaced_by_host_files_when_proot_is_missing(home: Path) -> None:
+    run("restricted", run_without_proot, home)
+
+
+async def run_servers(node: Node) -> None:
+    query = "until pg_isready -q; do sleep 0.1; done; psql -U postgres -Atc 'select 6 * 7'"
+    for image, ready, script, response, uid in (
+        ("redis:7-alpine", "Ready to accept", "redis-cli save", "OK", None),
+        ("nginx:stable", "start worker process ", "wget -qO- 127.0.0.1", "nginx in pod-1", None),
+        ("postgres:15", "ready to accept", query, "42", None),
+        ("postgres:15", "ready to accept", query, "42", 999),
+    ):
+        container = await node.start(image, env={"POSTGRES_PASSWORD": "secret"}, uid=uid)
+        await node.logged(container, ready)
+        equal(await node.exec(container, script), (0, response))
+        await node.runtime.signal(container.container_id)
+        equal(await node.exit_code(container), 0)
+
+
+@pytest.mark.skipif(not all(map(shutil.which, server_images.PROGRAMS)), reason="needs the servers")
+@pytest.mark.parametrize(
+    ("host", "executor"),
+    [
+        ("single", "auto"),
+        # tests/behaviour/hosts/test_real_images.py runs the servers on these hosts.
+        pytest.param("restricted", "auto", marks=[needs_proot, pytest.mark.more]),
+        pytest.param("subordinate", "builtin", marks=pytest.mark.more),
+        pytest.param("subordinate", "runc", marks=pytest.mark.more),
+    ],
+)
+def test_servers_run_with_their_entry_points(tmp_path: Path, host: str, executor: str) -> None:
+    images = ImageStore(str(tmp_path / "images"))
+    for name in server_images.IMAGES:
+        packing.load(images, str(server_images.build(name, tmp_path / name)), architecture())
+    run(host, run_servers, tmp_path, executor)

@@ -4,6 +4,7 @@ No cluster is started. On each host, /etc/hosts and directories below /usr are m
 
 - "root": the host's root.
 - "subordinate", "single": root of a user namespace, with 65,537 mapped IDs or with one.
+- "no-overlay": like "single", with the node's directory on overlayfs, as in a container.
 - "user": an ordinary user who may create namespaces.
 - "restricted": an ordinary user whose seccomp filter forbids namespaces and mounts.
 """
@@ -15,6 +16,7 @@ import os
 import runpy
 import subprocess
 import sys
+import tempfile
 import uuid
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -40,7 +42,7 @@ class Node:
 
     def __init__(self, host: str, executor: str) -> None:
         self.host, self.home, self._executor = host, _HOME, executor
-        self.data_dir = str(self.home / "node")
+        self.data_dir = str(self.home / "node" / "data")
         self.images = LocalImages(ImageStore(str(self.home / "images")), settings.parse({}))
 
     async def start_runtime(self) -> None:
@@ -116,7 +118,7 @@ def _become(host: str) -> None:
     os.setgid(user)
     os.setuid(user)
     linux.prctl(linux.PR_SET_DUMPABLE, 1)
-    if host == "single":
+    if host in ("single", "no-overlay"):
         linux.new_user_namespace(0, 0)
     if os.geteuid() == 0:
         linux.unshare(linux.CLONE_NEWNS | linux.CLONE_NEWNET | linux.CLONE_NEWPID)
@@ -153,6 +155,12 @@ def _set_up_network() -> None:
 
 def _main(host: str, executor: str, home: str, file: str, name: str) -> None:
     linux.mount(home, str(_HOME), flags=linux.MS_BIND)
+    if host == "no-overlay":
+        layers = [f"{name}dir={tempfile.mkdtemp(dir=_HOME)}" for name in ("lower", "upper", "work")]
+        os.mkdir(_HOME / "node")
+        linux.mount("overlay", str(_HOME / "node"), "overlay", options=",".join(layers))
+        os.chown(_HOME / "node", USER, USER)
+    linux.mount("tmpfs", "/dev/shm", "tmpfs")
     for path in filter(os.path.exists, ("/etc/hosts", "/usr/share/doc", "/usr/lib/locale")):
         linux.mount(path, path, flags=linux.MS_BIND)
     _set_up_network()

@@ -10,13 +10,16 @@ import errno
 import os
 import resource
 import socket
-import stat
 import sys
 from collections.abc import Sequence
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
 
 from cluster.kubelet.runtimes.helpers import (
     capabilities,
+    executable,
+    id_calls,
+    id_emulation,
+    id_maps,
     linux,
     mapped_users,
     paths,
@@ -26,8 +29,6 @@ from cluster.kubelet.runtimes.helpers import (
 )
 from cluster.kubelet.runtimes.helpers.bundle import SECCOMP_PROGRAM, Bundle, Json
 
-NOT_FOUND = "executable file not found"
-
 
 class HostHandles(NamedTuple):
     """The host resources that a process still needs after it has entered the container's root."""
@@ -36,6 +37,7 @@ class HostHandles(NamedTuple):
     user_namespace: int | None
     proc: int
     may_set_groups: bool
+    has_id_tracer: bool = False
 
 
 def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
@@ -53,11 +55,19 @@ def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
     return HostHandles(cgroups, user_namespace, proc, _may_set_groups())
 
 
+def emulate_ids(bundle: Bundle, host: HostHandles) -> HostHandles:
+    """Start `id_emulation` for the next child process, if the container needs the emulation."""
+    if not bundle.record.get("emulates_ids"):
+        return host
+    user = bundle.config["process"]["user"]
+    return host._replace(has_id_tracer=id_emulation.trace_next_child(user))
+
+
 def _may_set_groups() -> bool:
     """Whether setgroups is allowed. It is denied in a user namespace created without privileges."""
     try:
         with open("/proc/self/setgroups", "rb") as file:
-            return file.read() != b"deny\n"
+            return file.read() != b"deny\n" and not id_maps.available().is_single
     except FileNotFoundError:  # The kernel has no user namespaces.
         return True
 
@@ -92,22 +102,23 @@ def take_streams(root: int, bundle: Bundle, process: Json, pipes: Sequence[int |
     return -1
 
 
-def program(bundle: Bundle, process: Json, host: HostHandles, report: socket.socket) -> NoReturn:
+def program(bundle: Bundle, process: Json, host: HostHandles, report: socket.socket) -> None:
     """Execute the container's program. Raises OSError if that fails.
 
     A successful exec closes the descriptor `report`, which signals success to the parent.
     """
-    env = dict(each.partition("=")[::2] for each in process["env"])
-    with paths.directory("/") as root:
-        if not env.get("HOME"):
-            env["HOME"] = users.home(root, process["user"]["uid"])
+    env = environment(process, "/")
     _change_directory(bundle, process["cwd"])
     drop_privileges(bundle, process, host, report)
-    executable = _find_executable(process["args"][0], env.get("PATH", ""))
-    try:
-        os.execve(executable, process["args"], env)
-    except OSError as error:
-        raise OSError(f"exec {executable}: {os.strerror(error.errno or 0).lower()}") from None
+    executable.run(process["args"], env)
+
+
+def environment(process: Json, root_path: str) -> dict[str, str]:
+    env = dict(each.partition("=")[::2] for each in process["env"])
+    if not env.get("HOME"):
+        with paths.directory(root_path) as root:
+            env["HOME"] = users.home(root, process["user"]["uid"])
+    return env
 
 
 def _change_directory(bundle: Bundle, cwd: str) -> None:
@@ -121,17 +132,21 @@ def _change_directory(bundle: Bundle, cwd: str) -> None:
         raise OSError(f'chdir to cwd ("{cwd}") failed: {error.strerror}') from None
 
 
+def apply_limits(process: Json, host: HostHandles) -> None:
+    """Set the container's resource limits and join its cgroups."""
+    for limit in process["rlimits"]:
+        resource.setrlimit(getattr(resource, limit["type"]), (limit["soft"], limit["hard"]))
+    for descriptor in host.cgroups:
+        os.write(descriptor, b"0")
+
+
 def drop_privileges(
     bundle: Bundle, process: Json, host: HostHandles, report: socket.socket | None
 ) -> None:
     """Join the cgroups, close all host file descriptors, and switch to the container's user."""
-    for limit in process["rlimits"]:
-        resource.setrlimit(getattr(resource, limit["type"]), (limit["soft"], limit["hard"]))
     if profile := process.get("apparmorProfile"):
         _confine(host.proc, profile)
-    # The cgroups are joined late, so that the setup is not charged to the container.
-    for descriptor in host.cgroups:
-        os.write(descriptor, b"0")
+    apply_limits(process, host)  # This is late, so that the setup is not charged to the container.
     linux.new_session_keyring()
     is_root = os.geteuid() == 0
     if host.user_namespace is not None:
@@ -141,12 +156,14 @@ def drop_privileges(
     linux.close_files_except(*([report.fileno()] if report else []))
     if process["noNewPrivileges"]:
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
+    if host.has_id_tracer:
+        seccomp.install(id_calls.build_filter())
     code = bytes.fromhex(bundle.config["annotations"].get(SECCOMP_PROGRAM, ""))
     # Without no_new_privs, installing a filter needs a capability that is about to be dropped.
     if code and is_root and not process["noNewPrivileges"]:
         seccomp.install(code)
     if is_root:
-        _change_user(process, host.may_set_groups)
+        _change_user(process, host)
     if code and process["noNewPrivileges"]:
         seccomp.install(code)
 
@@ -160,12 +177,12 @@ def _confine(proc: int, profile: str) -> None:
         raise OSError(f"apparmor profile {profile}: {error.strerror}") from None
 
 
-def _change_user(process: Json, may_set_groups: bool) -> None:
+def _change_user(process: Json, host: HostHandles) -> None:
     user, mask = process["user"], capabilities.mask_of(process["capabilities"]["bounding"])
     capabilities.limit_bounding_set(mask)
     linux.prctl(linux.PR_SET_KEEPCAPS, 1)
     try:
-        if may_set_groups:
+        if host.may_set_groups:
             os.setgroups(user["additionalGids"])
         os.setgid(user["gid"])
         os.setuid(user["uid"])
@@ -174,28 +191,8 @@ def _change_user(process: Json, may_set_groups: bool) -> None:
             raise
         raise OSError(
             f"failed to run as user {user['uid']} and group {user['gid']}: the user namespace does "
-            "not map all of the container's IDs. A cluster without root needs `newuidmap` (Debian: "
-            "uidmap) and ranges in /etc/subuid and /etc/subgid"
+            "not map all of the container's IDs. Use lower IDs, or extend the user's ranges in "
+            "/etc/subuid and /etc/subgid"
         ) from None
     seal()
     linux.set_capabilities(mask)
-
-
-def _find_executable(name: str, search_path: str) -> str:
-    """Find an executable in the search path as runc does, with the same error messages."""
-    if "/" in name:
-        if problem := _why_not_executable(name):
-            raise OSError(f'exec: "{name}": {problem}')
-        return name
-    for directory in search_path.split(":"):
-        if not _why_not_executable(path := os.path.join(directory or ".", name)):
-            return path
-    raise OSError(f'exec: "{name}": {NOT_FOUND} in $PATH')
-
-
-def _why_not_executable(path: str) -> str:
-    try:
-        mode = os.stat(path).st_mode
-    except OSError as error:
-        return f"stat {path}: {os.strerror(error.errno or 0).lower()}"
-    return "" if stat.S_ISREG(mode) and mode & 0o111 else "permission denied"

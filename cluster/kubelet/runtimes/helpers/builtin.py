@@ -47,6 +47,7 @@ def start(bundle: Bundle, pipes: Pipes) -> StartedProcess:
         users = mapped_users.make(mappings["uidMappings"], mappings["gidMappings"])
     host = become.open_handles(bundle, users)
     hook_runner = hooks.Runner(bundle)  # Forked now, to stay in the host's namespaces.
+    host = become.emulate_ids(bundle, host)
     for kind, flag in _NEW.items():
         if path := namespaces.get(kind):
             linux.setns(path)
@@ -66,7 +67,7 @@ def execute(bundle: Bundle, process: Json, pipes: Pipes) -> StartedProcess:
     namespaces = {kind: _open_if_other(inside, kind) for kind in kinds}
     users = _open_if_other(inside, "user") if "user" in bundle.namespaces else None
     init_pid(bundle.folder)  # The PID may have been reused before the namespaces were opened.
-    host = become.open_handles(bundle, users)
+    host = become.emulate_ids(bundle, become.open_handles(bundle, users))
     become.seal()
     for kind, descriptor in namespaces.items():
         if descriptor is not None:
@@ -130,6 +131,7 @@ def _first_process(bundle: Bundle, pipes: Pipes, host: HostHandles, link: socket
     if not bundle.is_isolated:
         filesystem.link_mounts(bundle.folder, config)
         _other_process(bundle, process, pipes, host, link)
+        return
     if PAUSE in config["annotations"]:
         _pause(bundle, host)
     with paths.directory(config["root"]["path"]) as root:
@@ -156,7 +158,7 @@ def _first_process(bundle: Bundle, pipes: Pipes, host: HostHandles, link: socket
 
 def _other_process(
     bundle: Bundle, process: Json, pipes: Pipes, host: HostHandles, link: socket.socket
-) -> NoReturn:
+) -> None:
     with paths.directory("/") as root:
         _take_streams(root, bundle, process, pipes, link)
     become.program(bundle, process, host, link)

@@ -35,7 +35,7 @@ class Bundle(NamedTuple):
 
     @property
     def is_isolated(self) -> bool:
-        return bool(self.record["isolation"] != "plain")
+        return self.record["isolation"] not in ("plain", "proot")
 
     @property
     def cgroup(self) -> Json:
@@ -60,6 +60,8 @@ class StartedProcess(NamedTuple):
     terminal: int | None = None
     mounts: int | None = None
     """The mount namespace, if the bundle `is_tracked_by_mounts`."""
+    tracer: int = 0
+    """The proot process, without which the container's process must not continue."""
 
 
 def load(folder: str) -> Bundle:

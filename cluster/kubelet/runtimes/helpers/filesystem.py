@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from cluster.kubelet.runtimes.helpers import linux, paths
 from cluster.kubelet.runtimes.helpers.bundle import Json
 
-_DEVICES = {
+DEVICES = {
     "null": (1, 3),
     "zero": (1, 5),
     "full": (1, 7),
@@ -23,7 +23,7 @@ _DEVICES = {
     "urandom": (1, 9),
     "tty": (5, 0),
 }
-_LINKS = {
+LINKS = {
     "fd": "/proc/self/fd",
     "stdin": "/proc/self/fd/0",
     "stdout": "/proc/self/fd/1",
@@ -133,7 +133,7 @@ def _populate_dev(root: int, dev: int) -> None:
     New device nodes are created where possible, because root in the container could chmod the
     host's nodes if they were bind-mounted.
     """
-    for name, numbers in _DEVICES.items():
+    for name, numbers in DEVICES.items():
         try:
             os.mknod(name, stat.S_IFCHR, os.makedev(*numbers), dir_fd=dev)
             os.chmod(name, 0o666, dir_fd=dev)
@@ -141,7 +141,7 @@ def _populate_dev(root: int, dev: int) -> None:
         except PermissionError:  # In a user namespace, where the host's nodes are safe.
             source = f"/dev/{name}"
         _bind(root, source, f"/dev/{name}")
-    for name, target in _LINKS.items():
+    for name, target in LINKS.items():
         os.symlink(target, name, dir_fd=dev)
     if os.path.exists("/proc/kcore"):
         os.symlink("/proc/kcore", "core", dir_fd=dev)

@@ -32,6 +32,7 @@ ATTR_RDONLY, ATTR_NODEV = 1, 4
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER, PR_SET_NO_NEW_PRIVS = 1, 36, 38
 PR_CAPBSET_DROP, PR_SET_SECUREBITS = 24, 28
 PR_SET_DUMPABLE, PR_SET_KEEPCAPS = 4, 8
+_PR_SET_SECCOMP, _SECCOMP_MODE_FILTER = 22, 2
 SECBIT_NO_SETUID_FIXUP = 4
 """Keep capabilities when the user ID changes."""
 
@@ -42,6 +43,15 @@ def _check(result: int, what: str) -> None:
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
+
+
+def syscall(number: int, *arguments: object) -> int:
+    """Make a system call. Integers are passed as 64-bit values."""
+    values = [ctypes.c_long(each) if isinstance(each, int) else each for each in arguments]
+    result: int = _libc.syscall(ctypes.c_long(number), *values)
+    if result < 0:
+        _check(result, f"system call {number}")
+    return result
 
 
 def unshare(flags: int) -> None:
@@ -204,6 +214,13 @@ def prctl(option: int, value: int, second: int = 0) -> None:
     zero = ctypes.c_ulong(0)
     values = ctypes.c_ulong(value), ctypes.c_ulong(second)
     _check(_libc.prctl(option, *values, zero, zero), "prctl")
+
+
+def install_seccomp_filter(code: bytes) -> None:
+    """Install a BPF program on this process. This needs CAP_SYS_ADMIN or no_new_privs."""
+    buffer = ctypes.create_string_buffer(code, len(code))
+    header = (ctypes.c_uint64 * 2)(len(code) // 8, ctypes.addressof(buffer))
+    prctl(_PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, ctypes.addressof(header))
 
 
 def set_capabilities(mask: int) -> None:

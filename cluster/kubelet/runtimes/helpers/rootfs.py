@@ -39,8 +39,11 @@ def prepare(bundle: Bundle) -> None:
         _attach(tree, path)
     if record["is_pause"]:
         return
-    if system := record.get("system"):
-        _mount_host_system(system)
+    if record.get("copies_root"):
+        _attach(linux.clone_mount(ROOTFS), ROOTFS, linux.MS_NODEV)
+    elif "system" in record:
+        os.makedirs("bare", exist_ok=True)
+        _overlay("bare", "root", ROOTFS)
     elif users is not None:
         image = linux.clone_mount(record["root"])
         linux.map_owners(image, users)
@@ -49,6 +52,8 @@ def prepare(bundle: Bundle) -> None:
         os.chown(ROOTFS, record["first_user"], record["first_user"])
     else:
         _overlay(record["root"], "root", ROOTFS)
+    if system := record.get("system"):
+        _mount_host_system(system)
 
 
 def _enter_user_namespace(bundle: Bundle) -> None:
@@ -93,8 +98,12 @@ def _overlay(lower: str, layer: str, target: str) -> None:
     os.chmod(f"upper/{layer}", 0o755)
     with paths.directory(lower) as held:
         options = f"lowerdir={linux.path_of(held)},upperdir=upper/{layer},workdir=work/{layer}"
-        options += "" if id_maps.available().is_complete else ",userxattr"
+        if not id_maps.available().is_complete:
+            # Without `volatile`, unmounting each of the many host overlays syncs the whole disk.
+            options += ",userxattr" if layer == "root" else ",userxattr,volatile"
         linux.mount("overlay", target, "overlay", linux.MS_NODEV, options)
+    if os.statvfs(target).f_flag & os.ST_RDONLY:  # The kernel falls back to this without an error.
+        raise OSError(errno.EROFS, "the node's directory cannot be the upper layer of an overlay")
 
 
 def _mount_host_system(system: Json) -> None:
@@ -102,16 +111,7 @@ def _mount_host_system(system: Json) -> None:
 
     Private files are hidden by overlayfs whiteouts, which the container cannot undo.
     """
-    os.makedirs("bare", exist_ok=True)
-    _overlay("bare", "root", ROOTFS)
-    for name in (*_DIRECTORIES.split(), *_WORLD_WRITABLE, *system.get("directories", ())):
-        os.makedirs(f"{ROOTFS}/{name}", exist_ok=True)
-    for name in _WORLD_WRITABLE:
-        os.chmod(f"{ROOTFS}/{name}", 0o1777)
-    for name, target in (_LINKS | system["links"]).items():
-        os.symlink(target, os.path.join(ROOTFS, name.lstrip("/")))
-    for path in filter(os.path.exists, system.get("files", ())):
-        shutil.copy(path, f"{ROOTFS}{path}")
+    create_skeleton(ROOTFS, system)
     for path in filter(os.path.lexists, system["hidden"]):
         _mirror(os.path.dirname(path))
         os.mknod(f"upper{path}", stat.S_IFCHR, _WHITEOUT)
@@ -124,6 +124,18 @@ def _mount_host_system(system: Json) -> None:
             with contextlib.suppress(OSError):  # Before Linux 5.12, only the top mount can change.
                 linux.restrict(tree, linux.ATTR_RDONLY | linux.ATTR_NODEV)
             _attach(tree, path, linux.MS_RDONLY | linux.MS_NODEV)
+
+
+def create_skeleton(root: str, system: Json) -> None:
+    """Create the directories, links and copied files of a root that shows the host's files."""
+    for name in (*_DIRECTORIES.split(), *_WORLD_WRITABLE, *system.get("directories", ())):
+        os.makedirs(f"{root}/{name}", exist_ok=True)
+    for name in _WORLD_WRITABLE:
+        os.chmod(f"{root}/{name}", 0o1777)
+    for name, target in (_LINKS | system["links"]).items():
+        os.symlink(target, f"{root}/{name}")
+    for path in filter(os.path.exists, system.get("files", ())):
+        shutil.copy(path, f"{root}{path}")
 
 
 def _mirror(directory: str) -> None:

@@ -6,11 +6,11 @@ outside a container, unless the container has the capability that allows them.
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
 import struct
 from collections.abc import Iterable
+from functools import cache
 from typing import Any
 
 from cluster.kubelet.runtimes.helpers import linux
@@ -77,12 +77,14 @@ _REFUSED = {
 _CLONE, _CLONE3, _PERSONALITY = (56, 220, 120, 120), 435, (135, 92, 136, 136)
 _CLONE_NEW = 0x7E020000
 _PERSONALITIES = (0, 8, 0x20000, 0x20008, 0xFFFFFFFF)
-_LOAD, _JUMP_EQUAL, _JUMP_SET, _JUMP_AT_LEAST, _RETURN = 0x20, 0x15, 0x45, 0x35, 0x06
+LOAD, JUMP_EQUAL, JUMP_SET, JUMP_AT_LEAST, RETURN = 0x20, 0x15, 0x45, 0x35, 0x06
 _JUMP = 0x05
 """An unconditional jump of any distance. Conditional jumps reach only 255 instructions."""
-_NUMBER_AT, _ARCHITECTURE_AT, _FIRST_ARGUMENT_AT = 0, 4, 16
-_ALLOW, _EPERM, _ENOSYS, _KILL = 0x7FFF0000, 0x00050001, 0x00050026, 0x80000000
-_PR_SET_SECCOMP, _FILTER = 22, 2
+NUMBER_AT, ARCHITECTURE_AT, FIRST_ARGUMENT_AT = 0, 4, 16
+ALLOW, _EPERM, ENOSYS, KILL = 0x7FFF0000, 0x00050001, 0x00050026, 0x80000000
+TRACE = 0x7FF00000
+SKIP = 0x00050000
+"""The call returns 0 without being executed."""
 
 Instruction = tuple[int, int, int, int]
 """(opcode, jump if true, jump if false, operand)"""
@@ -90,6 +92,19 @@ Instruction = tuple[int, int, int, int]
 
 class Unsupported(Exception):
     """There is no filter for this architecture."""
+
+
+@cache
+def native_architecture() -> tuple[int, int]:
+    """Return this host's audit number, and its column in tables of system call numbers."""
+    if (machine := os.uname().machine) not in _ARCHITECTURES:
+        raise Unsupported(f"no seccomp filter for {machine}")
+    return _ARCHITECTURES[machine]
+
+
+def return_for(values: Iterable[int], action: int) -> list[Instruction]:
+    """Return instructions that finish with `action` if the loaded value is one of `values`."""
+    return [step for each in values for step in ((JUMP_EQUAL, 0, 1, each), (RETURN, 0, 0, action))]
 
 
 def default_filter(capabilities: Iterable[str], machine: str = "") -> list[Instruction]:
@@ -102,11 +117,11 @@ def default_filter(capabilities: Iterable[str], machine: str = "") -> list[Instr
     older, its_column = _OF_32_BITS[machine]
     first = _rules(have, column, has_x32=machine == "x86_64")
     return [
-        (_LOAD, 0, 0, _ARCHITECTURE_AT),
-        (_JUMP_EQUAL, 0, 1, older),
+        (LOAD, 0, 0, ARCHITECTURE_AT),
+        (JUMP_EQUAL, 0, 1, older),
         (_JUMP, 0, 0, len(first) + 2),
-        (_JUMP_EQUAL, 1, 0, native),
-        (_RETURN, 0, 0, _KILL),
+        (JUMP_EQUAL, 1, 0, native),
+        (RETURN, 0, 0, KILL),
         *first,
         *_rules(have, its_column),
     ]
@@ -143,16 +158,15 @@ def _masked(call: str, mask: int, value: int) -> dict[str, Any]:
 
 def _rules(have: set[str], column: int, *, has_x32: bool = False) -> list[Instruction]:
     """Return the BPF instructions of the default seccomp filter for one architecture."""
-    found: list[Instruction] = [(_LOAD, 0, 0, _NUMBER_AT)]
+    found: list[Instruction] = [(LOAD, 0, 0, NUMBER_AT)]
     if has_x32:
-        found += [(_JUMP_AT_LEAST, 0, 1, _X32), (_RETURN, 0, 0, _ENOSYS)]
-    for number in sorted(_refused(have, column)):
-        found += [(_JUMP_EQUAL, 0, 1, number), (_RETURN, 0, 0, _EPERM)]
+        found += [(JUMP_AT_LEAST, 0, 1, _X32), (RETURN, 0, 0, ENOSYS)]
+    found += return_for(sorted(_refused(have, column)), _EPERM)
     if "SYS_ADMIN" not in have:
-        found += [(_JUMP_EQUAL, 0, 1, _CLONE3), (_RETURN, 0, 0, _ENOSYS)]
+        found += [(JUMP_EQUAL, 0, 1, _CLONE3), (RETURN, 0, 0, ENOSYS)]
         found += _clone(_CLONE[column])
     found += _personality(_PERSONALITY[column])
-    return [*found, (_RETURN, 0, 0, _ALLOW)]
+    return [*found, (RETURN, 0, 0, ALLOW)]
 
 
 def _refused(have: set[str], column: int) -> set[int]:
@@ -168,11 +182,11 @@ def _refused(have: set[str], column: int) -> set[int]:
 def _clone(number: int) -> list[Instruction]:
     """Allow `clone` for threads and processes, but not for new namespaces."""
     return [
-        (_JUMP_EQUAL, 0, 4, number),
-        (_LOAD, 0, 0, _FIRST_ARGUMENT_AT),
-        (_JUMP_SET, 0, 1, _CLONE_NEW),
-        (_RETURN, 0, 0, _EPERM),
-        (_RETURN, 0, 0, _ALLOW),
+        (JUMP_EQUAL, 0, 4, number),
+        (LOAD, 0, 0, FIRST_ARGUMENT_AT),
+        (JUMP_SET, 0, 1, _CLONE_NEW),
+        (RETURN, 0, 0, _EPERM),
+        (RETURN, 0, 0, ALLOW),
     ]
 
 
@@ -182,13 +196,9 @@ def _personality(number: int) -> list[Instruction]:
     This check must come last in the filter, because it replaces the system call number in the
     accumulator with the argument.
     """
-    checks = [
-        step
-        for value in _PERSONALITIES
-        for step in ((_JUMP_EQUAL, 0, 1, value), (_RETURN, 0, 0, _ALLOW))
-    ]
-    inside = [(_LOAD, 0, 0, _FIRST_ARGUMENT_AT), *checks, (_RETURN, 0, 0, _EPERM)]
-    return [(_JUMP_EQUAL, 0, len(inside), number), *inside]
+    checks = return_for(_PERSONALITIES, ALLOW)
+    inside = [(LOAD, 0, 0, FIRST_ARGUMENT_AT), *checks, (RETURN, 0, 0, _EPERM)]
+    return [(JUMP_EQUAL, 0, len(inside), number), *inside]
 
 
 def unknown_calls(last: int, machine: str) -> bytes:
@@ -200,12 +210,12 @@ def unknown_calls(last: int, machine: str) -> bytes:
     architecture, _ = _ARCHITECTURES[machine]
     return packed(
         [
-            (_LOAD, 0, 0, _ARCHITECTURE_AT),
-            (_JUMP_EQUAL, 0, 4, architecture),
-            (_LOAD, 0, 0, _NUMBER_AT),
-            (_JUMP_AT_LEAST, 2, 0, _X32),
-            (_JUMP_AT_LEAST, 0, 1, last + 1),
-            (_RETURN, 0, 0, _ENOSYS),
+            (LOAD, 0, 0, ARCHITECTURE_AT),
+            (JUMP_EQUAL, 0, 4, architecture),
+            (LOAD, 0, 0, NUMBER_AT),
+            (JUMP_AT_LEAST, 2, 0, _X32),
+            (JUMP_AT_LEAST, 0, 1, last + 1),
+            (RETURN, 0, 0, ENOSYS),
         ]
     )
 
@@ -215,9 +225,4 @@ def packed(program: list[Instruction]) -> bytes:
     return b"".join(struct.pack("HBBI", *instruction) for instruction in program)
 
 
-def install(code: bytes) -> None:
-    """Install a seccomp filter on this process. This needs CAP_SYS_ADMIN or no_new_privs."""
-    buffer = ctypes.create_string_buffer(code, len(code))
-    head = struct.pack("HxxxxxxP", len(code) // 8, ctypes.addressof(buffer))
-    holder = ctypes.create_string_buffer(head, len(head))
-    linux.prctl(_PR_SET_SECCOMP, _FILTER, ctypes.addressof(holder))
+install = linux.install_seccomp_filter

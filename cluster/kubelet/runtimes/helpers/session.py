@@ -19,7 +19,14 @@ import time
 from collections.abc import Sequence
 
 from actors import syscalls
-from cluster.kubelet.runtimes.helpers import builtin, bundle, external, legacy, linux, streams
+from cluster.kubelet.runtimes.helpers import (
+    bundle,
+    descendants,
+    legacy,
+    linux,
+    streams,
+)
+from cluster.kubelet.runtimes.helpers.creator import Creator
 
 STARTED = b"\0"
 CANNOT_START = 126
@@ -30,7 +37,7 @@ _ROUNDS = 20
 
 
 class Command:
-    """A running command. Creating it may move this process into the container's namespaces."""
+    """A running command."""
 
     def __init__(
         self, folder: str, words: list[str], pipes: Sequence[int | None], *, tty: bool
@@ -38,16 +45,31 @@ class Command:
         container = bundle.load(folder)
         process = container.config["process"] | {"args": words, "terminal": tty}
         self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
-        executor = external if container.record.get("executor") else builtin
-        self._pid, self.terminal, _ = executor.execute(container, process, pipes)
+        linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
+        self._lifelines: list[int] = []
+        """Under proot, the pidfds of the processes that the command must not outlive."""
+        if "proot" in container.record:
+            self._lifelines.append(syscalls.pidfd_open(bundle.init_pid(folder)))
+        self._pid, self.terminal, _, self._tracer = Creator(container, pipes, process).wait()
+        if self._tracer:
+            self._lifelines.append(syscalls.pidfd_open(self._tracer))
 
     def wait(self, cancelled: int) -> int:
         """Return the exit code. Kill the command if `cancelled` becomes readable first."""
         exited = syscalls.pidfd_open(self._pid)
-        if exited not in select.select([exited, cancelled], [], [])[0]:
+        if exited not in select.select([exited, cancelled, *self._lifelines], [], [])[0]:
             _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
         code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
         return code if code >= 0 else 128 - code
+
+    def wait_for_descendants(self) -> None:
+        """Reap the command's tracer and background processes, which the host's init may not do."""
+        if self._lifelines:
+            select.select(self._lifelines, [], [])
+            descendants.kill_all(self._tracer)
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                os.wait()
 
 
 def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
@@ -57,7 +79,16 @@ def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
     """
     with os.fdopen(request_file, "rb") as file:
         request = json.load(file)
-    kubelet.send(str(_serve(folder, request, kubelet, STARTED)).encode())
+    try:
+        command = _start(folder, request, kubelet, STARTED)
+    except OSError:
+        descendants.kill_all()
+        raise
+    try:
+        with kubelet:
+            kubelet.send(str(command.wait(kubelet.fileno())).encode())
+    finally:
+        command.wait_for_descendants()
 
 
 def main() -> None:
@@ -73,14 +104,14 @@ def main() -> None:
         request = old | {"streams": names, "tty": old["wanted"]["tty"], "merge": False}
         try:
             legacy.migrate(old["folder"])
-            code = _serve(old["folder"], request, kubelet, b'{"error": ""}')
+            code = _start(old["folder"], request, kubelet, b'{"error": ""}').wait(kubelet.fileno())
         except OSError as error:
             kubelet.send(json.dumps({"error": str(error)}).encode())
     os._exit(code)
 
 
-def _serve(folder: str, request: bundle.Json, kubelet: socket.socket, response: bytes) -> int:
-    """Start the command, send `response` with its streams, and return its exit code."""
+def _start(folder: str, request: bundle.Json, kubelet: socket.socket, response: bytes) -> Command:
+    """Start the command, and send `response` with its streams."""
     pipes = streams.Pipes(() if request["tty"] else request["streams"])
     for descriptor in pipes.ours.values():
         with contextlib.suppress(OSError):  # The user's limit for all pipes may be reached.
@@ -94,7 +125,7 @@ def _serve(folder: str, request: bundle.Json, kubelet: socket.socket, response: 
         socket.send_fds(kubelet, [response], ends)
     for descriptor in ends:
         os.close(descriptor)
-    return command.wait(kubelet.fileno())
+    return command
 
 
 def _kill(pid: int, exited: int, proc: int, *, has_terminal: bool) -> None:

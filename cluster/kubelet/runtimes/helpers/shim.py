@@ -22,16 +22,16 @@ from typing import Any, NamedTuple
 
 from cluster.kubelet.runtimes.helpers import (
     attachments,
-    builtin,
     bundle,
     crilog,
+    descendants,
     external,
     linux,
-    rootfs,
     streams,
     terminal,
 )
 from cluster.kubelet.runtimes.helpers.bundle import Bundle, StartedProcess, write_json
+from cluster.kubelet.runtimes.helpers.creator import Creator
 from cluster.kubelet.runtimes.helpers.polling import Poller
 
 KILL_NOW = signal.SIGRTMIN + 1
@@ -54,7 +54,7 @@ def run(folder: str, kubelet: socket.socket) -> None:
         shim = _Shim(container)
         shim.start()
     except Exception as failure:
-        _kill_children()
+        descendants.kill_all()
         external.delete(folder, container.record)
         record = {"exit_code": _START_ERROR_CODE, "signal": 0, "finished_at": time.time()}
         cause = {"reason": "StartError", "message": str(failure)}
@@ -66,42 +66,6 @@ def run(folder: str, kubelet: socket.socket) -> None:
 
 def _identity(pid: int) -> dict[str, Any]:
     return {"pid": pid, "start_ticks": linux.start_ticks(pid), "started_at": time.time()}
-
-
-def _create(container: Bundle, pipes: streams.Pipes, shim: socket.socket) -> None:
-    """Mount the container's root file system and start the container through its OCI runtime.
-
-    This runs in a child process of the shim and never returns.
-    """
-    try:
-        signal.set_wakeup_fd(-1)
-        for number in (signal.SIGCHLD, signal.SIGTERM, KILL_NOW):
-            signal.signal(number, signal.SIG_DFL)
-        linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
-        if container.is_isolated:
-            rootfs.prepare(container)
-        executor = external if container.record["executor"] else builtin
-        pid, master, mounts = executor.start(container, pipes.theirs)
-        files = (master, mounts)
-        socket.send_fds(shim, [b"\0%d" % pid], [each for each in files if each is not None])
-    except BaseException as failure:
-        shim.send(str(failure).encode(errors="replace")[:4096])
-    finally:
-        os._exit(0)
-
-
-def _kill_children() -> None:
-    """Kill and reap all descendants. As a subreaper, the shim inherits the orphans."""
-    while rest := linux.children(os.getpid()):
-        _kill(rest)
-        with contextlib.suppress(ChildProcessError):
-            os.waitpid(-1, 0)
-
-
-def _kill(pids: list[int]) -> None:
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
 
 
 class _Output(NamedTuple):
@@ -118,7 +82,7 @@ class _Shim:
         self._log = crilog.LogFile(self._record["log"], *limits)
         self._outputs: dict[int, _Output] = {}
         self._creator = 0
-        self._init = 0
+        self._init = self._tracer = 0
         self._signals: list[int] = []
         self._mounts: int | None = None
         self._status: int | None = None
@@ -130,7 +94,7 @@ class _Shim:
         self._wake = self._watch_signals()
         names = ("stdout", "stderr", *(("stdin",) if self._record["stdin"] else ()))
         pipes = streams.Pipes(() if self._container.config["process"]["terminal"] else names)
-        self._init, self._master, self._mounts = self._wait_for_creator(pipes)
+        self._init, self._master, self._mounts, self._tracer = self._wait_for_creator(pipes)
         write_json(os.path.join(self._container.folder, "init.json"), _identity(self._init))
         self._take_streams(pipes.ours)
 
@@ -144,24 +108,13 @@ class _Shim:
         self._record_exit(out_of_memory)
 
     def _wait_for_creator(self, pipes: streams.Pipes) -> StartedProcess:
-        ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        self._creator = os.fork()
-        if self._creator == 0:
-            _create(self._container, pipes, theirs)
-        theirs.close()
+        creator = Creator(self._container, pipes.theirs)
+        self._creator = creator.pid
         pipes.close_theirs()
-        os.waitpid(self._creator, 0)
-        self._creator = 0
-        with ours:
-            ours.setblocking(False)
-            try:
-                message, descriptors, _, _ = socket.recv_fds(ours, 4096, 2)
-            except BlockingIOError:
-                message = b""
-        if not message.startswith(b"\0"):
-            raise OSError(message.decode(errors="replace") or "killed while it was being created")
-        mounts = descriptors.pop() if self._container.is_tracked_by_mounts else None
-        return StartedProcess(int(message[1:]), descriptors[0] if descriptors else None, mounts)
+        try:
+            return creator.wait()
+        finally:
+            self._creator = 0
 
     def _keep_image(self) -> None:
         """Lock the image, so that it is not removed while the container runs."""
@@ -185,7 +138,7 @@ class _Shim:
         if number not in self._signals:
             self._signals.append(number)
         if number == signal.SIGKILL and self._creator:
-            _kill([self._creator])
+            descendants.kill([self._creator])
 
     def _send_signals(self) -> None:
         while self._signals and self._status is None:
@@ -272,17 +225,19 @@ class _Shim:
                     return
                 if pid == self._init:
                     self._status = status
+                elif pid == self._tracer and self._status is None:
+                    descendants.kill([self._init])
 
     def _kill_rest(self) -> None:
         """Kill the container's remaining processes after its first process has exited.
 
         The kernel does this automatically only if the container has its own PID namespace.
         """
-        _kill_children()
+        descendants.kill_all(self._tracer)
         for _ in range(_KILL_ROUNDS):
             if not (rest := self._members()):
                 return
-            _kill(rest)
+            descendants.kill(rest)
             time.sleep(0.005)
 
     def _members(self) -> list[int]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from cluster.kubelet.containers.environment import ConfigError
-from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes import pod_directories, records
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 from cluster.machinery import quantity
@@ -38,11 +38,11 @@ class EmptyDir:
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
         if not os.path.isdir(placed.path):
-            os.makedirs(placed.path)
+            _create(placed.path)
             os.chmod(placed.path, 0o777)
         in_memory = wanted.source["emptyDir"].get("medium") == "Memory"
         # Without root it stays a directory, which is still deleted with the pod.
-        if in_memory and os.geteuid() == 0 and not mounting.is_mounted(placed.path):
+        if in_memory and mounting.can_mount() and not mounting.is_mounted(placed.path):
             size = self._size_bytes(wanted)
             await asyncio.to_thread(mounting.tmpfs, placed.path, size)
 
@@ -58,10 +58,21 @@ class EmptyDir:
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
         await asyncio.to_thread(mounting.unmount, placed.path)
+        await asyncio.to_thread(pod_directories.remove_linked, placed.path)
         await asyncio.to_thread(records.remove_tree, placed.path)
 
     async def expand(self, wanted: VolumeSpec, placed: MountedVolume) -> int | None:
         return None
+
+
+def _create(path: str) -> None:
+    """Create a volume's directory. If containers may run under proot, link to a shorter path."""
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    pod_directories.remove_linked(path)
+    if mounting.can_mount():
+        os.mkdir(path)
+    else:
+        os.symlink(pod_directories.create_short(path.rpartition("/volumes/emptyDir/")[0]), path)
 
 
 def _memory_limits(pod: Object) -> list[int]:

@@ -9,7 +9,7 @@ import stat
 
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.host.node_paths import NodePaths
-from cluster.kubelet.volumes import mounting
+from cluster.kubelet.volumes import directories, mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 
 
@@ -41,9 +41,9 @@ class HostPath:
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
         _check(placed.path, wanted.source["hostPath"].get("type") or "")
         for name, folder in placed.inside.items():
-            os.makedirs(folder, mode=0o755, exist_ok=True)
+            directories.create(folder)
             with contextlib.suppress(OSError):  # May be denied on a node without root.
-                os.makedirs(os.path.join(placed.path, name), mode=0o755, exist_ok=True)
+                directories.create(os.path.join(placed.path, name))
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
         return
@@ -115,9 +115,10 @@ def _check(path: str, kind: str) -> None:
     If no type is set, a missing path is created as a directory.
     """
     if kind == "DirectoryOrCreate" or (not kind and not os.path.lexists(path)):
-        os.makedirs(path, mode=0o755, exist_ok=True)
+        directories.create(path)
     if kind == "FileOrCreate" and not os.path.exists(path):
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o644))
+        os.chmod(path, 0o644)
     if not os.path.exists(path):
         raise ConfigError(f"hostPath {path} does not exist")
     mode = os.stat(path).st_mode

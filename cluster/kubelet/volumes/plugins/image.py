@@ -85,7 +85,7 @@ class ImageVolume:
 
 
 def _show(root: str, path: str) -> None:
-    if os.geteuid() != 0:
+    if not mounting.can_mount():
         os.makedirs(os.path.dirname(path), exist_ok=True)
         if not os.path.islink(path):
             os.symlink(root, path)
