@@ -71,15 +71,19 @@ def _of_other_clusters(folder: str, address: str) -> set[int]:
 
 def _first_free(address: str, usual: int, taken: set[int]) -> int:
     candidates = (port for port in range(usual, 1 << 16, _STEP) if port not in taken)
-    found = next((port for port in candidates if is_free(address, port)), None)
+    found = next((port for port in candidates if _is_unused(address, port)), None)
     if found is None:
         raise OSError(f"no port is free at {address} from {usual} on")
     return found
 
 
-def is_free(address: str, port: int) -> bool:
+def _is_unused(address: str, port: int) -> bool:
+    return is_free(address, port) and is_free(address, port, socket.SOCK_DGRAM)
+
+
+def is_free(address: str, port: int, kind: int = socket.SOCK_STREAM) -> bool:
     """Return whether the port can be bound now."""
-    with socket.socket() as probe:
+    with socket.socket(type=kind) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((address, port))

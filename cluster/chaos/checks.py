@@ -114,7 +114,8 @@ class CheckMonitor:
     Call `verify`, then run `watch` as a task, then call `finish`.
     """
 
-    def __init__(self, check: Check, successes: int = SUCCESSES) -> None:
+    def __init__(self, check: Check, successes: int = SUCCESSES, folder: str = "") -> None:
+        self._folder = folder
         self.history, self._check, self._successes = CheckHistory(check), check, successes
         self._finishing, self._holds = asyncio.Event(), asyncio.Event()
 
@@ -122,7 +123,7 @@ class CheckMonitor:
         """Return whether the check passes before the first fault, retrying for up to `within_s`."""
         deadline_s, streak = time.monotonic() + within_s, 0
         while streak < self._successes:
-            problem = await probe(self._check)
+            problem = await probe(self._check, self._folder)
             streak = 0 if problem else streak + 1
             if problem:
                 self.history.last_problem = problem
@@ -148,7 +149,7 @@ class CheckMonitor:
                 if not final:
                     await self._finishing.wait()
                     continue
-            problem, was_failing = await probe(check), history.ongoing is not None
+            problem, was_failing = await probe(check, self._folder), history.ongoing is not None
             if check.after_s <= begun_s < window_end_s:
                 history.record(problem, begun_s, now())
                 if bool(problem) != was_failing:

@@ -17,7 +17,7 @@ from actors.ports import is_this_host
 from cluster.chaos.targets import Picture
 from cluster.compose import per_host, store_access
 from cluster.compose.adding import EXPERIMENT_CONTROLLER, LOAD_GENERATOR
-from cluster.kubelet.runtimes import power
+from cluster.rootless import power
 
 NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER, LOAD_GENERATOR, *per_host.KINDS)
 RESTART_S = 60.0

@@ -53,7 +53,7 @@ class Pods:
         self._client, self._namespace, self._count = client, namespace, count
         self._randomness = randomness
 
-    async def start(self) -> CheckMonitor:
+    async def start(self, folder: str) -> CheckMonitor:
         """Create the pods, wait until they are ready, and return a monitor for their Service.
 
         Raises ApiError, ClientError or TimeoutError.
@@ -66,7 +66,7 @@ class Pods:
                 await asyncio.sleep(PROBE_S)
         address = ip_families.host_port(service["spec"]["clusterIP"], 80)
         http = {"url": f"http://{address}/", "status": 200}
-        return CheckMonitor(Check(CHECK, PROBE_S, TIMEOUT_S, float("inf"), http), SUCCESSES)
+        return CheckMonitor(Check(CHECK, PROBE_S, TIMEOUT_S, float("inf"), http), SUCCESSES, folder)
 
     async def _ready(self) -> int:
         found = await self._client.get("deployments.apps", NAME, self._namespace)

@@ -16,23 +16,27 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from functools import partial
 from http.client import HTTPException
-from typing import Any
+from typing import Any, cast
 
 from cluster.chaos.experiment import Check
+from cluster.rootless import access
 
 SHOWN_CHARACTERS = 300
 BODY_BYTES_MAX = 1 << 20
 PYTHON = (sys.executable, "-P", "-m", "cluster.chaos.python_check")
 
 
-async def probe(check: Check) -> str:
-    """Run one probe of a check. Return the cause of its failure, or "" if it succeeded."""
+async def probe(check: Check, folder: str = "") -> str:
+    """Run one probe of a check. Return the cause of its failure, or "" if it succeeded.
+
+    `folder` is the directory of the cluster whose pods and Services the check can address.
+    """
     try:
         async with asyncio.timeout(check.timeout_s):
             if check.http is not None:
-                return await _in_thread(partial(_request, check.http, check.timeout_s))
+                return await _in_thread(partial(_request, check.http, check.timeout_s, folder))
             if check.prometheus is not None:
-                return await _in_thread(partial(_query, check.prometheus, check.timeout_s))
+                return await _in_thread(partial(_query, check.prometheus, check.timeout_s, folder))
             command = [*PYTHON, check.python] if check.python else [*check.command]
             return await _command(command, check.directory)
     except TimeoutError:
@@ -70,11 +74,31 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
     https_response = http_response
 
 
-def _fetch(request: urllib.request.Request, timeout_s: float, *, follow: bool) -> tuple[int, str]:
+class _ClusterConnections(urllib.request.HTTPHandler, urllib.request.HTTPSHandler):
+    """Opens connections that reach pods even if the host has no route to them."""
+
+    def __init__(self, folder: str) -> None:
+        super().__init__()
+        self._folder = folder
+
+    def do_open(self, http_class: Any, req: Any, **options: Any) -> Any:
+        def create(host: str, **settings: Any) -> Any:
+            connection = http_class(host, **settings)
+            connection._create_connection = lambda address, timeout_s, _source: access.connect(
+                self._folder, address, timeout_s
+            )
+            return connection
+
+        return super().do_open(cast(Any, create), req, **options)
+
+
+def _fetch(
+    request: urllib.request.Request, timeout_s: float, folder: str, *, follow: bool
+) -> tuple[int, str]:
     """Send an HTTP or HTTPS request, and return the status and the start of the body."""
     opener, deadline_s = urllib.request.OpenerDirector(), time.monotonic() + timeout_s
-    handlers = [urllib.request.HTTPHandler(), urllib.request.HTTPSHandler()]
-    for handler in [*handlers, urllib.request.UnknownHandler(), *([_Redirects()] * follow)]:
+    handlers = [_ClusterConnections(folder), urllib.request.UnknownHandler()]
+    for handler in [*handlers, *([_Redirects()] * follow)]:
         opener.add_handler(handler)
     body = bytearray()
     with opener.open(request, timeout=timeout_s) as response:
@@ -87,23 +111,23 @@ def _fetch(request: urllib.request.Request, timeout_s: float, *, follow: bool) -
         return response.status, body.decode(errors="replace")
 
 
-def _request(http: Mapping[str, Any], timeout_s: float) -> str:
+def _request(http: Mapping[str, Any], timeout_s: float, folder: str) -> str:
     content = http["body"].encode() if "body" in http else None
     headers, method = http.get("headers", {}), http.get("method")
     request = urllib.request.Request(http["url"], content, headers, method=method)
     lowest, highest = http["status"], http.get("maxStatus", http["status"])
     follow = http.get("followRedirects", highest < 300 or lowest >= 400)
-    status, body = _fetch(request, timeout_s, follow=follow)
+    status, body = _fetch(request, timeout_s, folder, follow=follow)
     if not lowest <= status <= highest:
         return f"the response has status {status}"
     expected = http.get("contains", "")
     return "" if expected in body else f"the response does not contain {expected!r}"
 
 
-def _query(prometheus: Mapping[str, Any], timeout_s: float) -> str:
+def _query(prometheus: Mapping[str, Any], timeout_s: float, folder: str) -> str:
     query = urllib.parse.urlencode({"query": prometheus["query"]})
     url = f"{prometheus['url'].rstrip('/')}/api/v1/query?{query}"
-    status, body = _fetch(urllib.request.Request(url), timeout_s, follow=True)
+    status, body = _fetch(urllib.request.Request(url), timeout_s, folder, follow=True)
     if status != 200:
         return f"the response has status {status}: {body[:SHOWN_CHARACTERS]}"
     try:

@@ -201,14 +201,14 @@ class Runner:
                 resolved = await checks.with_service_address(check, self._admin)
             except ApiError as error:
                 raise NotStarted(f"check {check.name} has no Service: {error}") from None
-            self.monitors.append(CheckMonitor(resolved))
+            self.monitors.append(CheckMonitor(resolved, folder=self._folder))
         limits_s = [VERIFY_S] * len(self.monitors)
         if count := self._experiment.load.pods:
             limits_s.append(pods.START_S)
             choice = seeded_randomness(f"{self._seed}/pods")
             self._pods = pods.Pods(self._admin, namespace, count, choice)
             try:
-                self.monitors.append(await self._pods.start())
+                self.monitors.append(await self._pods.start(self._folder))
             except TimeoutError:
                 text = f"the pods of spec.load.pods were not ready within {pods.START_S:g} s"
                 raise NotStarted(text) from None

@@ -142,10 +142,16 @@ def cli() -> None:
 @click.option("--runtime", type=click.Choice(["process", "cri", "docker"]), default="process",
               show_default=True, help="The container runtime: raykube's built-in runtime, a "
               "CRI runtime (containerd, CRI-O), or Docker.")  # fmt: skip
-@click.option("--pod-network", type=click.Choice(["auto", "own", "host"]), default="auto",
-              show_default=True, help="own: each pod has its own network namespace (needs root or "
-              "user namespaces; a CRI runtime uses its CNI plugins); host: pods get loopback "
-              "addresses, to which programs must bind; auto: own where possible.")  # fmt: skip
+@click.option("--pod-network", type=click.Choice(["auto", "own", "translated", "host"]),
+              default="auto", show_default=True, help="own: each pod has its own network namespace "
+              "(needs root or user namespaces; a CRI runtime uses its CNI plugins); translated: "
+              "pods have their own addresses and ports, without namespaces; host: pods get "
+              "loopback addresses, to which programs must bind; auto: the first that all hosts "
+              "support.")  # fmt: skip
+@click.option("--node-network", type=click.Choice(["auto", "own"]), default="auto",
+              show_default=True, help="own: each node has its own network namespace, so that "
+              "hostNetwork pods can use the same port on all nodes of a host; auto: only on a Ray "
+              "cluster without root.")  # fmt: skip
 @click.option("--cluster-cidr", default="", metavar="RANGES",
               help="The pod CIDR, or an IPv4 and an IPv6 CIDR for a dual-stack "
               "cluster: 10.244.0.0/16,fd00:10:244::/112. Requires "

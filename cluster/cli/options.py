@@ -15,7 +15,7 @@ import click
 def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
     """Re-execute a non-root user's command in the cluster's namespaces, if any. See `rootless`."""
     if os.geteuid() != 0 and not context.resilient_parsing:
-        from cluster.cli.rootless import reexec
+        from cluster.cli import reexec
 
         reexec.enter(name)
     return name

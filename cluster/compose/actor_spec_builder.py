@@ -25,6 +25,14 @@ ELECTION = {"lease_s": 4.0, "renew_s": 3.0, "retry_s": 1.0}
 
 Files = tuple[tuple[str, bytes], ...]
 """Pairs of file path and content."""
+_DIAL_PODS = ("api-server", "controller-manager", "scheduler")
+
+
+def network_to_pods(cluster: ClusterSpec) -> tuple[str, ...]:
+    """Return the `ActorSpec.network` of an actor on a host that connects to nodes or pods."""
+    if not cluster.node_namespaces:
+        return ()
+    return "cluster.rootless.networks:of_control_plane", cluster.folder, cluster.inside
 
 
 class ActorSpecBuilder:
@@ -64,7 +72,9 @@ class ActorSpecBuilder:
     ) -> ActorSpec:
         log_file = self.cluster.path("logs", f"{placed.name}.log")
         files += self._about()
-        return ActorSpec(placed.name, kind, tuple(components), placed.machine.pin, files, log_file)
+        network = network_to_pods(self.cluster) if kind in _DIAL_PODS else ()
+        host = placed.machine.pin
+        return ActorSpec(placed.name, kind, tuple(components), host, files, log_file, network)
 
     def _about(self) -> Files:
         """Return the path and content of a JSON file that describes the cluster to its other

@@ -126,7 +126,11 @@ class ClusterSpec:
     proxies: dict[str, str] = field(default_factory=dict)
     """HTTP proxies for image pulls: see `kubelet.images.proxies`."""
     in_namespaces: bool = False
-    """Whether this is a rootless cluster: see `cluster.cli.rootless`."""
+    """Whether the whole cluster runs in one set of namespaces: see `cluster.rootless`."""
+    node_namespaces: bool = False
+    """Whether each node has its own namespaces, while the control plane runs on the hosts."""
+    host_limitations: dict[str, list[dict[str, str]]] = field(default_factory=dict)
+    """What the last start found out about each host: see `cluster.rootless.capabilities`."""
     cloud_provider: str = "local"
     """See `cluster.cloud.providers`; "" for none."""
     cloud_config: dict[str, Any] = field(default_factory=dict)
@@ -181,6 +185,11 @@ class ClusterSpec:
     def ray_address(self) -> str:
         """The private Ray head's address. Its port is unique, since Ray binds all interfaces."""
         return ray_address(self.network)
+
+    @property
+    def pod_network(self) -> str:
+        """The kind of pod network, as in `raykube up --pod-network`."""
+        return "own" if self.pod_networks else "translated" if self.translated_network else "host"
 
     @property
     def _first(self) -> int:
@@ -242,7 +251,7 @@ class ClusterSpec:
         A load balancer's address on the host is this prefix followed by the last two octets of its
         address inside the cluster. The prefix is empty if the cluster is not rootless.
         """
-        return f"127.{self.network + 1}." if self.in_namespaces else ""
+        return f"127.{self.network + 1}." if self.in_namespaces or self.node_namespaces else ""
 
     @property
     def free_services(self) -> str:

@@ -135,6 +135,7 @@ def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
         )
         for index in cluster.node_indices
     )
+    has_api_range = cluster.node_namespaces or (alone and cluster.pod_networks)
     placed = Layout(
         place("store", cluster.members, 0, 10),
         place("api-server", cluster.api_servers, 0, API_SERVERS_AT),
@@ -143,7 +144,7 @@ def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
         nodes,
         place("fleet", cluster.fleets, 0, FLEETS_AT),
         cluster.api_port,
-        cluster.range_without_pods if alone and cluster.pod_networks else "",
+        cluster.range_without_pods if has_api_range else "",
         _endpoint(cluster) if alone and cluster.api_servers > 1 else "",
         place(AUX.kind, cluster.members if cluster.aux_store else 0, 0, 20),
     )
@@ -161,6 +162,12 @@ def _machines(
 
     Store members stay with their hosts. Other actors avoid hosts that are unavailable.
     """
+    if cluster.node_namespaces and kind in ("api-server", "controller-manager"):
+        # These components reach kubelets and pods through a node on their own host.
+        hosts = spread(cluster.nodes + len(cluster.removed_nodes), machines)
+        with_nodes = [hosts[index] for index in cluster.node_indices]
+        if not all(machine.away for machine in with_nodes):
+            machines = [machine for machine in machines if machine in with_nodes]
     found = spread(count, machines)
     if kind in KINDS:
         pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
@@ -215,6 +222,13 @@ def usual_ports(placed: Layout) -> dict[str, dict[str, int]]:
                     f"fleet-0@{server.address}:{FLEET_PORT}", FLEET_PORT
                 )
     return found
+
+
+def node_ip(cluster: ClusterSpec, node: Instance) -> str:
+    """Return a node's InternalIP. A node with its own namespaces does not have its host's."""
+    if not cluster.node_namespaces:
+        return node.address
+    return gateway(cluster.pod_range(int(node.name.rpartition("-")[2])))
 
 
 def api_address(network: int) -> str:

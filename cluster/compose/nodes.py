@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import cloud, translation
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
 from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
-from cluster.compose.layout import DNS_PORT, FLEET_PORT, KUBELET_PORT, Instance, own_port
+from cluster.compose.layout import DNS_PORT, FLEET_PORT, KUBELET_PORT, Instance, node_ip, own_port
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.machinery import ip_families
@@ -30,11 +31,16 @@ def _is_first(builder: ActorSpecBuilder, node: Instance) -> bool:
     return next(each for each in builder.layout.nodes if each.machine == node.machine) == node
 
 
+def _owns_network(builder: ActorSpecBuilder, node: Instance) -> bool:
+    """Return whether this is the first node in its network namespace."""
+    return builder.cluster.node_namespaces or _is_first(builder, node)
+
+
 def _beside(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
-    """Return the pod CIDRs of all nodes on the same host, by node name."""
+    """Return the pod CIDRs of all nodes in the same network namespace, by node name."""
     return {
         each.name: builder.cluster.pod_range(int(each.name.rpartition("-")[2]))
-        for each in builder.layout.nodes
+        for each in ([node] if builder.cluster.node_namespaces else builder.layout.nodes)
         if each.machine == node.machine
     }
 
@@ -42,6 +48,7 @@ def _beside(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
 def node_actor(
     builder: ActorSpecBuilder, index: int, node: Instance, labels: Mapping[str, str] | None = None
 ) -> ActorSpec:
+    address = node_ip(builder.cluster, node)
     kubelet_client, kubelet_files = builder.client(
         node.name, f"system:node:{node.name}", ["system:nodes"]
     )
@@ -50,12 +57,14 @@ def node_actor(
     tls, server_files = builder.identity(
         f"{node.name}-server",
         builder.authority.issue(
-            f"system:node:{node.name}", ["system:nodes"], names=[node.address, node.name]
+            f"system:node:{node.name}", ["system:nodes"], names=[address, node.name]
         ),
     )
     kubelet = {
         "node_name": node.name,
-        "node_ip": node.address,
+        "node_ip": address,
+        "tunnel_endpoint": _tunnel_endpoint(builder, index, node),
+        "host_limitations": builder.cluster.host_limitations.get(node.machine.address),
         "port": own_port(builder.layout.nodes, node, KUBELET_PORT),
         "client": kubelet_client,
         "data_dir": builder.cluster.node_folder(node.name),
@@ -87,8 +96,8 @@ def node_actor(
     kubelet |= builder.cluster.kubelet_network(
         _overlay_number(builder),
         tables.values(),
-        is_first=_is_first(builder, node),
-        api_servers=builder.layout.api_range,
+        is_first=_owns_network(builder, node),
+        api_servers=_api_range(builder),
     )
     more = builder.cluster.kubelet
     kubelet |= more | {"capacity": {**_extended(builder, node), **(more.get("capacity") or {})}}
@@ -98,7 +107,7 @@ def node_actor(
         "mode": builder.cluster.proxy_mode,
         "ipvs_scheduler": builder.cluster.ipvs_scheduler,
         "table": tables.get("services", ""),
-        "for_machine": _is_first(builder, node),
+        "for_machine": _owns_network(builder, node),
         "pods_cidr": builder.cluster.pods_cidr if builder.cluster.pod_networks else "",
         "beside": _beside(builder, node),
         "load_balancers": builder.cluster.balancer_ranges if builder.cluster.pod_networks else [],
@@ -112,6 +121,7 @@ def node_actor(
     }
     components = [
         ComponentSpec("cluster.kubelet.kubelet:Kubelet", kubelet),
+        *_uplink(builder, index, node, proxy_client),
         *_overlay(builder, node, builder.cluster.pod_range(index), proxy_client),
         ComponentSpec("cluster.proxy.server:Proxy", proxy),
         *_policies(builder, node, tables.get("policies", ""), proxy_client),
@@ -123,8 +133,60 @@ def node_actor(
         ingress, ingress_files = _ingress(builder, node, builder.cluster.pod_range(index))
         components.append(ingress)
         files += ingress_files
-    spec = builder.spec(node, "node", components, files)
+    spec = _with_namespaces(builder, builder.spec(node, "node", components, files))
     return translation.with_router(builder, spec, kubelet, proxy_client)
+
+
+def _with_namespaces(builder: ActorSpecBuilder, node: ActorSpec) -> ActorSpec:
+    """Add the launcher and the network of a node that runs in namespaces."""
+    cluster, network = builder.cluster, "cluster.rootless.networks:of_node"
+    if cluster.node_namespaces:
+        data_dir = cluster.node_folder(node.name)
+        return replace(
+            node,
+            launcher=("cluster.rootless.node:launcher", data_dir),
+            network=(network, data_dir, cluster.inside, builder.layout.api_urls),
+        )
+    if cluster.in_namespaces and cluster.pod_networks:
+        return replace(node, network=(network, cluster.folder, cluster.inside, []))
+    return node
+
+
+def _api_range(builder: ActorSpecBuilder) -> str:
+    cluster = builder.cluster
+    return cluster.range_without_pods if cluster.node_namespaces else builder.layout.api_range
+
+
+def _tunnel_endpoint(builder: ActorSpecBuilder, index: int, node: Instance) -> str:
+    """Return the UDP address for a node's pod traffic, which has the kubelet's port number."""
+    if not builder.cluster.node_namespaces:
+        return ""
+    is_at_host = node.address == node.machine.address
+    host = node.address if is_at_host else f"127.{builder.cluster.network}.{index + 1}.1"
+    return f"{host}:{own_port(builder.layout.nodes, node, KUBELET_PORT)}"
+
+
+def _uplink(
+    builder: ActorSpecBuilder, index: int, node: Instance, client: dict[str, Any]
+) -> list[ComponentSpec]:
+    cluster = builder.cluster
+    if not cluster.node_namespaces:
+        return []
+    uplink = {
+        "log_file": cluster.path("logs", f"{node.name}-uplink.log"),
+        "ranges": cluster.inside,
+        "node": node.name,
+        "serves_host": _is_first(builder, node),
+        "is_private": node.address != node.machine.address,
+        "tunnel_endpoint": _tunnel_endpoint(builder, index, node),
+    }
+    config = {
+        "data_dir": cluster.node_folder(node.name),
+        "client": client,
+        "api_range": _api_range(builder),
+        "uplink": uplink,
+    }
+    return [ComponentSpec("cluster.rootless.node:NodeUplink", config)]
 
 
 def _registries(cluster: ClusterSpec) -> dict[str, Any]:
@@ -153,7 +215,8 @@ def _policies(
 
 def _has_own_address(builder: ActorSpecBuilder, node: Instance) -> bool:
     """Return whether this node is the first in the cluster layout to use its IP address."""
-    return next(each for each in builder.layout.nodes if each.address == node.address) == node
+    first = next(each for each in builder.layout.nodes if each.address == node.address)
+    return builder.cluster.node_namespaces or first == node
 
 
 def _ingress(builder: ActorSpecBuilder, node: Instance, pods: str) -> tuple[ComponentSpec, Files]:
@@ -162,7 +225,7 @@ def _ingress(builder: ActorSpecBuilder, node: Instance, pods: str) -> tuple[Comp
     has_free_ports = cluster.cloud_provider != "ray" or bool(cluster.load_balancer_pool)
     config = {
         "node_name": node.name,
-        "address": ",".join([node.address, *gateways(pods)[1:]]),
+        "address": ",".join([node_ip(cluster, node), *gateways(pods)[1:]]),
         "folder": os.path.join(cluster.node_folder(node.name), "ingress"),
         "client": client,
         "beside": [*_beside(builder, node)],
@@ -174,6 +237,8 @@ def _ingress(builder: ActorSpecBuilder, node: Instance, pods: str) -> tuple[Comp
 
 def _overlay_number(builder: ActorSpecBuilder) -> int:
     """Return the overlay network's ID, or 0 on a single host or with cloud routes."""
+    if builder.cluster.node_namespaces:
+        return builder.cluster.network
     if builder.cluster.has_cloud_routes:
         return 0
     several = len({node.machine.node_id for node in builder.layout.nodes}) > 1
@@ -187,6 +252,8 @@ def _overlay(
     if not builder.cluster.pod_networks or not number:
         return []
     config = {"client": client, "machine": node.address, "pod_cidr": pod_cidr, "number": number}
+    if builder.cluster.node_namespaces:
+        config |= {"machine": node_ip(builder.cluster, node), "relayed": True}
     return [ComponentSpec("cluster.kubelet.network.overlay:Overlay", config)]
 
 

@@ -10,11 +10,11 @@ from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from actors.repairs import Repair
 from cluster.compose import translation
-from cluster.compose.actor_spec_builder import ActorSpecBuilder
+from cluster.compose.actor_spec_builder import ActorSpecBuilder, network_to_pods
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.control import manager_actor, scheduler_actor
 from cluster.compose.keys import Keys, new_keys
-from cluster.compose.layout import Layout, layout
+from cluster.compose.layout import Layout, layout, node_ip
 from cluster.compose.nodes import fleet_actor, node_actor
 from cluster.compose.repairs import repairs
 from cluster.compose.servers import api_server_actor
@@ -49,6 +49,7 @@ class Plan:
         """
         several = len({server.machine.pin for server in self.layout.api_servers}) > 1
         is_led = cluster.pod_networks and cluster.proxy_mode != "userspace"
+        is_led = is_led and not cluster.node_namespaces
         if several and is_led and any(n.machine.pin == cluster.home for n in self.layout.nodes):
             return f"https://{cluster.api_service}:443"
         return self.layout.api_url
@@ -89,13 +90,15 @@ def _host_services(builder: ActorSpecBuilder) -> Iterator[ActorSpec]:
 
     def actor(name: str, class_path: str, config: dict[str, Any]) -> ActorSpec:
         component = ComponentSpec(f"cluster.compose.{class_path}", config)
-        return ActorSpec(name, name, (component,), cluster.home, (), log(name))
+        return ActorSpec(
+            name, name, (component,), cluster.home, (), log(name), network_to_pods(cluster)
+        )
 
     def log(name: str) -> str:
         return cluster.path("logs", f"{name}.log")
 
     if cluster.published_ports and not cluster.in_namespaces:
-        nodes = {node.name: node.address for node in placed.nodes}
+        nodes = {node.name: node_ip(cluster, node) for node in placed.nodes}
         config = {"mappings": cluster.published_ports, "nodes": nodes}
         if cluster.translated_network:
             config["gateways"] = {

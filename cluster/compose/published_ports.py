@@ -2,7 +2,7 @@
 
 If the cluster runs as root, the `PublishedPorts` component does the forwarding. In a rootless
 cluster, a process outside the namespaces applies the same rules (see
-`cluster.cli.rootless.port_forwarder`).
+`cluster.rootless.forwarding`).
 """
 
 from __future__ import annotations

@@ -33,13 +33,14 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     )
     account_key = builder.cluster.path("pki", "service-account.key")
     encryption_file = builder.cluster.path(*ENCRYPTION)
+    listens_for_pods = for_pods != server.address and not builder.cluster.node_namespaces
     config = {
         "name": server.name,
         "address": builder.layout.api_address(server),
         "service_account": {"issuer": ISSUER, "key": account_key},
         "encryption": encryption_file,
         "advertise_address": for_pods,
-        "address_for_pods": for_pods if for_pods != server.address else "",
+        "address_for_pods": for_pods if listens_for_pods else "",
         "control_plane_endpoint": endpoint,
         "store": builder.layout.store_endpoints,
         "store_tls": store_tls,

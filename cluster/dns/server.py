@@ -218,7 +218,7 @@ class DnsServer:
         if upstreams is None:
             own = {host for host, _ in places}
             upstreams = [server for server in _host_servers() if server not in own]
-        responder = Responder(self._current, Upstream(seams, upstreams))
+        responder = Responder(self._current, Upstream(seams.on_host(), upstreams))
         self._faults = DnsFaults(responder, seams)
         try:
             for host, port in places:

@@ -13,6 +13,7 @@ import uuid
 import weakref
 from collections.abc import Callable, Container, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import astuple
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, cast
 
@@ -30,6 +31,7 @@ from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
+from cluster.rootless import access
 from cluster.translation import peers
 
 T = TypeVar("T")
@@ -300,10 +302,21 @@ class Cluster:
         if service["spec"].get("clusterIP") == "None":
             slices = self.list("endpointslices", place, f"kubernetes.io/service-name={name}")
         on_loopback = self._server.partition("//")[2].startswith("127.")
-        address = service_address.choose(
-            service, port, nodes, slices, ports.is_local, api_is_on_loopback=on_loopback
+        folder = (
+            self._parts.directory
+            if isinstance(self._parts, Commands)
+            else Path(self.kubeconfig).parent
         )
-        return peers.local_address(nodes, "TCP", address)
+        address = service_address.choose(
+            service,
+            port,
+            nodes,
+            slices,
+            ports.is_local,
+            api_is_on_loopback=on_loopback,
+            forward=partial(access.forward, str(folder)),
+        )
+        return peers.local_address(nodes, service_address.protocol(service, port), address)
 
     # ---- namespaces, faults, kubectl
 

@@ -61,6 +61,8 @@ class Commands:
         if done.returncode:
             text = f"raykube {' '.join(words)}: {done.stderr.strip()}"
             raise CommandFailed(text, done.returncode, done.stdout)
+        if words[0] == "up":
+            sys.stderr.write(done.stderr)  # With --quiet, these are warnings.
         return done.stdout
 
     def down(self) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from cluster.kubelet.host.node_object import tunnel_host
 from cluster.machinery import endpoints, meta
 from cluster.machinery.meta import Object
 from cluster.translation import peers
@@ -22,27 +23,27 @@ def choose(
     is_local: Callable[[str], bool],
     *,
     api_is_on_loopback: bool,
+    forward: Callable[[str, int, str], Address | None] = lambda *_: None,
 ) -> Address:
     """Return the host and port for reaching a Service. Raises LookupError if it is unreachable.
 
-    The cluster IP is preferred, but it works only on hosts that run a node.
+    The cluster IP is preferred, but it works only on hosts that run a node. If the nodes are
+    in namespaces, `forward` returns a local address that leads to a host, port and protocol there.
     """
     name, spec, chosen = meta.name(service), service["spec"], _port(service, port)
     if spec.get("type") == "ExternalName":
         return spec["externalName"], chosen["port"]
-    addresses = [address for node in nodes for address in _addresses(node)]
-    if any(map(is_local, addresses)):
-        if spec.get("clusterIP") != "None":
-            return spec["clusterIP"], chosen["port"]
-        for endpoint, backend in endpoints.of_port(chosen, slices):
-            if endpoints.is_ready(endpoint):
-                return backend.host, backend.port
-        raise LookupError(f"the headless Service {name} has no ready pod: wait for one first")
+    tunnelled = any(map(tunnel_host, nodes))
+    target = _target(service, chosen, slices)
+    if not tunnelled and any(is_local(address) for node in nodes for address in _addresses(node)):
+        return target
+    if forwarded := forward(*target, protocol(service, port)):
+        return forwarded
     if api_is_on_loopback and chosen.get("nodePort"):
         return "127.0.0.1", chosen["nodePort"]  # A cluster without root forwards its NodePorts.
     balancers = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    # Without pod networks, a load balancer's address may be local, or its port another program's.
-    for entry in () if peers.of_nodes(nodes) else balancers:
+    # Without root, a load balancer's address may be local, or its port another program's.
+    for entry in () if tunnelled or peers.of_nodes(nodes) else balancers:
         return entry.get("ip") or entry["hostname"], chosen["port"]
     ready = [
         each for node in nodes if meta.condition_is(node, "Ready") for each in _addresses(node)
@@ -53,6 +54,21 @@ def choose(
         f"Service {name} is not reachable from this host, which has no node of the cluster: give "
         "the Service the type LoadBalancer or NodePort, or start the cluster with `--nodes auto`"
     )
+
+
+def protocol(service: Object, port: int | str | None) -> str:
+    return str(_port(service, port).get("protocol", "TCP"))
+
+
+def _target(service: Object, port: Object, slices: Sequence[Object]) -> Address:
+    """Return a Service's address inside the cluster. Raises LookupError."""
+    if (cluster_ip := service["spec"].get("clusterIP")) != "None":
+        return cluster_ip, port["port"]
+    for endpoint, backend in endpoints.of_port(port, slices):
+        if endpoints.is_ready(endpoint):
+            return backend.host, backend.port
+    name = meta.name(service)
+    raise LookupError(f"the headless Service {name} has no ready pod: wait for one first")
 
 
 def _port(service: Object, wanted: int | str | None) -> Object:
@@ -70,5 +86,7 @@ def _names(port: Object) -> tuple[int, str | None]:
 
 
 def _addresses(node: Object) -> list[str]:
+    if host := tunnel_host(node):
+        return [host]
     found = (node.get("status") or {}).get("addresses") or ()
     return [each["address"] for each in found if each["type"] == "InternalIP"]

@@ -135,7 +135,7 @@ class Kubelet:
         await self._server.start(config["node_ip"], config["port"], tls)
         self.address = f"{config['node_ip']}:{self._server.port}"
         self._watch_resources(seams, config, data_dir)
-        for shipper in wiring.shippers(seams, config, data_dir, stats):
+        for shipper in wiring.shippers(seams.on_host(), config, data_dir, stats):
             shipper.start()
             self._parts.append(shipper.stop)
         self._agent = self._start_agent(seams, config, client)
@@ -272,7 +272,7 @@ class Kubelet:
         """
         if self._images is not None and isinstance(images := self._runtime.images, LocalImages):
             return ImageVolume(images, self._images.access)
-        own = local.from_config(config, data_dir, self._seams)
+        own = local.from_config(config, data_dir, self._seams.on_host())
         access = image_access.from_config(
             config, own, "volumes", self._seams.clock, self._providers
         )
@@ -335,6 +335,8 @@ class Kubelet:
             handlers=wiring.handlers(self._runtime),
             images=self._images.report if self._images is not None else None,
             is_external=config["cloud_provider"] == "external",
+            tunnel_endpoint=config["tunnel_endpoint"],
+            limitations=config["host_limitations"],
         )
         agent = NodeAgent(
             client,

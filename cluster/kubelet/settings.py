@@ -68,6 +68,8 @@ class KubeletSettings:
     """Whether to reject connections from pods to Ray's ports."""
     tunnel_endpoint: str = ""
     """The host's `ADDRESS:PORT` for pod traffic, if the node has its own network namespace."""
+    host_limitations: Sequence[Section] | None = None
+    """What the condition `HostLimited` reports: each entry's `reason`, `message` and `remedy`."""
     image_store: str = ""
     """The image directory, which nodes may share. The default is `images` in `data_dir`."""
     registries: Section | None = None

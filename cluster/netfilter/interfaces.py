@@ -49,3 +49,12 @@ def parse(entries: bytes) -> list[tuple[str, str]]:
         )
         for start in starts
     ]
+
+
+def disable_checksum_offload(name: str) -> None:
+    """Do what `ethtool -K NAME tx off` does. Raises OSError."""
+    siocethtool, ethtool_stxcsum = 0x8946, 0x17
+    setting = array.array("I", [ethtool_stxcsum, 0])
+    request = struct.pack("16sP16x", name.encode(), setting.buffer_info()[0])
+    with socket.socket() as any_socket:
+        fcntl.ioctl(any_socket, siocethtool, request)

@@ -27,7 +27,7 @@ _INFO_KIND, _INFO_DATA, _VETH_PEER = 1, 2, 1
 _VXLAN_ID, _VXLAN_LINK, _VXLAN_LOCAL, _VXLAN_LEARNING, _VXLAN_PORT = 1, 3, 4, 7, 15
 _ADDRESS, _LOCAL_ADDRESS = 1, 2
 _IFA_F_NODAD = 2
-_NEIGHBOUR_ADDRESS, _NEIGHBOUR_HARDWARE = 1, 2
+_NEIGHBOUR_ADDRESS, _NEIGHBOUR_HARDWARE, _NEIGHBOUR_PORT = 1, 2, 6
 _NEIGHBOUR = struct.Struct("=BxxxiHBB")
 _PERMANENT, _NTF_SELF, _NTF_PROXY = 0x80, 2, 8
 _TARGET, _LINK_INDEX, _GATEWAY, _METRIC, _SOURCE = 1, 4, 5, 6, 7
@@ -165,10 +165,11 @@ class Netlink:
     def remove_ndp_proxy(self, address: str, index: int) -> None:
         self._remove(_DELETE_NEIGHBOUR, _proxy_entry(address, index))
 
-    def add_vxlan_peer(self, hardware: bytes, machine: str, index: int) -> None:
+    def add_vxlan_peer(self, hardware: bytes, peer: tuple[str, int], index: int) -> None:
         """Add a VXLAN forwarding entry that maps a MAC address to a remote host."""
         body = _neighbour(socket.AF_BRIDGE, index) + attribute(_NEIGHBOUR_HARDWARE, hardware)
-        body += attribute(_NEIGHBOUR_ADDRESS, socket.inet_aton(machine))
+        body += attribute(_NEIGHBOUR_ADDRESS, socket.inet_aton(peer[0]))
+        body += attribute(_NEIGHBOUR_PORT, struct.pack("!H", peer[1]))
         self._socket.change(_NEW_NEIGHBOUR, body, _CREATE | _REPLACE)
 
     def _remove(self, kind: int, body: bytes) -> None:

@@ -15,6 +15,7 @@ from enum import IntEnum
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
+from cluster.ingress import registration
 from cluster.machinery import addresses, endpoints, ip_families, isolation
 from cluster.machinery.endpoints import Backend, Endpoint, is_ready
 from cluster.machinery.ip_families import IPV4
@@ -205,6 +206,14 @@ def address_of(service: Object, family: str) -> str:
     return ip_families.first(ip_families.of_service(service), family)
 
 
+def is_ingress(service: Object) -> bool:
+    """Return whether raykube has created a Service for Ingresses or for a Gateway.
+
+    No user has asked for its NodePorts, so a single-host cluster does not open them to other hosts.
+    """
+    return registration.is_front(service)
+
+
 def _is_of_others(found: Object) -> bool:
     return any(label in (found["metadata"].get("labels") or {}) for label in _OF_OTHERS)
 
@@ -233,7 +242,10 @@ class _OfPort:
             own = replace(self._outside([here.node], own_pods=True), at_node=True)
             rules[self._at(here.ip, "nodePort")] = own
             machine = replace(self._outside(near), at_node=True, shared=False)
-            rules |= {self._at(address, "nodePort"): machine for address in here.machine}
+            addresses: Iterable[str] = here.machine
+            if is_ingress(self.service):
+                addresses = (each for each in addresses if ip_address(each).is_loopback)
+            rules |= {self._at(address, "nodePort"): machine for address in addresses}
         return rules
 
     def _claimed(self, rule: Rule, claim: Claim) -> Rule:

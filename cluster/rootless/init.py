@@ -1,4 +1,4 @@
-"""The init process of a cluster's namespaces. It keeps them alive and is the last to exit.
+"""The init process of a set of namespaces. It keeps them alive and is the last to exit.
 
 It runs for the cluster's whole lifetime, so it is kept small by running without site packages.
 """
@@ -14,6 +14,8 @@ import time
 
 ALONE_S = 10.0
 """Exit after being the only process in the namespaces for this long."""
+FIRST_USE_S = 120.0
+"""The additional time for the first process to enter, which may wait for the uplink."""
 _SET_FLAGS, _UP = 0x8914, 1
 
 
@@ -22,7 +24,7 @@ def main() -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # Reap orphans automatically.
     print("ready", flush=True)
     os.dup2(os.open(os.devnull, os.O_RDWR), 1)
-    last_s = time.monotonic()
+    last_s = time.monotonic() + FIRST_USE_S
     while time.monotonic() - last_s < ALONE_S:
         time.sleep(1.0)
         if len([name for name in os.listdir("/proc") if name.isdigit()]) > 1:

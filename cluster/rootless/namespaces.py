@@ -1,9 +1,10 @@
-"""A cluster's user, network, mount and PID namespaces, created and entered with util-linux."""
+"""User, network, mount, PID and IPC namespaces, created and entered with util-linux."""
 
 from __future__ import annotations
 
 import json
 import os
+import secrets
 import shutil
 import subprocess
 import sys
@@ -11,20 +12,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from actors import files
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.records import Process
 
 RECORD = "namespaces.json"
-"""File in the cluster directory that identifies the namespaces."""
+"""The file in the directory of a cluster or a node that identifies its namespaces."""
 INSIDE = "RAYKUBE_NAMESPACES"
-"""Environment variable set inside the namespaces. Its value is the content for `RECORD`."""
-_KINDS = ("--user", "--net", "--mount", "--pid")
-MAKE = ["unshare", *_KINDS, "--ipc", "--mount-proc", "--map-root-user", "--fork", "--kill-child"]
+"""Environment variable set in a whole cluster's namespaces, with the content of `RECORD`."""
+_KINDS = ("--net", "--mount", "--pid", "--ipc")
 HINT = "on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
-_TIMEOUT_S = 60.0
 
 
-class NoNamespaces(Exception):
+class NoNamespaces(OSError):
     """This host does not allow unprivileged namespaces. The message gives the cause and a fix."""
 
 
@@ -34,70 +34,88 @@ class Namespaces:
 
     pid: int
     start_ticks: int
+    secret: str = ""
+    """Authenticates requests to the uplink."""
 
     def is_alive(self) -> bool:
         return Process(self.pid, self.start_ticks).is_alive()
 
     @property
-    def network_command(self) -> list[str]:
-        """The command prefix that enters only the user and network namespaces.
+    def enter_as_root(self) -> list[str]:
+        """The command prefix that enters only the user namespace. Root has none."""
+        user = ["--user", "--preserve-credentials"] if os.geteuid() else []
+        return ["nsenter", f"--target={self.pid}", *user]
 
-        Such a process is outside the PID namespace, so it does not keep the init process alive.
-        """
-        return ["nsenter", f"--target={self.pid}", "--user", "--net", "--preserve-credentials"]
+    @property
+    def enter(self) -> list[str]:
+        """The command prefix that enters all namespaces."""
+        return [*self.enter_as_root, *_KINDS]
 
     def command(self, words: Sequence[str]) -> list[str]:
         """Wrap a command so that it runs in the namespaces, in the current working directory."""
-        enter = [*self.network_command, "--mount", "--pid", "--ipc"]
-        return [*enter, "sh", "-c", 'cd "$1"; shift; exec "$@"', "sh", os.getcwd(), *words]
+        return [*self.enter, "sh", "-c", 'cd "$1"; shift; exec "$@"', "sh", os.getcwd(), *words]
 
     def environment(self) -> dict[str, str]:
         return {**os.environ, INSIDE: json.dumps(asdict(self))}
 
+    def save(self, directory: str) -> None:
+        files.replace_json(Path(directory, RECORD), asdict(self))
+
+
+def unshare_commands() -> list[list[str]]:
+    """Return the command prefixes that create namespaces, with subordinate IDs first."""
+    unshare = ["unshare", *_KINDS, "--mount-proc", "--propagation=slave", "--fork", "--kill-child"]
+    if os.geteuid() == 0:
+        return [unshare]
+    unshare += ["--user", "--map-root-user"]
+    return [[*unshare, "--map-auto"], unshare] if shutil.which("newuidmap") else [unshare]
+
 
 def make() -> Namespaces:
-    """Create the namespaces, mapping additional UIDs if `newuidmap` exists. Raises NoNamespaces."""
-    ranges = [["--map-auto"]] if shutil.which("newuidmap") else []
-    said = ""
-    for more in [*ranges, []]:
-        made, said = _make([*MAKE, *more])
-        if made is not None:
-            return made
-    raise NoNamespaces(f"failed to create user namespaces as a non-root user: {said} ({HINT})")
+    """Create namespaces that outlive this process. Raises NoNamespaces."""
+    init = [sys.executable, "-I", "-S", str(Path(__file__).with_name("init.py"))]
+    cause = "util-linux is not installed"
+    for unshare in unshare_commands() if shutil.which("unshare") else ():
+        # Ray kills the children of a worker that exits, so unshare must not remain a child.
+        detached = ["setsid", "--fork", "sh", "-c", 'echo $$; exec "$@"', "sh", *unshare, *init]
+        with subprocess.Popen(
+            detached, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+            text=True, cwd="/",
+        ) as process:  # fmt: skip
+            assert process.stdout is not None
+            parent = int(process.stdout.readline())
+            for line in process.stdout:
+                if (cause := line.strip()) == "ready":
+                    pid = linux.children(parent)[-1]
+                    return Namespaces(pid, linux.start_ticks(pid), secrets.token_hex(16))
+    raise NoNamespaces(f"failed to create namespaces: {cause} ({HINT})")
 
 
-def _make(command: Sequence[str]) -> tuple[Namespaces | None, str]:
-    first = [sys.executable, "-I", "-S", str(Path(__file__).with_name("init.py"))]
-    process = subprocess.Popen(
-        [*command, *first],
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        cwd="/",
-        start_new_session=True,
-    )
-    assert process.stdout is not None
-    if process.stdout.readline().strip() != "ready":
-        return None, process.communicate(timeout=_TIMEOUT_S)[1].strip()
-    pid = int(
-        Path(f"/proc/{process.pid}/task/{process.pid}/children")
-        .read_text(encoding="utf-8")
-        .split()[0]
-    )
-    return Namespaces(pid, linux.start_ticks(pid)), ""
-
-
-def recorded(folder: Path) -> Namespaces | None:
-    """Return the live namespaces of the cluster in this directory, or None."""
+def read(directory: Path) -> Namespaces | None:
+    """Return the namespaces that a directory records, even if they are gone."""
     try:
-        found = Namespaces(**json.loads((folder / RECORD).read_text()))
-    except FileNotFoundError:
+        return Namespaces(**json.loads((directory / RECORD).read_text()))
+    except (FileNotFoundError, NotADirectoryError):
         return None
-    return found if found.is_alive() else None
+
+
+def recorded(directory: Path) -> Namespaces | None:
+    """Return the namespaces that a directory records, if they exist on this host."""
+    own = read(directory)
+    return own if own is not None and own.is_alive() else None
 
 
 def record(folder: str, environment: Mapping[str, str]) -> None:
     """Record the current namespaces in the cluster directory, if this process runs inside any."""
     if text := environment.get(INSIDE):
-        Path(folder, RECORD).write_text(text, encoding="utf-8")
+        Namespaces(**json.loads(text)).save(folder)
+
+
+def remove_container_files(folder: str) -> None:
+    """Remove a cluster's images and node directories, which may belong to subordinate IDs."""
+    paths = [path for name in ("nodes", "images") if (path := Path(folder, name)).exists()]
+    if paths and os.geteuid() != 0 and shutil.which("unshare"):
+        for unshare in unshare_commands():
+            removal = [*unshare, "rm", "-rf", "--one-file-system", "--", *map(str, paths)]
+            if subprocess.run(removal, capture_output=True, check=False).returncode == 0:
+                return

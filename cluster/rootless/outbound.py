@@ -20,24 +20,27 @@ def why_not() -> str:
     """Return why this host can run neither program, or ""."""
     if not os.access(_TUN, os.R_OK | os.W_OK):
         return f"{_TUN} is not accessible"
-    return "" if commands(0, 0) else "neither slirp4netns nor pasta is installed"
+    return "" if commands(0) else "neither slirp4netns nor pasta is installed"
 
 
-def commands(pid: int, mtu: int) -> dict[str, list[str]]:
-    """Return the command of each installed program, for the namespaces of process `pid`.
+def commands(mtu: int) -> dict[str, list[str]]:
+    """Return the command of each installed program, for use with `run`.
 
     By default, both programs map addresses to the host's loopback interface, where services often
     have no authentication. The commands turn that off.
     """
     closed = [f"--{ports}=none" for ports in ("tcp-ports", "udp-ports", "tcp-ns", "udp-ns")]
+    # pasta drops the capability to open the namespace of another process.
+    network = "/proc/self/fd/0"
     options = {
         "slirp4netns": [
             "--configure", f"--cidr={_PREFIX}.0/24", "--disable-host-loopback", "--disable-dns",
-            str(pid), _LINK,
+            "--netns-type=path", network, _LINK,
         ],
         "pasta": [
             "--foreground", "--quiet", "--config-net", f"--address={_PREFIX}.100", "--netmask=24",
-            f"--gateway={_PREFIX}.2", "--no-map-gw", f"--ns-ifname={_LINK}", *closed, str(pid),
+            f"--gateway={_PREFIX}.2", "--no-map-gw", f"--ns-ifname={_LINK}", *closed,
+            "--runas=0", "--no-netns-quit", "--netns-only", f"--netns={network}",
         ],
     }  # fmt: skip
     return {name: [name, f"--mtu={mtu}", *options[name]] for name in options if shutil.which(name)}
@@ -46,7 +49,7 @@ def commands(pid: int, mtu: int) -> dict[str, list[str]]:
 def start(pid: int, mtu: int) -> subprocess.Popen[bytes]:
     """Start the first program that works. The caller must stop it. Raises OSError."""
     errors = [why_not()]
-    for command in () if errors[0] else commands(pid, mtu).values():
+    for command in () if errors[0] else commands(mtu).values():
         try:
             return run(command, pid)
         except OSError as error:
@@ -55,11 +58,18 @@ def start(pid: int, mtu: int) -> subprocess.Popen[bytes]:
 
 
 def run(command: list[str], pid: int) -> subprocess.Popen[bytes]:
-    """Start a program, and wait until the namespace has a default route. Raises OSError."""
+    """Start a program, and wait until process `pid` has a default route. Raises OSError.
+
+    The caller must be root in the user namespace of that process.
+    """
     deadline_s = time.monotonic() + _START_S
-    with tempfile.TemporaryFile() as output:
+    with tempfile.TemporaryFile() as output, open(f"/proc/{pid}/ns/net", "rb") as network:
         process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd="/"
+            ["setpriv", "--pdeathsig=KILL", *command],
+            stdin=network,
+            stdout=output,
+            stderr=output,
+            cwd="/",
         )
         while process.poll() is None and time.monotonic() < deadline_s:
             if f"{_LINK}\t00000000\t" in Path(f"/proc/{pid}/net/route").read_text("utf-8"):

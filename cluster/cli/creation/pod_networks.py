@@ -1,65 +1,134 @@
-"""`raykube up --pod-network`: checks whether the hosts support a network namespace per pod."""
+"""Selects a cluster's pod network, node network and proxy mode from what its hosts support."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from actors.placement import Machine
-from cluster.cli.directory import clusters
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
-from cluster.kubelet.network import availability
 from cluster.machinery import ip_families
+from cluster.proxy import modes
+from cluster.rootless import capabilities
+from cluster.rootless.capabilities import HOST, OWN, TRANSLATED, Capabilities
 
-_HINT = "omit --pod-network to give pods loopback addresses of the host"
-_CHECK = "cluster.kubelet.network.availability:why_not"
-_CHECK_IPV6 = f"{_CHECK}_ipv6"
+AUTO, USERSPACE, NFTABLES = "auto", "userspace", "nftables"
+_NETWORK_HINT = "omit --pod-network to select the best network that the hosts support"
+_PROXY_HINT = "omit --proxy-mode to select a mode that the nodes support"
+Hosts = Mapping[str, Capabilities]
+"""The result of each host's probe, by address."""
 
 
-def wanted(option: str, runtime: str) -> bool:
-    """Decide whether pods get their own network namespaces, considering only the local host.
+@dataclass(frozen=True)
+class Fallbacks:
+    """The settings that may be weakened if a host does not support them."""
 
-    With an external container runtime this is not the default, because the user must install CNI
-    plugins. Raises CommandError if "own" was requested and is not possible.
+    pod_network: bool = False
+    proxy_mode: bool = True
+
+
+def preferred_network(option: str, runtime: str) -> str:
+    """Resolve `--pod-network` for hosts that support everything. Raises CommandError.
+
+    An external container runtime needs CNI plugins, so its default is the host's network.
     """
-    if option == "host" or (option == "auto" and runtime != "process"):
-        return False
-    if option == "own" and runtime == "docker":
+    if option == OWN and runtime == "docker":
         raise CommandError("pods in Docker share the host's network", code=USAGE)
-    reason = availability.why_not()
-    if reason and option == "own":
-        raise CommandError(reason, hint=_HINT, code=USAGE)
-    return not reason
+    if option == TRANSLATED and runtime != "process":
+        raise CommandError("--pod-network translated needs --runtime process", code=USAGE)
+    if option == AUTO:
+        return OWN if runtime == "process" else HOST
+    return option
 
 
-def settled(
-    cluster: ClusterSpec, machines: Sequence[Machine], progress: Progress, *, must: bool
-) -> ClusterSpec:
-    """Check that the other hosts also support pod networks, and return the final cluster spec.
+def preferred_proxy_mode(option: str, runtime: str, pod_network: str) -> str:
+    """Resolve `--proxy-mode` for hosts that support everything. Raises CommandError.
 
-    Raises CommandError if a host does not and either `must` is set or the cluster has address
-    ranges that require pod networks.
+    With an external container runtime, `auto` selects the userspace proxy, because the runtime's
+    bridge may let packets bypass the kernel rules.
     """
+    if option == AUTO:
+        return NFTABLES if runtime == "process" and pod_network == OWN else USERSPACE
+    if modes.in_kernel(option) and pod_network != OWN:
+        text = f"no proxy mode {option}: pods have no networks of their own"
+        raise CommandError(text, hint=_PROXY_HINT, code=USAGE)
+    return option
+
+
+def probe(cluster: ClusterSpec, machines: Sequence[Machine], *, is_private: bool) -> Hosts:
+    """Probe each host as the user who runs Ray there. Raises HostUnavailable or CommandError."""
     from actors.hosts import ray as ray_host
 
-    must = must or bool(cluster.cluster_cidr)
-    if len(ip_families.each(cluster.cluster_cidr)) > 1:
-        _check_ipv6(machines)
-    for machine in machines:
-        if reason := ray_host.ask(machine, _CHECK):
-            if must:
-                raise CommandError(f"{machine.address}: {reason}", hint=_HINT, code=USAGE)
-            progress.say(f"Pods have no networks of their own ({machine.address}: {reason})")
-            return clusters.save(replace(cluster, pod_networks=False))
-    return cluster
+    arguments = (cluster.folder, cluster.proxy_mode, cluster.pod_network)
+    try:
+        if is_private:
+            results = [capabilities.probe(*arguments)]
+        else:
+            results = ray_host.ask_each(machines, f"{capabilities.__name__}:probe", *arguments)
+    except OSError as error:
+        raise CommandError(f"failed to probe the hosts: {error}") from error
+    return {machine.address: result for machine, result in zip(machines, results, strict=True)}
 
 
-def _check_ipv6(machines: Sequence[Machine]) -> None:
-    from actors.hosts import ray as ray_host
-
-    for machine in machines:
-        if reason := ray_host.ask(machine, _CHECK_IPV6):
+def settled(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks, *, is_new: bool) -> ClusterSpec:
+    """Return the spec with the settings that all hosts support. Raises CommandError."""
+    network = _network(cluster, hosts, may, is_new=is_new)
+    cluster = replace(
+        cluster, pod_networks=network == OWN, translated_network=network == TRANSLATED
+    )
+    without_root = [address for address, host in hosts.items() if not host.is_root]
+    if network == OWN and without_root and not cluster.node_namespaces:
+        if not is_new or cluster.runtime != "process":
+            text = f"{without_root[0]}: the pod networks of cluster {cluster.name} require root"
+            raise CommandError(text, hint="start Ray and raykube as root", code=USAGE)
+        cluster = replace(cluster, node_namespaces=True)
+    for address, host in hosts.items():
+        if host.ipv6 and len(ip_families.each(cluster.cluster_cidr)) > 1:
             hint = "only clusters with IPv6 ranges need this"
-            raise CommandError(f"{machine.address}: {reason}", hint=hint, code=USAGE)
+            raise CommandError(f"{address}: {host.ipv6}", hint=hint, code=USAGE)
+    cluster = replace(cluster, proxy_mode=_proxy_mode(cluster, hosts, may))
+    reports = {address: capabilities.report(host, cluster) for address, host in hosts.items()}
+    return replace(cluster, host_limitations=reports)
+
+
+def _network(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks, *, is_new: bool) -> str:
+    is_free = may.pod_network and not (cluster.cluster_cidr or cluster.node_namespaces)
+    causes = []
+    for network in (cluster.pod_network, *((TRANSLATED, HOST) if is_free else ())):
+        results = {address: capabilities.why_not(host, network) for address, host in hosts.items()}
+        if not (causes := [f"{address}: {cause}" for address, cause in results.items() if cause]):
+            return network
+    hint = _NETWORK_HINT if is_new else "the cluster was created with it: see `raykube doctor`"
+    text = f"--pod-network {cluster.pod_network} is not available on {causes[0]}"
+    raise CommandError(text, hint=hint, code=USAGE)
+
+
+def _proxy_mode(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks) -> str:
+    for address, host in hosts.items():
+        cause = host.proxy_mode
+        if modes.in_kernel(cluster.proxy_mode) and not cluster.pod_networks:
+            cause = "pods have no networks of their own"
+        if cause and may.proxy_mode:
+            return USERSPACE
+        if cause:
+            text = f"no proxy mode {cluster.proxy_mode}: {cause} ({address})"
+            raise CommandError(text, hint=_PROXY_HINT, code=USAGE)
+    return cluster.proxy_mode
+
+
+def limitations(cluster: ClusterSpec) -> dict[tuple[str, str], str]:
+    """Map the message and remedy of each limitation to a phrase that names its hosts."""
+    hosts: dict[tuple[str, str], list[str]] = {}
+    for address, report in cluster.host_limitations.items():
+        for each in report:
+            hosts.setdefault((each["message"], each["remedy"]), []).append(address)
+    count = len(cluster.host_limitations)
+    return {key: f"on {', '.join(own)}, " if len(own) < count else "" for key, own in hosts.items()}
+
+
+def warn(cluster: ClusterSpec) -> None:
+    """Print what pods lose on the cluster's hosts, even with --quiet."""
+    for (message, remedy), where in limitations(cluster).items():
+        print(f"warning: {where}{message}\n  remedy: {remedy}", file=sys.stderr)

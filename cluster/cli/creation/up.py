@@ -12,11 +12,11 @@ from urllib.request import getproxies_environment
 
 from actors.errors import ActorError
 from cluster import compose
+from cluster.cli import reexec
 from cluster.cli.creation import (
     cloud,
     host_ports,
     pod_networks,
-    proxy_modes,
     ranges,
     settings_files,
 )
@@ -28,15 +28,12 @@ from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.multihost import host_selection
 from cluster.cli.options import AUTO
 from cluster.cli.progress import Progress
-from cluster.cli.rootless import reexec
 from cluster.rootless import namespaces
+from cluster.rootless.capabilities import OWN, TRANSLATED
 from cluster.rootless.namespaces import Namespaces, NoNamespaces
 
 CORES_PER_API_SERVER, API_SERVERS_MAX = 4, 4
 """For `--api-servers auto`."""
-_WITHOUT = """{}. So on this cluster:
-  pods share the host's network: programs must bind to $(POD_IP), two replicas may clash
-  ports below 1024, cluster DNS among them, are not served, and pods do not reach the API"""
 
 
 def run(options: UpOptions) -> None:
@@ -62,7 +59,9 @@ def run(options: UpOptions) -> None:
             options.restore,
             deadline,
             progress,
-            must=options.pod_network == "own",
+            fallbacks=pod_networks.Fallbacks(
+                options.pod_network == AUTO, options.proxy_mode == AUTO
+            ),
         )
         client_files.write_kubeconfig(cluster, target)
         if deadline.wait_s > 0:
@@ -80,8 +79,12 @@ def run(options: UpOptions) -> None:
 
 def _start_again(options: UpOptions) -> None:
     host_selection.check_is_newest(options.name, options.ray_address)
-    former = startup.ray_address_of(clusters.load(options.name))
-    options = replace(options, ray_address=options.ray_address or former)
+    former = clusters.load(options.name)
+    options = replace(options, ray_address=options.ray_address or startup.ray_address_of(former))
+    if options.pod_network == AUTO:
+        options = replace(options, pod_network=former.pod_network)
+    if options.node_network == AUTO and former.node_namespaces:
+        options = replace(options, node_network=OWN)
     settings = _settings(options)
     _check_node_options(options, start.requested(options, settings).node_names)
     start.again(options, settings)
@@ -174,20 +177,14 @@ def _announce_registry(cluster: compose.ClusterSpec) -> None:
 
 
 def _namespaces(options: UpOptions) -> Namespaces | None:
-    """Create the namespaces that give a non-root user's pods their own networks.
-
-    Raises CommandError.
-    """
-    may = options.runtime == "process" and not options.ray_address
-    if not reexec.is_for_this_user() or not may or options.pod_network == "host":
+    """Create the namespaces for a non-root user's whole cluster, if it has a private Ray head."""
+    may = options.runtime == "process" and not options.ray_address and options.node_network == AUTO
+    if not reexec.is_for_this_user() or not may or options.pod_network not in (AUTO, OWN):
         return None
     try:
         return namespaces.make()
-    except NoNamespaces as error:
-        if options.pod_network == "own":
-            raise CommandError(str(error), code=USAGE) from None
-        print(_WITHOUT.format(error), file=sys.stderr)
-        return None
+    except NoNamespaces:
+        return None  # The host's probe reports the cause.
 
 
 def _settings(options: UpOptions) -> dict[str, Any]:
@@ -195,7 +192,11 @@ def _settings(options: UpOptions) -> dict[str, Any]:
     runtime, endpoint = options.runtime, options.runtime_endpoint
     provider = cloud.provider(options.cloud_provider, options.ray_address)
     _check_runtime(runtime, endpoint)
-    networks = pod_networks.wanted(options.pod_network, runtime)
+    network = pod_networks.preferred_network(options.pod_network, runtime)
+    networks = network == OWN
+    if options.node_network == OWN and (runtime != "process" or not networks):
+        text = "--node-network own needs --runtime process and --pod-network own"
+        raise CommandError(text, code=USAGE)
     (nodes, each_machine), most = cloud.nodes(options), cloud.max_nodes(options)
     given = options.cluster_cidr, options.service_cluster_ip_range
     room = max(nodes, most)
@@ -225,9 +226,11 @@ def _settings(options: UpOptions) -> dict[str, Any]:
         "oci_runtime": options.oci_runtime,
         "unsafe_sysctls": [],
         "pod_networks": networks,
+        "translated_network": network == TRANSLATED,
+        "node_namespaces": options.node_network == OWN,
         "cluster_cidr": pods,
         "service_cluster_ip_range": services,
-        "proxy_mode": proxy_modes.wanted(options.proxy_mode, runtime, pod_networks=networks),
+        "proxy_mode": pod_networks.preferred_proxy_mode(options.proxy_mode, runtime, network),
         "in_namespaces": namespaces.INSIDE in os.environ,
         "cloud_provider": provider,
         "cloud_config": settings_files.cloud(options.cloud_config, provider),

@@ -42,6 +42,7 @@ class UpOptions:
     chaos: bool
     runtime: str
     pod_network: str
+    node_network: str
     cluster_cidr: str
     service_cluster_ip_range: str
     proxy_mode: str

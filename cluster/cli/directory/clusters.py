@@ -19,6 +19,7 @@ from cluster.cli.directory import spec_file
 from cluster.cli.errors import EXISTS, NO_CLUSTER, USAGE, CommandError
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
 from cluster.netfilter import host_routes
+from cluster.rootless import namespaces
 
 _LEFT_S = 5.0
 """How long the processes of a stopped cluster may take to exit."""
@@ -67,7 +68,12 @@ def create(name: str, api_port: int | None = None, **counts: Any) -> ClusterSpec
         if folder(name).exists():
             raise exists_error(name)
         below_10 = counts.get("pod_networks", False) and not counts.get("cluster_cidr")
-        network, port = free_addresses(below_10=below_10)
+        try:
+            network, port = free_addresses(below_10=below_10)
+        except CommandError:
+            if os.geteuid() == 0:
+                raise
+            network, port = free_addresses(below_10=False)  # The host's routes will not change.
         cluster = ClusterSpec(name, str(folder(name)), network, api_port=api_port or port, **counts)
         ranges.check_free(cluster)
         folder(name).mkdir(mode=0o700)
@@ -93,6 +99,7 @@ def save(cluster: ClusterSpec) -> ClusterSpec:
 
 def forget(name: str) -> None:
     """Remove the cluster directory, and the home directory if it is then empty."""
+    namespaces.remove_container_files(str(folder(name)))
     shutil.rmtree(folder(name))
     with contextlib.suppress(OSError):  # It contains other clusters.
         home().rmdir()

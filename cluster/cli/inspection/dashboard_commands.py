@@ -15,6 +15,7 @@ import tempfile
 import time
 import webbrowser
 from dataclasses import replace
+from functools import partial
 from html import escape
 from pathlib import Path
 
@@ -23,17 +24,17 @@ import click
 from actors import discovery
 from actors.seams import Seams, system_seams
 from cluster.chaos.verdict import Row
+from cluster.cli import reexec
 from cluster.cli.directory import clusters, state
 from cluster.cli.errors import NO_CLUSTER, CommandError
 from cluster.cli.experiments import experiment_files
 from cluster.cli.inspection import status
-from cluster.cli.rootless import reexec
-from cluster.cli.rootless.sockets import InsideNetwork
 from cluster.compose import copies
 from cluster.dashboard import feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
-from cluster.rootless import namespaces
+from cluster.rootless import access, namespaces
+from cluster.rootless.networks import CrossingNetwork
 
 FEED_PERIOD_S = 0.2
 _PROBLEMS = {
@@ -121,7 +122,10 @@ async def _first_state(
 
 def _seams(name: str) -> Seams:
     inside = reexec.is_for_this_user() and namespaces.recorded(clusters.folder(name))
-    return replace(system_seams(), network=InsideNetwork(inside)) if inside else system_seams()
+    if not inside or not inside.secret:
+        return system_seams()
+    network = CrossingNetwork(partial(access.inside_socket, str(clusters.folder(name))))
+    return replace(system_seams(), network=network)
 
 
 def _open(url: str, directory: Path) -> None:

@@ -7,7 +7,6 @@ import json
 import os
 import resource
 import shutil
-import subprocess
 import textwrap
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
@@ -18,28 +17,22 @@ import click
 from actors import control
 from actors.errors import ActorError
 from actors.hosts import ray_version
+from cluster.cli.creation import pod_networks
 from cluster.cli.directory import clusters, kubeconfig, state
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import status
-from cluster.cli.lifecycle import certificate_renewal
+from cluster.cli.lifecycle import certificate_renewal, startup
 from cluster.compose import ClusterSpec
-from cluster.kubelet.cgroups import detection
-from cluster.kubelet.network import availability
-from cluster.rootless import namespaces
+from cluster.rootless import capabilities
 
 Level = Literal["ok", "warning", "error"]
 GIB = 1 << 30
 FREE_DISK_SHARE, FREE_MEMORY_BYTES, OPEN_FILES, CERTIFICATE_DAYS = 0.1, GIB, 4096, 30
 _PROGRAMS = {
-    ("kubectl",): ("you cannot run kubectl", "see https://kubernetes.io/docs/tasks/tools/"),
-    ("nft",): ("Services run in userspace, without NetworkPolicies", "apt install nftables"),
-    ("haproxy",): ("Ingresses and Gateways are not served", "apt install haproxy"),
+    "kubectl": ("you cannot run kubectl", "see https://kubernetes.io/docs/tasks/tools/"),
+    "haproxy": ("Ingresses and Gateways are not served", "raykube install-helpers"),
 }
-_ROOTLESS_PROGRAMS = {
-    ("newuidmap",): ("containers cannot run as other users", "apt install uidmap"),
-    ("pasta", "slirp4netns"): ("pods cannot reach external networks", "apt install passt"),
-}
-"""Alternative programs, with the consequence of their absence and the remedy."""
+"""Programs, with the consequence of their absence and the remedy."""
 
 
 @dataclass(frozen=True)
@@ -52,7 +45,7 @@ class Finding:
 
 def run(output: str) -> None:
     """Print all findings. Raises CommandError if one is an error."""
-    findings = [*_host(), *_programs(), *_kubeconfig()]
+    findings = [*_host(), *_capabilities(), *_programs(), *_kubeconfig()]
     for name in clusters.names():
         findings += _cluster(name)
     if output == "json":
@@ -92,32 +85,26 @@ def _host() -> Iterator[Finding]:
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     remedy = f"raise nofile to at least {OPEN_FILES} in /etc/security/limits.conf"
     yield _check(not 0 <= limit < OPEN_FILES, "open files", f"the hard limit is {limit}", remedy)
-    if os.geteuid() == 0:
-        reason = availability.why_not()
-        remedy = "in a container, use --privileged; otherwise pods share the host's network"
-    else:
-        reason = _why_no_user_namespaces()
-        remedy = f"install util-linux and allow user namespaces ({namespaces.HINT}), or run as root"
-    yield _check(not reason, "pod networks", reason or "each pod gets its own network", remedy)
 
 
-def _why_no_user_namespaces() -> str:
+def _capabilities() -> Iterator[Finding]:
+    """Report what a new cluster would get on this host."""
     try:
-        done = subprocess.run([*namespaces.MAKE, "true"], capture_output=True, timeout=60)
-    except (OSError, subprocess.TimeoutExpired) as error:
-        return str(error)
-    return (done.stderr.decode(errors="replace").strip() or "failed") if done.returncode else ""
+        host = capabilities.probe(str(clusters.home()), pod_networks.NFTABLES)
+    except OSError as error:
+        yield Finding("warning", "pods", f"unknown: {error}", "run `raykube doctor` again")
+        return
+    if (network := capabilities.best_network(host)) == capabilities.OWN:
+        yield Finding("ok", "pod networks", "each pod gets its own network")
+    for each in capabilities.limitations(host, network):
+        subject = "pod networks" if each.reason.endswith("Network") else "pods"
+        yield Finding("warning", subject, each.message, each.remedy)
 
 
 def _programs() -> Iterator[Finding]:
-    needed = _PROGRAMS | (_ROOTLESS_PROGRAMS if os.geteuid() else {})
-    for names, (consequence, remedy) in needed.items():
-        if path := next(filter(None, map(shutil.which, names)), None):
-            yield Finding("ok", names[0], path)
-            continue
-        if any(shutil.which(name, path="/usr/sbin:/sbin") for name in names):
-            remedy = "add /usr/sbin to PATH"
-        yield Finding("warning", names[0], f"not found, so {consequence}", remedy)
+    for name, (consequence, remedy) in _PROGRAMS.items():
+        path = shutil.which(name)
+        yield _check(bool(path), name, path or f"not found, so {consequence}", remedy)
 
 
 def _kubeconfig() -> Iterator[Finding]:
@@ -165,9 +152,7 @@ def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
     if (first.ends - datetime.datetime.now(datetime.UTC)).days < CERTIFICATE_DAYS:
         text = f"the certificate {first.name} expires on {first.ends:%Y-%m-%d}"
         yield Finding("warning", subject, text, f"raykube certificates renew {option}")
-    nodes = [path for path in map(cluster.node_folder, cluster.node_names) if os.path.isdir(path)]
-    if cluster.runtime == "process" and nodes and not any(map(detection.recorded, nodes)):
-        remedy = "`raykube stop`, then `systemd-run --user --scope raykube start`"
-        if os.geteuid() == 0:
-            remedy = "make /sys/fs/cgroup writable, then `raykube stop` and `raykube start`"
+    for (message, remedy), where in pod_networks.limitations(cluster).items():
+        yield Finding("warning", subject, f"{where}{message}", remedy)
+    if remedy := startup.cgroup_remedy(cluster):
         yield Finding("warning", subject, "pods have no CPU and memory limits", remedy)

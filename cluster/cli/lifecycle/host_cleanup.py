@@ -7,10 +7,12 @@ import os
 import shutil
 import signal
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from cluster.kubelet.runtimes import reap
+from cluster.rootless import namespaces, node
 
 GRACE_S = 10.0
 """The grace period of pods when their cluster stops."""
@@ -19,24 +21,29 @@ _ACTOR_TITLES = (b"ray::ActorShell", b"ray::SupervisorShell")
 
 def end_pods(folder: str, nodes: Iterable[str]) -> None:
     """Kill the pods of local nodes and remove their resources from this host. Raises OSError."""
-    _each(folder, nodes, reap.reap)
+    for name in nodes:
+        _end(os.path.join(folder, "nodes", name), reap.reap)
 
 
 def halt_pods(folder: str, nodes: Iterable[str]) -> None:
     """Stop the pods as a host shutdown would, keeping their data. Raises OSError."""
-    nodes = list(nodes)
-    reap.terminate([os.path.join(folder, "nodes", node) for node in nodes], GRACE_S)
-    _each(folder, nodes, lambda data_dir: reap.halt(data_dir, 0))
+    data_dirs = [os.path.join(folder, "nodes", name) for name in nodes]
+    apart = [each for each in data_dirs if namespaces.read(Path(each))]
+    shared = [each for each in data_dirs if each not in apart]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda data_dir: _end(data_dir, reap.halt, GRACE_S), apart))
+    reap.terminate(shared, GRACE_S)
+    for data_dir in shared:
+        _end(data_dir, reap.halt, 0)
 
 
-def _each(folder: str, nodes: Iterable[str], end: Callable[[str], Any]) -> None:
-    for node in nodes:
-        data_dir = os.path.join(folder, "nodes", node)
-        try:
-            if os.path.exists(data_dir):
-                end(data_dir)
-        except OSError as error:
-            raise OSError(f"pods of {node} may still run: {error}") from error
+def _end(data_dir: str, end: Callable[..., Any], *arguments: float) -> None:
+    try:
+        if os.path.exists(data_dir):
+            node.call_inside(data_dir, f"{end.__module__}:{end.__name__}", data_dir, *arguments)
+            node.stop_namespaces(data_dir)
+    except OSError as error:
+        raise OSError(f"pods of {os.path.basename(data_dir)} may still run: {error}") from error
 
 
 def kill_actors(folder: str) -> None:
@@ -70,6 +77,7 @@ def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
         nodes = [path.name for path in Path(folder, "nodes").glob("*")]
     end_pods(folder, nodes)
     if not Path(folder, "cluster.json").exists():  # The hosts do not share home directories.
+        namespaces.remove_container_files(folder)
         shutil.rmtree(folder, ignore_errors=True)
         with contextlib.suppress(OSError):  # It contains other clusters or does not exist.
             os.rmdir(os.path.dirname(folder))

@@ -11,7 +11,7 @@ from actors import control
 from actors.errors import ActorError
 from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
-from cluster.kubelet.runtimes import power
+from cluster.rootless import power
 
 T = TypeVar("T")
 

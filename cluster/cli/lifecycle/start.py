@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from collections.abc import Mapping
 from dataclasses import replace
@@ -13,7 +14,8 @@ from urllib.request import getproxies_environment
 from actors import added, files
 from actors.errors import ActorError
 from actors.hosts import ray_head
-from cluster.cli.creation import host_ports, proxy_modes
+from cluster.cli import reexec
+from cluster.cli.creation import host_ports, pod_networks
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.directory import client_files, clusters, kubeconfig, spec_file, state
 from cluster.cli.errors import USAGE, CommandError
@@ -21,19 +23,19 @@ from cluster.cli.lifecycle import startup
 from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.multihost import host_selection
 from cluster.cli.progress import Progress
-from cluster.cli.rootless import reexec
 from cluster.compose import ClusterSpec
 from cluster.rootless import namespaces
 
 FIXED = (
     "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",
-    "service_cluster_ip_range", "api_port", "aux_store",
+    "service_cluster_ip_range", "api_port", "aux_store", "translated_network", "node_namespaces",
 )  # fmt: skip
 """Fields that cannot change after the cluster is created."""
 _FIELDS = {
     "backup_every": "backup_every_s",
     "kubelet_config": "kubelet",
     "machine_grace_period": "machine_grace_period_s",
+    "node_network": "node_namespaces",
     "pod_network": "pod_networks",
     "scheduler_config": "scheduler_configuration",
 }
@@ -52,7 +54,7 @@ def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
         # Without these variables, as under systemd, the saved proxies stay in effect.
         if {"http", "https"} & set(proxies := getproxies_environment()):
             cluster = replace(cluster, proxies=proxies)
-        _start(cluster, ray_address, Deadline(wait), progress)
+        _start(cluster, ray_address, Deadline(wait), progress, pod_networks.Fallbacks())
         return
     progress.say(f"Cluster {name} is running already.")
     if wait > 0:
@@ -68,15 +70,23 @@ def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
             code=USAGE,
         )
     cluster = requested(options, settings)
-    proxy_modes.checked(cluster)
+    fallbacks = pod_networks.Fallbacks(proxy_mode=options.proxy_mode == pod_networks.AUTO)
     if options.kubeconfig:
         client_files.recorded(cluster).write_text(str(Path(options.kubeconfig).absolute()))
-    _start(cluster, options.ray_address, Deadline(options.wait), Progress(quiet=options.quiet))
+    _start(
+        cluster,
+        options.ray_address,
+        Deadline(options.wait),
+        Progress(quiet=options.quiet),
+        fallbacks,
+    )
 
 
 def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
     """Return a stopped cluster's spec with the given options applied. Raises CommandError."""
     fields = {_FIELDS.get(option, option) for option in (*options.given, "proxies")} & set(settings)
+    if "pod_networks" in fields:
+        fields |= {"translated_network"} & set(settings)
     if "nodes" in fields:
         fields = fields - {"nodes"} if settings["each_machine"] else fields
         fields.add("each_machine")
@@ -105,20 +115,28 @@ def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
     return CommandError(text, hint=hint, code=USAGE)
 
 
-def _start(cluster: ClusterSpec, ray_address: str, deadline: Deadline, progress: Progress) -> None:
+def _start(
+    cluster: ClusterSpec,
+    ray_address: str,
+    deadline: Deadline,
+    progress: Progress,
+    fallbacks: pod_networks.Fallbacks,
+) -> None:
     """Start a stopped cluster. A failure leaves its directory unchanged. Raises CommandError."""
     clusters.reserve(cluster)
     if (head := ray_head.load(cluster.folder)) is not None:
         ray_head.end(head)  # Stop its remaining processes.
     clusters.check_addresses(cluster)
     host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
-    if cluster.pod_networks and reexec.is_for_this_user():
+    is_whole = cluster.pod_networks and not (cluster.node_namespaces or cluster.home)
+    if is_whole and reexec.is_for_this_user():
         sys.exit(reexec.begin(cluster.name, (cluster.network, cluster.api_port), _namespaces()))
     relocate_pod_records(cluster)
-    cluster = clusters.save(with_added_fleets(cluster))
+    is_inside = namespaces.INSIDE in os.environ
+    cluster = clusters.save(replace(with_added_fleets(cluster), in_namespaces=is_inside))
     ray_address = ray_address or startup.ray_address_of(cluster)
     try:
-        startup.start(cluster, ray_address, None, deadline, progress, must=False)
+        cluster = startup.start(cluster, ray_address, None, deadline, progress, fallbacks=fallbacks)
     except ActorError as error:
         raise deadline.failure(error, "nothing is lost: `raykube start` tries again") from error
     target = refresh_kubeconfig(cluster)

@@ -16,7 +16,8 @@ from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.cli.creation import pod_networks, proxy_modes
+from cluster.cli import reexec
+from cluster.cli.creation import pod_networks
 from cluster.cli.directory import (
     added_actors,
     client_files,
@@ -30,6 +31,7 @@ from cluster.cli.inspection import status_warnings
 from cluster.cli.lifecycle import supervisors
 from cluster.cli.multihost import shared_home, shared_hosts
 from cluster.cli.progress import Progress
+from cluster.kubelet.cgroups import detection
 from cluster.rootless import namespaces
 
 _LONGER = "try again with a longer --wait, or with --retain to see what runs"
@@ -65,13 +67,9 @@ def start(
     deadline: Deadline,
     progress: Progress,
     *,
-    must: bool,
+    fallbacks: pod_networks.Fallbacks,
 ) -> compose.ClusterSpec:
-    """Start the cluster and return its updated spec.
-
-    If `must` is true, the start fails unless pods can have their own network namespaces. Raises
-    HostUnavailable or CommandError.
-    """
+    """Start the cluster and return its updated spec. Raises HostUnavailable or CommandError."""
     namespaces.record(cluster.folder, os.environ)
     private = not ray_address
     if private:
@@ -86,7 +84,9 @@ def start(
             ray_lean.block_unused_imports()
         try:
             with supervisors.starting_alone(cluster):
-                return _launch(cluster, ray_address, restore, deadline, progress, must=must)
+                return _launch(
+                    cluster, ray_address, restore, deadline, progress, fallbacks=fallbacks
+                )
         finally:
             ray_lean.allow_unused_imports()
             ray_host.disconnect()
@@ -112,7 +112,7 @@ def _launch(
     deadline: Deadline,
     progress: Progress,
     *,
-    must: bool,
+    fallbacks: pod_networks.Fallbacks,
 ) -> compose.ClusterSpec:
     """Launch the cluster on the Ray cluster that this process is connected to."""
     from actors.hosts import ray as ray_host
@@ -128,12 +128,10 @@ def _launch(
     cluster, used = shared_home.hosts_for_start(cluster, live, progress)
     there = [machine for machine in used if not machine.away]
     is_new = not _has_started(cluster)
+    hosts = pod_networks.probe(cluster, there, is_private=address == cluster.ray_address)
+    cluster = pod_networks.settled(cluster, hosts, fallbacks, is_new=is_new)
     if is_new:
         cluster = shared_hosts.new(cluster, used, own)
-    if cluster.pod_networks and len(used) > 1:
-        cluster = pod_networks.settled(cluster, there, progress, must=must)
-    if len(used) > 1:
-        cluster = proxy_modes.settled(cluster, there, progress)
     cluster = shared_hosts.with_ports(cluster, used, is_new=is_new)
     cluster = clusters.save(located(cluster, own, address))
     plan = compose.plan(cluster, used, _keys(cluster, restore, there))
@@ -146,6 +144,7 @@ def _launch(
 
         store_backup.restore_cluster(cluster, plan, own, restore)
     ray_host.launch(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
+    reexec.connect_to_host(cluster)
     return cluster
 
 
@@ -240,7 +239,22 @@ def unready(folder: str, expected: list[str]) -> list[str]:
     return lines
 
 
+def cgroup_remedy(cluster: compose.ClusterSpec) -> str:
+    """Return what to do if the nodes that have started on this host have no cgroups, or ""."""
+    nodes = [str(path.parent) for path in Path(cluster.path("nodes")).glob("*/pods")]
+    if cluster.runtime != "process" or not nodes or any(map(detection.recorded, nodes)):
+        return ""
+    if os.geteuid() == 0 and not cluster.in_namespaces:
+        return "make /sys/fs/cgroup writable, then `raykube stop` and `raykube start`"
+    if ray_address_of(cluster):
+        return "start Ray in a delegated cgroup: `systemd-run --user --scope ray start ...`"
+    return "`raykube stop`, then `systemd-run --user --scope raykube start`"
+
+
 def greet(cluster: compose.ClusterSpec, target: Path | None, progress: Progress) -> None:
+    pod_networks.warn(cluster)
+    if remedy := cgroup_remedy(cluster):
+        progress.say(f"warning: pods have no CPU and memory limits\n  remedy: {remedy}")
     progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
     option = f" --kubeconfig {target}" if target else ""
     context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"

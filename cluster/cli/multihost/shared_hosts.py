@@ -32,6 +32,10 @@ def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterS
         return cluster
     below_10 = cluster.pod_networks and not cluster.cluster_cidr
     taken = ray_host.ask_each(used, f"{__name__}:networks", cluster.folder, below_10)
+    if cluster.node_namespaces and set(clusters.NETWORKS) <= set().union(*taken):
+        # The hosts route all of 10.0.0.0/8. Namespaces can reuse any part that has no Ray host.
+        taken = ray_host.ask_each(used, f"{__name__}:networks", cluster.folder, False)
+        taken.append(_routed(ipaddress.IPv4Network(machine.address) for machine in used))
     network = free_network(cluster.network, {each for there in taken for each in there})
     return replace(cluster, network=network)
 

@@ -44,6 +44,8 @@ class NodeFacts:
     """The runtime handlers for RuntimeClasses, in the format of the node's status."""
     is_external: bool = False
     """Whether a cloud controller manager initializes the node."""
+    tunnel_endpoint: str = ""
+    limitations: Sequence[Mapping[str, str]] | None = None
 
 
 class NodeAgent:
@@ -119,6 +121,7 @@ class NodeAgent:
             pressure=self._pressure(),
             strict_groups=facts.strict_groups,
             handlers=facts.handlers,
+            limitations=facts.limitations,
         )
         if len(facts.ips) > 1:
             status["addresses"] = node_object.all_addresses(status["addresses"], node)
@@ -166,10 +169,13 @@ class NodeAgent:
         is_first = not self.registered.is_set()
         if is_first and any(have.get(key) != value for key, value in labels.items()):
             patch["metadata"] = {"labels": labels}
-        provided = (node["metadata"].get("annotations") or {}).get(node_object.PROVIDED_IP)
-        if is_first and facts.is_external and provided != facts.ips[0]:
-            annotations = {node_object.PROVIDED_IP: facts.ips[0]}
-            patch.setdefault("metadata", {})["annotations"] = annotations
+        present = node["metadata"].get("annotations") or {}
+        desired = {
+            node_object.PROVIDED_IP: facts.ips[0] if is_first and facts.is_external else "",
+            node_object.TUNNEL_ENDPOINT: facts.tunnel_endpoint,
+        }
+        if changed := {key: new for key, new in desired.items() if new and new != present.get(key)}:
+            patch.setdefault("metadata", {})["annotations"] = changed
         if not (node.get("spec") or {}).get("podCIDR"):
             patch["spec"] = node_object.pod_cidrs(facts.pod_cidr)
         if patch:

@@ -17,6 +17,8 @@ from cluster.machinery.release import GIT_VERSION, GO_ARCHITECTURES
 
 UNINITIALIZED = "node.cloudprovider.kubernetes.io/uninitialized"
 PROVIDED_IP = "alpha.kubernetes.io/provided-node-ip"
+TUNNEL_ENDPOINT = "raykube.dev/tunnel-endpoint"
+"""The annotation with the host's `ADDRESS:PORT` of a node that has its own network namespace."""
 
 _HEALTHY = {
     "MemoryPressure": ("KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
@@ -99,6 +101,12 @@ def node(
     return made
 
 
+def tunnel_host(node: Object) -> str:
+    """Return the host address of a node that has its own namespaces, or ""."""
+    annotations = node.get("metadata", {}).get("annotations") or {}
+    return str(annotations.get(TUNNEL_ENDPOINT, "")).rpartition(":")[0]
+
+
 def pod_cidrs(ranges: str) -> Object:
     """Return the `podCIDR` and `podCIDRs` fields of a Node, with one CIDR per IP family."""
     listed = ip_families.each(ranges)
@@ -120,6 +128,7 @@ def status(
     problem: str = "",
     strict_groups: bool = False,
     handlers: Sequence[Object] = (),
+    limitations: Sequence[Mapping[str, str]] | None = None,
 ) -> Object:
     """Build the node's status, keeping the transition times of the `old` Node.
 
@@ -149,7 +158,7 @@ def status(
             "containerRuntimeVersion": runtime,
             **info,
         },
-        "conditions": _conditions(old, pressure, problem, now_s),
+        "conditions": _conditions(old, pressure, problem, now_s, limitations),
     }
 
 
@@ -171,8 +180,25 @@ def all_addresses(own: Sequence[Object], old: Object) -> list[Object]:
     return [*own, *others, {"$patch": "replace"}]
 
 
-def _conditions(old: Object, pressure: Collection[str], problem: str, now_s: float) -> list[Object]:
-    wanted = []
+def _host_condition(limitations: Sequence[Mapping[str, str]]) -> Object:
+    """Build the condition that repeats what `raykube up` has reported about the node's host."""
+    message = " ".join(f"{each['message']}. Remedy: {each['remedy']}." for each in limitations)
+    return {
+        "type": "HostLimited",
+        "status": str(bool(limitations)),
+        "reason": limitations[0]["reason"] if limitations else "HostHasAllFeatures",
+        "message": message or "pods have their own networks and file systems",
+    }
+
+
+def _conditions(
+    old: Object,
+    pressure: Collection[str],
+    problem: str,
+    now_s: float,
+    limitations: Sequence[Mapping[str, str]] | None,
+) -> list[Object]:
+    wanted = [] if limitations is None else [_host_condition(limitations)]
     for type_, healthy in _HEALTHY.items():
         held = type_ in pressure
         reason, message = _UNDER_PRESSURE[type_] if held else healthy

@@ -20,13 +20,20 @@ from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, Informer
 from cluster.kubelet.network.pod_networks import PREFIX, gateway, gateways
 from cluster.machinery import ip_families
+from cluster.netfilter import interfaces
 from cluster.netfilter.rtnetlink import Netlink, Route
 
 log = logging.getLogger(__name__)
 
 OVERHEAD_BYTES = 50
 """The encapsulation overhead per packet (RFC 7348, section 5)."""
-_PORT = 4789
+PORT = 4789
+RELAYED_LINK, RELAY = ("127.0.0.1", PORT), ("127.255.255.255", 4791)
+"""Where a node in its own namespaces receives and sends packets: see `cluster.rootless.tunnel`.
+
+The relay has loopback's broadcast address, because the kernel passes a packet for any other local
+address directly to a VXLAN link, or drops the packet.
+"""
 _SIMULATED = "raykube.dev/fleet"
 _RETRY_S = 5.0
 
@@ -59,6 +66,8 @@ class OverlaySettings:
     """The node's pod CIDRs, one per IP family."""
     number: int
     """Distinguishes the overlays of clusters that share hosts."""
+    relayed: bool = False
+    """Whether the node has its own namespaces. `machine` is then the node's address."""
 
 
 class Overlay:
@@ -78,7 +87,8 @@ class Overlay:
         self._seams, self._machine = seams, settings.machine
         self._gateways = gateways(settings.pod_cidr)
         self._name = link_name(settings.number)
-        make_link(self._name, settings.number, self._machine)
+        self._relayed = settings.relayed
+        make_link(self._name, settings.number, self._machine, relayed=self._relayed)
         self._client = Client(ClientConfig.from_dict(settings.client), seams, "raykube-overlay")
         self._nodes = Informer(self._client, "nodes", label_selector=f"!{_SIMULATED}")
         self._nodes.subscribe(lambda *_: self._changed.set())
@@ -103,7 +113,7 @@ class Overlay:
 
     def _apply(self, wanted: dict[str, str]) -> None:
         if wanted != self._known:
-            lead(self._name, self._gateways, self._known, wanted)
+            lead(self._name, self._gateways, self._known, wanted, relayed=self._relayed)
             self._known = wanted
 
     async def stop(self) -> None:
@@ -120,7 +130,12 @@ class Overlay:
 
 
 def lead(
-    link: str, gateways: Sequence[str], known: Mapping[str, str], wanted: Mapping[str, str]
+    link: str,
+    gateways: Sequence[str],
+    known: Mapping[str, str],
+    wanted: Mapping[str, str],
+    *,
+    relayed: bool = False,
 ) -> None:
     """Update the overlay's routes and peers from `known` to `wanted`. Raises OSError.
 
@@ -133,7 +148,7 @@ def lead(
             own.remove_route(_route(pods, index, gateways))
         for pods, machine in wanted.items():
             hardware = hardware_address(machine)
-            own.add_vxlan_peer(hardware, machine, index)
+            own.add_vxlan_peer(hardware, RELAY if relayed else (machine, PORT), index)
             own.add_neighbour(gateway(pods), hardware, index)
             own.add_route(_route(pods, index, gateways))
 
@@ -147,13 +162,15 @@ def link_name(number: int) -> str:
     return f"{PREFIX}over{number}"
 
 
-def make_link(name: str, number: int, machine: str) -> None:
+def make_link(name: str, number: int, machine: str, *, relayed: bool = False) -> None:
     """Create the VXLAN link, which the nodes of a host share. Raises OSError."""
     with Netlink() as own:
         try:
-            own.add_overlay(name, number, _PORT, machine)
+            own.add_overlay(name, number, PORT, RELAYED_LINK[0] if relayed else machine)
         except FileExistsError:
             return
         index = own.index(name)
         own.set_hardware_address(index, hardware_address(machine))
+        if relayed:  # No network card computes the checksums of packets that go to a process.
+            interfaces.disable_checksum_offload(name)
         own.set_up(index)

@@ -52,7 +52,7 @@ def make(config: Mapping[str, Any], data_dir: str, seams: Seams, groups: Tree | 
         from cluster.kubelet.network.pod_networks import PodNetworks, gateways
         from cluster.kubelet.runtimes.process import ProcessRuntime
 
-        images = local.from_config(config, data_dir, seams)
+        images = local.from_config(config, data_dir, seams.on_host())
         networks = None
         if network == "own":
             ways_out = gateways(config["pod_cidr"])

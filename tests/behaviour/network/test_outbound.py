@@ -24,9 +24,10 @@ from cluster.rootless import outbound
 os.setgid(1000), os.setuid(1000), linux.prctl(linux.PR_SET_DUMPABLE, 1)
 holder = subprocess.Popen(["unshare", "-Urn", "sh", "-c", "echo; sleep 600"], stdout=-1)
 holder.stdout.readline()
-outbound.run(outbound.commands(holder.pid, 1500)[sys.argv[1]], holder.pid)
+linux.setns(f"/proc/{holder.pid}/ns/user")
+outbound.run(outbound.commands(1500)[sys.argv[1]], holder.pid)
 server = socket.create_server(("0.0.0.0", 8000))
-linux.setns(f"/proc/{holder.pid}/ns/user"), linux.setns(f"/proc/{holder.pid}/ns/net")
+linux.setns(f"/proc/{holder.pid}/ns/net")
 gateway = json.loads(subprocess.check_output(["ip", "-j", "route"]))[0]["gateway"]
 accepted_at = []
 for address, timeout_s in ((gateway, 1), ("192.0.2.1", 60)):

@@ -11,17 +11,14 @@ import pytest
 import yaml
 from patience import seconds
 
-from actors.hosts import ray as ray_host
 from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli import options
-from cluster.cli.creation import pod_networks
 from cluster.cli.directory import clusters, kubeconfig
 from cluster.cli.errors import EXISTS, INTERRUPTED, NO_CLUSTER, USAGE, CommandError
 from cluster.cli.lifecycle import startup
 from cluster.cli.lifecycle.startup import Deadline
-from cluster.cli.progress import Progress
 from cluster.pki import Authority, KeyPair
 
 LAPTOP = Machine("127.0.0.2", "local", "0" * 8, {"CPU": 2.0})
@@ -261,19 +258,6 @@ def test_ray_is_imported_with_the_token_of_the_new_head_in_its_environment(monke
     monkeypatch.setattr(ray_head, "start", lambda *_arguments, **_options: imported.wait(60))
     startup._start_head(cluster, Deadline(60.0))
     assert seen == [("ray", "token", f"{cluster.folder}/ray-token")]
-
-
-def test_pod_networks_are_disabled_with_a_notice_if_one_host_lacks_support(monkeypatch, capsys):
-    machines = [Machine(f"10.1.0.{n}", str(n), str(n), {}) for n in range(1, 4)]
-    refusals = {"10.1.0.2": "it needs root"}
-    monkeypatch.setattr(ray_host, "ask", lambda machine, _check: refusals.get(machine.address))
-    cluster = replace(clusters.create("one"), pod_networks=True)
-    with pytest.raises(CommandError, match=r"10\.1\.0\.2: it needs root"):
-        pod_networks.settled(cluster, machines, Progress(), must=True)
-    assert not pod_networks.settled(cluster, machines, Progress(), must=False).pod_networks
-    assert "no networks of their own (10.1.0.2: it needs root)" in capsys.readouterr().err
-    refusals.clear()
-    assert pod_networks.settled(cluster, machines, Progress(), must=True) is cluster
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 
 from actors import ports
-from cluster.cli.rootless.port_forwarder import take
+from cluster.rootless.forwarding import take
 
 
 def test_an_address_that_is_still_in_use_is_taken_later() -> None:

@@ -1,4 +1,4 @@
-"""`raykube up --proxy-mode`: what a new cluster gets, and what an old one keeps."""
+"""The pod network and proxy mode that a new cluster gets, and that an old one keeps."""
 
 from __future__ import annotations
 
@@ -6,17 +6,60 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.cli.creation import proxy_modes
+from cluster.cli.creation import pod_networks
+from cluster.cli.creation.pod_networks import Fallbacks
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network.node_network import NodeNetwork
+from cluster.proxy import modes
 from cluster.proxy.modes import iptables, nftables
+from cluster.rootless.capabilities import Capabilities
 
 OLD = ClusterSpec("one", "/var/lib/one", 16, pod_networks=True)
+ROOT, USER = Capabilities(is_root=True), Capabilities()
+RESTRICTED = Capabilities(namespaces="unshare is forbidden")
+
+
+def selected_mode(option: str, runtime: str = "process", *, own: bool = True) -> str:
+    mode = pod_networks.preferred_proxy_mode(option, runtime, "own" if own else "host")
+    cluster = replace(OLD, runtime=runtime, pod_networks=own, proxy_mode=mode)
+    hosts = {"a": ROOT, "b": replace(ROOT, proxy_mode=modes.why_not(mode))}
+    may = Fallbacks(proxy_mode=option == "auto")
+    return pod_networks.settled(cluster, hosts, may, is_new=True).proxy_mode
 
 
 @pytest.mark.parametrize(
-    ("option", "runtime", "pod_networks", "missing", "mode"),
+    ("second_host", "network", "node_namespaces", "reasons"),
+    [
+        (ROOT, "own", False, []),
+        (USER, "own", True, []),
+        (replace(USER, subordinate_ids="none"), "own", True, ["SingleUserID"]),
+        (RESTRICTED, "translated", False, ["NoIsolation", "TranslatedNetwork"]),
+        (replace(RESTRICTED, translation="no"), "host", False, ["NoIsolation", "HostNetwork"]),
+    ],
+)
+def test_the_most_limited_host_selects_the_pod_network(
+    second_host: Capabilities, network: str, node_namespaces: bool, reasons: list[str]
+) -> None:
+    hosts = {"a": ROOT, "b": second_host}
+    cluster = pod_networks.settled(OLD, hosts, Fallbacks(pod_network=True), is_new=True)
+    assert (cluster.pod_network, cluster.node_namespaces) == (network, node_namespaces)
+    assert [each["reason"] for each in cluster.host_limitations["b"]] == reasons
+
+
+def test_a_limited_host_is_named_in_the_warning_or_the_error(capsys) -> None:
+    hosts = {"a": ROOT, "b": RESTRICTED}
+    pod_networks.warn(pod_networks.settled(OLD, hosts, Fallbacks(pod_network=True), is_new=True))
+    assert "warning: on b, pods have no isolation" in capsys.readouterr().err
+    for is_new in (True, False):
+        with pytest.raises(CommandError, match="b: unshare is forbidden"):
+            pod_networks.settled(OLD, hosts, Fallbacks(), is_new=is_new)
+    with pytest.raises(CommandError, match="require root"):
+        pod_networks.settled(OLD, {"a": USER}, Fallbacks(), is_new=False)
+
+
+@pytest.mark.parametrize(
+    ("option", "runtime", "own", "missing", "mode"),
     [
         ("auto", "process", True, "", "nftables"),
         ("auto", "process", True, "install nftables", "userspace"),
@@ -31,22 +74,22 @@ def test_a_kernel_mode_is_chosen_when_available(
     monkeypatch: pytest.MonkeyPatch,
     option: str,
     runtime: str,
-    pod_networks: bool,
+    own: bool,
     missing: str,
     mode: str,
 ) -> None:
     monkeypatch.setattr(nftables, "why_not", lambda: missing)
     monkeypatch.setattr(iptables, "why_not", lambda: "")
-    assert proxy_modes.wanted(option, runtime, pod_networks=pod_networks) == mode
+    assert selected_mode(option, runtime, own=own) == mode
 
 
 def test_an_unavailable_mode_is_rejected_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     for mode in ("nftables", "iptables"):
         with pytest.raises(CommandError, match=f"install {mode}"):
-            proxy_modes.wanted(mode, "process", pod_networks=True)
+            selected_mode(mode)
         with pytest.raises(CommandError, match="no networks of their own"):
-            proxy_modes.checked(replace(OLD, proxy_mode=mode, pod_networks=False))
+            selected_mode(mode, own=False)
 
 
 def test_a_kernel_without_ipvs_is_rejected_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -57,7 +100,7 @@ def test_a_kernel_without_ipvs_is_rejected_with_a_remedy(monkeypatch: pytest.Mon
     monkeypatch.setattr(iptables, "why_not", lambda: "")
     monkeypatch.setattr(pyroute2, "IPVS", missing)
     with pytest.raises(CommandError, match=r"no proxy mode ipvs: .*`modprobe ip_vs`"):
-        proxy_modes.wanted("ipvs", "process", pod_networks=True)
+        selected_mode("ipvs")
 
 
 def test_virtual_servers_belong_to_the_first_node_of_a_host() -> None:

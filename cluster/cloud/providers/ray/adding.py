@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from actors import added
+from actors.errors import ActorError
 from actors.placement import Machine
 from cluster.cloud.providers.ray import scaling
 from cluster.compose import Growth
+from cluster.rootless import capabilities
 
 log = logging.getLogger(__name__)
 
@@ -20,6 +23,13 @@ async def add_node(
     """Start a node with a name that is not in `taken` and return that name. Raises ActorError."""
     from actors.hosts import ray as ray_host
 
+    cluster = growth.spec
+    asked = (f"{capabilities.__name__}:probe", cluster.folder, cluster.proxy_mode)
+    host = await asyncio.to_thread(ray_host.ask, machine, *asked, cluster.pod_network)
+    if cause := capabilities.why_not(host, cluster.pod_network):
+        raise ActorError(f"the host does not support --pod-network {cluster.pod_network}: {cause}")
+    reports = {machine.address: capabilities.report(host, cluster)}
+    growth = replace(growth, spec=replace(cluster, host_limitations=reports))
     index = scaling.next_index(name for name in taken if name.startswith("node-"))
     own = (growth.spec.folder, machine.address, growth.usual_ports(index, machine))
     ports = await asyncio.to_thread(ray_host.ask, machine, "actors.ports:reserve", *own)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from actors.placement import Machine, find
 from cluster.cloud.controllers.instances import PROVIDED_IP
 from cluster.cloud.interface import CloudError, InstanceMetadata, Object
+from cluster.kubelet.host.node_object import tunnel_host
 
 SCHEME = "ray://"
 ZONE, REGION = "ray.io/availability-zone", "ray.io/availability-region"
@@ -47,6 +48,7 @@ class RayInstances:
         """
         provider_id = (node.get("spec") or {}).get("providerID") or ""
         address = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP)
+        address = tunnel_host(node) or address
         for machine in live:
             if provider_id == SCHEME + machine.node_id:
                 return machine

@@ -6,6 +6,7 @@ import os
 
 from actors import control
 from cluster.kubelet.runtimes import reap
+from cluster.rootless.node import call_inside
 
 
 def cut(folder: str, node: str, hold_s: float = 0.0) -> int:
@@ -14,8 +15,9 @@ def cut(folder: str, node: str, hold_s: float = 0.0) -> int:
     `folder` is the cluster's directory.
     """
     pid: int = control.call(folder, {"verb": "kill", "name": node, "hold_s": hold_s})
-    function = f"{reap.__name__}:{reap.power_off.__name__}"
-    arguments = [os.path.join(folder, "nodes", node)]
+    data_dir = os.path.join(folder, "nodes", node)
+    function = f"{call_inside.__module__}:{call_inside.__name__}"
+    arguments = [data_dir, f"{reap.__name__}:{reap.power_off.__name__}", data_dir]
     request = {"verb": "call", "name": node, "function": function, "arguments": arguments}
     control.call(folder, request)
     return pid

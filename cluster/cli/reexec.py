@@ -1,0 +1,79 @@
+"""Re-executes a non-root user's commands inside the namespaces of the target cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import sys
+import time
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from cluster.cli.directory import clusters, kubeconfig
+from cluster.cli.errors import NOT_READY, CommandError
+from cluster.compose import ClusterSpec, api_address
+from cluster.compose.node_options import LOCALHOST
+from cluster.rootless import namespaces
+from cluster.rootless.namespaces import INSIDE, Namespaces
+from cluster.rootless.uplink import Uplink
+
+_SAME_COMMAND = [sys.executable, "-P", "-m", "cluster.cli"]
+_UPLINK_START_S = 60.0
+
+
+def is_for_this_user() -> bool:
+    """Return whether the command runs as a non-root user, outside a cluster's namespaces."""
+    return os.geteuid() != 0 and INSIDE not in os.environ
+
+
+def enter(name: str) -> None:
+    """Re-execute this command in the cluster's namespaces. Returns only if there are none."""
+    if not is_for_this_user():
+        return
+    if (found := namespaces.recorded(clusters.folder(name))) is not None:
+        if found.secret and not Uplink(found).is_running():
+            # A command that repairs or removes the cluster must still run if this fails.
+            with contextlib.suppress(OSError, CommandError):
+                Uplink(found).start()
+                connect_to_host(clusters.load(name))
+        command = found.command([*_SAME_COMMAND, *sys.argv[1:]])
+        os.execvpe(command[0], command, found.environment())
+
+
+def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
+    """Run this command in new namespaces, and return its exit code."""
+    uplink = Uplink(made)
+    uplink.start()
+    environment = {**made.environment(), clusters.ADDRESSES: "{} {}".format(*addresses)}
+    command = made.command([*_SAME_COMMAND, *sys.argv[1:]])
+    code = subprocess.run(command, env=environment, check=False).returncode
+    if namespaces.recorded(clusters.folder(name)) != made:
+        uplink.stop()
+    return code
+
+
+def connect_to_host(cluster: ClusterSpec) -> None:
+    """Forward the host's ports into a cluster's namespaces, if it has any. Raises CommandError."""
+    own = namespaces.read(Path(cluster.folder))
+    if not cluster.in_namespaces or own is None or not own.secret:
+        return
+    uplink, deadline_s = Uplink(own), time.monotonic() + _UPLINK_START_S
+    while not uplink.is_running() and time.monotonic() < deadline_s:
+        time.sleep(0.05)
+    server = urlsplit(kubeconfig.server_of(Path(cluster.path("kubeconfig"))))
+    addresses = [(server.hostname, server.port), (api_address(cluster.network), cluster.api_port)]
+    addresses += [(LOCALHOST, cluster.local_registry)] if cluster.local_registry else []
+    try:
+        uplink.request(
+            "configure",
+            log_file=cluster.path("logs", "doorway.log"),
+            ranges=cluster.inside,
+            kubeconfig=cluster.path("kubeconfig"),
+            same_addresses=addresses,
+            published_ports=cluster.published_ports,
+            reserved_address=cluster.ray_address,
+        )
+    except OSError as error:
+        text = f"this host cannot reach the cluster's API server at {server.netloc}: {error}"
+        raise CommandError(text, hint="raykube logs doorway", code=NOT_READY) from None

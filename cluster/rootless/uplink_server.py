@@ -1,0 +1,193 @@
+"""The uplink process, which runs on the host for as long as its namespaces exist.
+
+It is not part of an actor, so that pods keep their connections while their node's actor restarts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hmac
+import json
+import logging
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import uvloop
+
+from actors import syscalls
+from actors.log_file import log_to_file
+from actors.seams import system_seams
+from actors.seams.network import SystemNetwork, family_of, is_address
+from actors.tasks import Tasks, wait_for
+from cluster.kubelet.network import node_network
+from cluster.kubelet.runtimes.helpers import linux
+from cluster.rootless import access, outbound, relays, tunnel
+from cluster.rootless.forwarding import Forwarder, UplinkSettings
+from cluster.rootless.namespaces import Namespaces
+from cluster.rootless.networks import CrossingNetwork
+from cluster.rootless.uplink import MESSAGE_BYTES_MAX, Uplink, peer_uid
+
+log = logging.getLogger(__name__)
+
+_REQUEST_S = 30.0
+_REQUESTS_MAX = 256
+_OUTBOUND_RETRY_S = 30.0
+
+
+class Server:
+    def __init__(self, namespaces: Namespaces) -> None:
+        self._namespaces, self._tasks = namespaces, Tasks()
+        enter = partial(linux.setns, f"/proc/{namespaces.pid}/ns/net")
+        self._inside = ThreadPoolExecutor(1, "inside", enter)
+        self._outbound: subprocess.Popen[bytes] | None = None
+        self._outbound_error, self._is_redirecting = "", False
+        self._relays = relays.OutboundRelays(self._inside_socket)
+        self._forwarder: Forwarder | None = None
+        self._tunnel: tunnel.Tunnel | None = None
+        self._settings: UplinkSettings | None = None
+        self._configuring, self._slots = asyncio.Lock(), asyncio.Semaphore(_REQUESTS_MAX)
+        self._handlers: dict[str, Callable[..., Awaitable[Any]]] = {
+            "status": self._status,
+            "configure": self._configure,
+            "socket": self._socket,
+            "socket_for": self._socket_for,
+            "resolve": SystemNetwork().resolve,
+            "forward": relays.LoopbackForwards(self._inside_socket).open,
+        }
+
+    async def run(self, listener: socket.socket) -> None:
+        """Serve requests until the namespaces' init process exits."""
+        inner_listener = self._inside.submit(Uplink(self._namespaces).listen).result()
+        # Nodes read the MTU of the default route, so the first attempt precedes all requests.
+        await self._start_outbound()
+        if not outbound.why_not():
+            self._tasks.keep("outbound program", self._keep_outbound)
+        for each in (listener, inner_listener):
+            self._tasks.keep("uplink requests", partial(self._accept, each))
+        await _exit_of(self._namespaces.pid)
+        if self._outbound is not None:
+            self._outbound.kill()
+            self._outbound.wait()
+        os._exit(0)
+
+    async def _start_outbound(self) -> None:
+        arguments = (self._namespaces.pid, node_network.host_mtu())
+        try:
+            self._outbound = await asyncio.to_thread(outbound.start, *arguments)
+            self._outbound_error = ""
+        except OSError as error:
+            self._outbound, self._outbound_error = None, str(error)
+
+    async def _keep_outbound(self) -> None:
+        while True:
+            if self._outbound is not None:
+                await _exit_of(self._outbound.pid)
+                log.warning("restarting the outbound program: exit code %d", self._outbound.wait())
+            await asyncio.sleep(_OUTBOUND_RETRY_S if self._outbound is None else 1.0)
+            await self._start_outbound()
+
+    async def _accept(self, listener: socket.socket) -> None:
+        listener.setblocking(False)
+        while True:
+            connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+            if peer_uid(connection) != os.geteuid():
+                connection.close()
+                continue
+            await self._slots.acquire()
+            task = self._tasks.run("uplink request", self._respond(connection))
+            task.add_done_callback(lambda _: self._slots.release())
+
+    async def _respond(self, connection: socket.socket) -> None:
+        receiving = asyncio.get_running_loop().sock_recv(connection, MESSAGE_BYTES_MAX)
+        with connection, contextlib.suppress(OSError, json.JSONDecodeError):
+            request = json.loads(await wait_for(receiving, _REQUEST_S))
+            if not hmac.compare_digest(request["secret"], self._namespaces.secret):
+                return
+            try:
+                value = await self._handlers[request["verb"]](**request["arguments"])
+            except (OSError, ValueError) as error:
+                connection.send(json.dumps({"error": error.args[:2]}, default=str).encode())
+                return
+            if isinstance(value, socket.socket):
+                with value:
+                    socket.send_fds(connection, [b"."], [value.fileno()])
+            else:
+                connection.send(json.dumps({"value": value}).encode())
+
+    def _inside_socket(self, family: int, kind: int) -> socket.socket:
+        return self._inside.submit(socket.socket, family, kind).result()
+
+    async def _status(self) -> dict[str, Any]:
+        return {"pid": os.getpid(), "outbound_error": self._outbound_error}
+
+    async def _socket(self, family: int, kind: int, inside: bool) -> socket.socket:
+        return (self._inside_socket if inside else socket.socket)(family, kind)
+
+    async def _socket_for(self, host: str) -> socket.socket | None:
+        """Return a TCP socket in the namespaces if `host` is one of the cluster's addresses."""
+        if self._settings and is_address(host) and access.contains(self._settings.ranges, host):
+            return self._inside_socket(family_of(host), socket.SOCK_STREAM)
+        return None
+
+    async def _configure(self, **fields: Any) -> None:
+        """Apply new settings. Connections that are being relayed stay open."""
+        settings = UplinkSettings(**fields)
+        async with self._configuring:
+            if self._settings is None:
+                log_to_file(settings.log_file)
+            self._settings = settings
+            if settings.tunnel_endpoint:
+                self._open_tunnel(tunnel.parse_endpoint(settings.tunnel_endpoint))
+            await self._relays.replace(settings.api_relays, redirected=self._redirect(settings))
+            if self._forwarder is None:
+                inward = replace(system_seams(), network=CrossingNetwork(self._inside_socket))
+                self._forwarder = Forwarder(inward)
+            await self._forwarder.follow(settings, self._tunnel)
+
+    def _open_tunnel(self, endpoint: tunnel.Endpoint) -> None:
+        if self._tunnel is not None and self._tunnel.endpoint != endpoint:
+            self._tunnel.close()
+            self._tunnel = None
+        if self._tunnel is None:
+            inner = self._inside_socket(socket.AF_INET, socket.SOCK_DGRAM)
+            self._tunnel = tunnel.Tunnel(endpoint, inner)
+
+    def _redirect(self, settings: UplinkSettings) -> bool:
+        """Relay outbound TCP traffic if no program forwards it. Return whether it is relayed."""
+        if self._outbound is not None and not self._is_redirecting:
+            return False
+        log.warning("only TCP traffic of pods can leave the cluster: %s", self._outbound_error)
+        try:
+            self._inside.submit(relays.redirect_outbound, settings.ranges).result()
+            self._is_redirecting = True
+        except OSError as error:
+            log.warning("failed to redirect the outbound traffic of pods: %s", error)
+        return self._is_redirecting
+
+
+async def _exit_of(pid: int) -> None:
+    loop, exited = asyncio.get_running_loop(), asyncio.Event()
+    with contextlib.suppress(ProcessLookupError):
+        descriptor = syscalls.pidfd_open(pid)
+        loop.add_reader(descriptor, exited.set)
+        await exited.wait()
+        loop.remove_reader(descriptor)
+        os.close(descriptor)
+
+
+def main(listener: str) -> None:
+    """Run the uplink, in the user namespace but in all other namespaces of the host."""
+    namespaces = Namespaces(**json.load(sys.stdin))
+
+    async def serve() -> None:
+        await Server(namespaces).run(socket.socket(fileno=int(listener)))
+
+    uvloop.run(serve())
