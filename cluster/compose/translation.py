@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
+from cluster.compose.cluster_spec import ClusterSpec
+from cluster.translation import peers
+from cluster.translation.addresses import Address, Kind, kind_of
+from cluster.translation.pod import load_map
 from cluster.translation.relay_protocol import derive_key
+
+_KEY_FILE = ("pki", "relay.secret")
 
 
 def has_relays(builder: ActorSpecBuilder) -> bool:
@@ -34,7 +42,7 @@ def with_router(
     node = kubelet["data_dir"], kubelet["pod_cidr"], kubelet["node_ip"], cluster.dns_address
     function = "cluster.translation.node_network:for_actor"
     network = function, *node, cluster.translated_network, key_file
-    components = router, *spec.components
+    components = spec.components[0], router, *spec.components[1:]  # The kubelet must be first.
     return replace(spec, components=components, files=spec.files + files, network=network)
 
 
@@ -48,6 +56,22 @@ def with_access(builder: ActorSpecBuilder, spec: ActorSpec) -> ActorSpec:
     return replace(spec, files=spec.files + client_files + files, network=network)
 
 
+def real_address(directory: str, destination: Address) -> Address:
+    """Return the address at which a command reaches a TCP destination. Raises OSError.
+
+    `directory` is the cluster's directory. This blocks.
+    """
+    try:
+        cluster = ClusterSpec.from_dict(json.loads(Path(directory, "cluster.json").read_bytes()))
+    except FileNotFoundError:
+        return destination
+    is_relayed = cluster.translated_network or Path(directory, *_KEY_FILE).exists()
+    if not is_relayed or kind_of(destination[0], cluster.network) not in (Kind.POD, Kind.SERVICE):
+        return destination
+    maps = (load_map(str(path)) for path in Path(directory).glob("nodes/*/"))
+    return peers.local_alias(filter(None, maps), "TCP", destination)
+
+
 def _key(builder: ActorSpecBuilder) -> tuple[str, Files]:
-    path = builder.cluster.path("pki", "relay.secret")
+    path = builder.cluster.path(*_KEY_FILE)
     return path, ((path, derive_key(builder.authority.pair.key)),)

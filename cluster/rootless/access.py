@@ -13,6 +13,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from cluster.compose import translation
 from cluster.rootless import namespaces
 from cluster.rootless.uplink import Uplink, UplinkDown
 
@@ -70,7 +71,8 @@ def connect(folder: str, address: tuple[str, int], timeout_s: float) -> socket.s
     with contextlib.suppress(UplinkDown):
         connection = _request(folder, "socket_for", host=address[0]) if folder else None
     if connection is None:
-        return socket.create_connection(address, timeout_s)
+        real = translation.real_address(folder, address) if folder else address
+        return socket.create_connection(real, timeout_s)
     try:
         connection.settimeout(timeout_s)
         connection.connect(address)

@@ -45,16 +45,18 @@ def local_address(nodes: Iterable[Object], protocol: str, destination: Address) 
 
     This blocks. Raises ConnectionError if a node on this host is needed and none responds.
     """
-    failure = ""
-    for node in of_nodes(nodes).values():
-        if node.kind_of(destination[0]) not in (Kind.POD, Kind.SERVICE):
-            break
-        failure = failure or "this host has no node"
+    maps = of_nodes(nodes).values()
+    is_inside = any(each.kind_of(destination[0]) in (Kind.POD, Kind.SERVICE) for each in maps)
+    return local_alias(maps, protocol, destination) if is_inside else destination
+
+
+def local_alias(nodes: Iterable[NodeMap], protocol: str, destination: Address) -> Address:
+    """Request an alias from any of these nodes that runs on this host. Raises ConnectionError."""
+    cause = "this host has no node; use a NodePort"
+    for node in nodes:
         try:
             if ports.is_local(node.node_ip):
                 return node_requests.alias_for(node, protocol, destination)
         except OSError as error:
-            failure = f"the node at {node.node_ip}: {error}"
-    if failure:
-        raise ConnectionError(f"no route to {destination[0]} ({failure}); see `raykube status`")
-    return destination
+            cause = f"the node at {node.node_ip} failed ({error}); see `raykube status`"
+    raise ConnectionError(f"no route to {destination[0]}: {cause}")

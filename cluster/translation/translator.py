@@ -18,7 +18,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 
-from cluster.translation import seccomp_filter
+from cluster.translation import seccomp_filter, sockets
 from cluster.translation.calls import Calls
 from cluster.translation.notifications import Call, Handler, Result, Steps, Wait
 from cluster.translation.pod import Pod, load_map
@@ -113,6 +113,6 @@ class _Translator:
         except StopIteration as stop:
             call.respond(stop.value)
         except OSError as error:
-            call.respond(0, error.errno if error.errno and error.errno > 0 else errno.EINVAL)
+            call.respond(0, sockets.error_number(error))
         except (ValueError, OverflowError):  # Python rejected an argument of the call.
             call.respond(0, errno.EINVAL)
