@@ -9,7 +9,6 @@ from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
-from cluster.compose.cluster_spec import ClusterSpec
 from cluster.translation import peers
 from cluster.translation.addresses import Address, Kind, kind_of
 from cluster.translation.pod import load_map
@@ -62,11 +61,14 @@ def real_address(directory: str, destination: Address) -> Address:
     `directory` is the cluster's directory. This blocks.
     """
     try:
-        cluster = ClusterSpec.from_dict(json.loads(Path(directory, "cluster.json").read_bytes()))
+        cluster = json.loads(Path(directory, "cluster.json").read_bytes())
     except FileNotFoundError:
         return destination
-    is_relayed = cluster.translated_network or Path(directory, *_KEY_FILE).exists()
-    if not is_relayed or kind_of(destination[0], cluster.network) not in (Kind.POD, Kind.SERVICE):
+    is_relayed = cluster.get("translated_network") or Path(directory, *_KEY_FILE).exists()
+    if not is_relayed or kind_of(destination[0], cluster["network"]) not in (
+        Kind.POD,
+        Kind.SERVICE,
+    ):
         return destination
     maps = (load_map(str(path)) for path in Path(directory).glob("nodes/*/"))
     return peers.local_alias(filter(None, maps), "TCP", destination)

@@ -72,6 +72,7 @@ def test_clients_reach_translated_pods(count: int) -> None:
         expect(user, f"{client} wget -qO- http://web")
         expect(user, f"curl -sS {alias}")
         assert get(user, "pod/web")["status"]["containerStatuses"][0]["restartCount"] == 0
+        user.raykube("chaos", "run", str(MANIFEST.with_name("translated_experiment.yaml")))
         user.raykube("down")
 
 

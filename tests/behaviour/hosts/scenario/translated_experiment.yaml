@@ -1,0 +1,10 @@
+apiVersion: chaos.raykube.dev/v1alpha1
+kind: Experiment
+metadata: {name: web-stays-up}
+spec:
+  duration: 3s
+  load: {clients: 0}
+  checks:
+  - {name: page, http: {url: "http://web.default.svc/", contains: nginx}, timeout: 20s}
+  faults:
+  - {action: DeletePod, target: {pods: {namespace: default, selector: app=client}}}
