@@ -47,6 +47,14 @@ async def ensure(
         await _ensure(served["scheduling.k8s.io/v1/priorityclasses"], wanted)
 
 
+async def ensure_runtime_classes(
+    served: Mapping[str, ServedResource], names: Sequence[str]
+) -> None:
+    for name in names:
+        runtime_class = {"metadata": {"name": name}, "handler": name}
+        await _ensure(served["node.k8s.io/v1/runtimeclasses"], runtime_class)
+
+
 async def _ensure_name_server(served: ServedResource, addresses: Sequence[str]) -> None:
     """Create the kube-dns Service, which some workloads, such as nginx, refer to by name."""
     try:

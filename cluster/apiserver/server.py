@@ -447,6 +447,9 @@ class ApiServer:
                     await asyncio.gather(
                         roles.ensure(self._served),
                         flows.ensure(self._served),
+                        bootstrap.ensure_runtime_classes(
+                            self._served, self._settings.runtime_classes
+                        ),
                         authentication_info.ensure(self._served["v1/configmaps"], self._settings),
                         cluster_info.ensure(self._served["v1/configmaps"], self._settings),
                         self._legacy.begin(),

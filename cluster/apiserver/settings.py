@@ -46,6 +46,8 @@ class ApiServerSettings:
     """The range for Service addresses until ServiceCIDRs exist, or one range per IP family."""
     name_servers: Sequence[str] = ()
     """Addresses of the cluster DNS, for the Service `kube-dns`."""
+    runtime_classes: Sequence[str] = ()
+    """RuntimeClasses to create if they are missing, each with the handler of the same name."""
     cluster_info: str = ""
     """The API server URL to publish for joining nodes."""
     service_account: Section | None = None

@@ -48,6 +48,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         "kubelet_tls": kubelet_tls,
         "service_cidr": builder.cluster.service_cidr,
         "name_servers": builder.cluster.dns_addresses,
+        "runtime_classes": ["nvidia"] if builder.cluster.share_resources else [],
         "event_ttl_s": 3600,
         "cluster_info": builder.layout.api_url,
     }

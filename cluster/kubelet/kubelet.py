@@ -18,7 +18,7 @@ from actors.settings import read
 from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
 from cluster.kubelet import configuration, wiring
-from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation import node_gpus, ray_resources
 from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.cgroups.tree import Tree
@@ -167,7 +167,8 @@ class Kubelet:
         if self._reservations is not None:
             own, held = amounts(self._node.allocatable), self._reservations.held_by_others
             left = {name: max(0, own[name] - held[name]) for name in own.keys() & held.keys()}
-            allocatable |= ray_resources.quantities(left)
+            allocatable |= ray_resources.quantities(left) | node_gpus.allocatable(self._node)
+            capacity |= node_gpus.alias_capacity(self._node)
         return capacity, allocatable
 
     def _rotate(

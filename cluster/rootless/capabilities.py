@@ -69,7 +69,7 @@ def probe(directory: str, proxy_mode: str, pod_network: str = "") -> Capabilitie
         from cluster.translation import availability as translation
 
         problems["translation"] = translation.why_not()
-    if problems.get("namespaces") or problems.get("overlayfs"):
+    if problems.get("namespaces"):
         from cluster.kubelet.runtimes import proot
 
         problems["proot"] = proot.why_not()
@@ -155,12 +155,15 @@ def limitations(host: Capabilities, pod_network: str) -> list[Limitation]:
 
 def _container_limitations(host: Capabilities) -> Iterator[Limitation]:
     allow = f"allow user namespaces ({namespaces.HINT}; in a container: run it privileged)"
-    if cause := host.namespaces or host.overlayfs:
+    if cause := host.namespaces:
         text = "pods have no isolation: they can access all files and processes of the node's user"
-        local = "set RAYKUBE_HOME to a directory on a local file system, or in a container's volume"
-        yield Limitation("NoIsolation", f"{text} ({cause})", allow if host.namespaces else local)
+        yield Limitation("NoIsolation", f"{text} ({cause})", allow)
     if host.proot:
         yield Limitation("NoImages", f"images cannot run ({host.proot})", f"{_HELPERS} proot")
+    if host.overlayfs:
+        text = "each container gets a copy of its image, which takes time and disk space"
+        local = "set RAYKUBE_HOME to a directory on a local file system, or in a container's volume"
+        yield Limitation("CopiedImages", f"{text} ({host.overlayfs})", local)
     if host.subordinate_ids:
         text = "the users of a container are emulated, and are not protected from each other"
         remedy = "install uidmap and util-linux 2.38, and add ranges to /etc/subuid and /etc/subgid"

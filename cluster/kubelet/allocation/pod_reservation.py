@@ -1,24 +1,18 @@
-"""Reserves one pod's resources in Ray, reports failures as events, and exposes its GPUs."""
+"""Reserves one pod's resources in Ray, and reports failures as events."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 
-from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation import node_gpus, ray_resources
 from cluster.kubelet.allocation.reservations import HostFull, NotReserved
 from cluster.kubelet.node import Node
-from cluster.kubelet.pods import admission
 from cluster.kubelet.pods.admission import Refusal
-from cluster.kubelet.runtimes.base import ContainerSpec
 from cluster.machinery.meta import Object
 
 RETRY_S = 1.0
 _MOVE_AFTER_S = 30.0
 """How long a pod waits on a full host before it fails, so that its controller can replace it."""
-_VISIBLE = "CUDA_VISIBLE_DEVICES"
-_ALL_GPUS = "nvidia.com/gpu=all"
-"""CUDA numbers only the devices that it can see, so Ray's IDs are valid only if it sees all."""
 
 
 class PodReservation:
@@ -69,7 +63,9 @@ class PodReservation:
     async def _reserve(self, pod: Object) -> NotReserved | None:
         try:
             if self._node.reservations is not None:
-                await self._node.reservations.reserve(self._uid, admission.requests(pod))
+                await self._node.reservations.reserve(
+                    self._uid, node_gpus.requests(self._node, pod)
+                )
         except NotReserved as error:
             return error
         return None
@@ -81,20 +77,3 @@ class PodReservation:
     def release(self) -> None:
         if self._node.reservations is not None:
             self._node.reservations.release(self._uid)
-
-
-def with_gpus(node: Node, pod: Object, spec: ContainerSpec) -> ContainerSpec:
-    """Add a container's reserved GPUs to its spec.
-
-    If the container has no GPUs and its pod has no other devices, hide the GPUs that Ray manages
-    from it.
-    """
-    if node.reservations is None or ray_resources.GPU not in node.reservations.capacity:
-        return spec
-    gpus = ray_resources.gpus_of_container(pod, spec.name, node.reservations.gpus(spec.pod_uid))
-    if not gpus:
-        has_devices = spec.pod_uid in node.devices.uids()
-        return spec if has_devices else replace(spec, env={_VISIBLE: "", **spec.env})
-    driver = [_ALL_GPUS] if node.devices.has_cdi_device(_ALL_GPUS) else []
-    env = {**spec.env, _VISIBLE: ",".join(gpus)}
-    return replace(spec, env=env, cdi_devices=[*spec.cdi_devices, *driver])

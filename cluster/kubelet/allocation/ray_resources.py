@@ -17,6 +17,8 @@ Amounts = Mapping[str, int]
 
 PREFIX = "ray.io/"
 GPU = f"{PREFIX}GPU"
+NVIDIA_GPU = "nvidia.com/gpu"
+"""Another name for `GPU`, on nodes where no device plugin provides this resource."""
 _BUILT_IN = {"CPU": "cpu", "memory": "memory"}
 _RAY_ONLY = "object_store_memory"
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
@@ -54,7 +56,8 @@ def reservable(requests: Amounts) -> Amounts:
     Resources that Ray does not track, such as disk space and device plugin resources, are omitted.
     """
     built_in = _BUILT_IN.values()
-    return {name: n for name, n in requests.items() if name in built_in or name.startswith(PREFIX)}
+    known = {name: n for name, n in requests.items() if name in built_in or name.startswith(PREFIX)}
+    return together([known, {GPU: requests[NVIDIA_GPU]} if NVIDIA_GPU in requests else {}])
 
 
 def _scale(ray_name: str) -> int:
@@ -105,24 +108,27 @@ def next_release(groups: Mapping[str, Amounts], surplus: Amounts) -> tuple[str, 
     return best, excess(groups[best], surplus)
 
 
-def gpus_of_container(pod: Object, name: str, gpus: Sequence[str]) -> Sequence[str]:
+def gpus_of_container(
+    pod: Object, name: str, gpus: Sequence[str], resources: Sequence[str] = (GPU,)
+) -> Sequence[str]:
     """Return the GPUs of a pod that belong to the named container.
 
     Each sidecar and app container gets its own GPUs. An init container reuses the GPUs of the app
     containers, which have not started yet.
     """
+
+    def gpu_count(container: Object) -> int:
+        requests = admission.container_requests(pod, container)
+        return sum(requests.get(each, 0) for each in resources)
+
     first = 0
     sidecars = filter(pod_worker.is_sidecar, pod_worker.init_containers(pod))
     for container in [*sidecars, *pod_worker.app_containers(pod)]:
         if container["name"] == name:
-            return gpus[first : first + _gpu_count(container)]
-        first += _gpu_count(container)
-    count = sum(_gpu_count(c) for c in pod_worker.init_containers(pod) if c["name"] == name)
+            return gpus[first : first + gpu_count(container)]
+        first += gpu_count(container)
+    count = sum(gpu_count(c) for c in pod_worker.init_containers(pod) if c["name"] == name)
     return gpus[len(gpus) - count :]
-
-
-def _gpu_count(container: Object) -> int:
-    return admission.amounts((container.get("resources") or {}).get("requests") or {}).get(GPU, 0)
 
 
 def is_replaced_elsewhere(pod: Object) -> bool:

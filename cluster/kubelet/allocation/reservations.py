@@ -23,7 +23,7 @@ from actors.errors import HostUnavailable
 from actors.seams import Clock
 from actors.tasks import Tasks
 from cluster.kubelet.allocation import ray_resources
-from cluster.kubelet.allocation.ray_resources import GPU, Amounts, excess, together
+from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU, Amounts, excess, together
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.helpers.bundle import write_json
 
@@ -34,8 +34,8 @@ _SAMPLE_S = 2.0
 """How often to sample the resources that Ray's tasks are using."""
 _FRESH_S = 0.2
 """A sample of this age is recent enough to refuse a pod."""
-_AUDIT_S = 300.0
-"""How often to list the groups in Ray, in case a user has removed one."""
+_AUDIT_S, _GPU_AUDIT_S = 300.0, 10.0
+"""How often to list the groups in Ray, in case a user has removed one: without and with GPUs."""
 
 
 class RayHost(Protocol):
@@ -68,6 +68,8 @@ class Claim:
     """The claimed resources, excluding GPUs."""
     gpus: Mapping[str, str]
     """The group that holds each GPU, by device ID."""
+    aliased: int = 0
+    """The number of GPUs that the pod requests as `nvidia.com/gpu`."""
 
 
 _NOTHING = Claim({}, {})
@@ -130,6 +132,12 @@ class Reservations:
     def gpus(self, uid: str) -> Sequence[str]:
         return list(self._claims.get(uid, _NOTHING).gpus)
 
+    def gpus_by_name(self) -> Amounts:
+        """Count the pods' GPUs by the resource name with which they were requested."""
+        aliased = sum(claim.aliased for claim in self._claims.values())
+        total = sum(len(claim.gpus) for claim in self._claims.values())
+        return {GPU: total - aliased, NVIDIA_GPU: aliased}
+
     async def reserve(self, uid: str, requests: Amounts) -> None:
         """Increase a pod's reservation to cover its requests.
 
@@ -144,7 +152,7 @@ class Reservations:
             return
         try:
             async with self._exclusive():
-                await self._grow(uid, more, max(0, gpu_count))
+                await self._grow(uid, more, max(0, gpu_count), requests.get(NVIDIA_GPU, 0))
         except HostUnavailable as error:
             raise NotReserved(str(error)) from error
         finally:
@@ -182,16 +190,20 @@ class Reservations:
         """
         async with self._lock:
             try:
-                if self._clock.now() - self._audited_s > _AUDIT_S:
-                    found = await self._ray.groups()
-                    self._groups = {g: ray_resources.from_ray(b) for g, b in found.items()}
-                    self._audited_s = self._clock.now()
+                has_gpus = any(claim.gpus for claim in self._claims.values())
+                if self._clock.now() - self._audited_s > (_GPU_AUDIT_S if has_gpus else _AUDIT_S):
+                    await self._audit()
                 yield
             except HostUnavailable:
                 self._audited_s = -math.inf
                 raise
 
-    async def _grow(self, uid: str, more: Amounts, gpu_count: int) -> None:
+    async def _audit(self) -> None:
+        groups = await self._ray.groups()
+        self._groups = {group: ray_resources.from_ray(bundle) for group, bundle in groups.items()}
+        self._audited_s = self._clock.now()
+
+    async def _grow(self, uid: str, more: Amounts, gpu_count: int, aliased: int) -> None:
         await self._restore_gpus()
         await self._release_unused_gpus()
         missing = excess(together([self._claimed(), more]), self._pooled()) if more else {}
@@ -206,7 +218,8 @@ class Reservations:
         if gpus.keys() & self._lost_gpus().keys():  # Its previous owner is still being stopped.
             raise HostFull([GPU])
         old = self._claims.get(uid, _NOTHING)
-        self._save(self._claims | {uid: Claim(together([old.amounts, more]), {**old.gpus, **gpus})})
+        claim = Claim(together([old.amounts, more]), {**old.gpus, **gpus}, old.aliased or aliased)
+        self._save(self._claims | {uid: claim})
 
     async def _check_room(self, amounts: Amounts) -> None:
         """Raise HostFull if the host lacks these resources.
@@ -231,10 +244,15 @@ class Reservations:
         await self._ray.release(group)
         del self._groups[group]
 
-    async def _sample(self) -> None:
+    async def _sample(self, *, may_audit: bool = False) -> None:
         available = await self._ray.available()
         if available is not None:
-            ours = together([ray_resources.from_ray(available), *self._groups.values()])
+            free = ray_resources.from_ray(available)
+            # If Ray reports reserved resources as free, a user may have removed their group.
+            is_suspicious = excess(together([free, *self._groups.values()]), self.capacity)
+            if may_audit and is_suspicious:
+                await self._audit()
+            ours = together([free, *self._groups.values()])
             self.held_by_others = excess(self.capacity, ours)
         self._sampled_s = self._clock.now()
 
@@ -285,7 +303,7 @@ class Reservations:
     async def _reconcile(self) -> None:
         """Create and release placement groups until they match the pods' resource claims."""
         if self._clock.now() - self._sampled_s >= _SAMPLE_S / 2:
-            await self._sample()  # Before any change: Ray's report lags behind changes.
+            await self._sample(may_audit=True)  # Before any change, because Ray's report lags.
         await self._restore_gpus()
         await self._release_unused_gpus()
         while step := ray_resources.next_release(

@@ -129,15 +129,15 @@ def app_armor(pod: Object, container: Object) -> AppArmor:
 
 
 def _profile(pod: Object, container: Object, field: str) -> tuple[str, ...]:
-    """Return the type and name of a container's security profile, or () if none is set.
+    """Return the type and name of a container's security profile, or () if none is set."""
+    profile = security_setting(pod, container, field)
+    return (profile["type"], profile.get("localhostProfile") or "") if profile else ()
 
-    The container's securityContext overrides the pod's.
-    """
-    for holder in (container, pod["spec"]):
-        profile = (holder.get("securityContext") or {}).get(field)
-        if profile:
-            return profile["type"], profile.get("localhostProfile") or ""
-    return ()
+
+def security_setting(pod: Object, container: Object, field: str) -> Object:
+    """Return a field of the container's securityContext, or else of the pod's, or else {}."""
+    own, shared = (holder.get("securityContext") or {} for holder in (container, pod["spec"]))
+    return own.get(field) or shared.get(field) or {}
 
 
 def identity(pod: Object, container: Object) -> tuple[int | None, int | None, list[int]]:

@@ -7,9 +7,9 @@ from dataclasses import replace
 from functools import partial
 
 from cluster.client import Client
-from cluster.kubelet.allocation import pod_reservation
+from cluster.kubelet.allocation import node_gpus
 from cluster.kubelet.allocation.resizer import Resizer
-from cluster.kubelet.containers import container_config, environment, log_links
+from cluster.kubelet.containers import container_config, environment, log_links, security_modules
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.devices.claims import DevicesNotReady
 from cluster.kubelet.images.manager import Request
@@ -20,6 +20,7 @@ from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
 from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox, RuntimeFailure, SandboxFailure
+from cluster.kubelet.runtimes.images import HOST_IMAGE
 from cluster.machinery.meta import Object
 
 Tell = Callable[[str, str, str, str], None]
@@ -62,9 +63,12 @@ class ContainerStarter:
         async with self._stopping.interrupts():
             if not await self._inputs.set_up_volumes(pod):
                 raise NotYet
-            await self._find_image(pod, container, action.attempt)
+            has_image = await self._find_image(pod, container, action.attempt)
             objects = await self._inputs.fetch(environment.references(container))
-        spec = self._spec(pod, container, action, objects, shared)
+        spec = replace(self._spec(pod, container, action, objects, shared), needs_image=has_image)
+        spec, warnings = security_modules.resolve(pod, container, spec, self._node.runtime.name)
+        for warning in warnings:
+            self._tell("Warning", "SecurityContextIgnored", warning, spec.name)
         return await self._run(pod, await self._with_devices(pod, container, spec))
 
     async def _prepare_devices(self, pod: Object) -> None:
@@ -81,11 +85,13 @@ class ContainerStarter:
         left_out: Sequence[str] = ()
         try:
             spec = await self._node.devices.give(pod, container, spec)
-            spec = pod_reservation.with_gpus(self._node, pod, spec)
+            spec, gpu_warning = await node_gpus.add_to(self._node, pod, spec)
             if not self._node.runtime.reads_cdi:
                 spec, left_out = self._node.devices.apply(spec, self._node.runtime.hooks)
         except DevicesNotReady as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from error
+        if gpu_warning:
+            self._tell("Warning", "DevicesIncomplete", gpu_warning, spec.name)
         if left_out:
             text = f"these CDI fields are not supported and are ignored: {', '.join(left_out)}"
             self._tell("Warning", "DevicesIncomplete", text, spec.name)
@@ -123,8 +129,11 @@ class ContainerStarter:
         except OSError as error:
             raise RuntimeFailure("CreateContainerError", f"control group: {error}") from error
 
-    async def _find_image(self, pod: Object, container: Object, attempt: int) -> None:
-        """Make sure that the image is present. A finished pull triggers another start attempt."""
+    async def _find_image(self, pod: Object, container: Object, attempt: int) -> bool:
+        """Make sure that the image is present, or return False if the host's files replace it.
+
+        A finished pull triggers another start attempt.
+        """
         name = container["name"]
 
         def secrets(names: Iterable[str]) -> Awaitable[Objects]:
@@ -133,10 +142,10 @@ class ContainerStarter:
         def tell(type_: str, reason: str, message: str) -> None:
             self._tell(type_, reason, message, name)
 
-        if self._node.images is not None:
-            retry = self._retry
-            request = Request.of(pod, container, attempt, secrets, lambda: retry(name))
-            await self._node.images.ensure(request, tell)
+        if self._node.images is None:
+            return False
+        request = Request.of(pod, container, attempt, secrets, partial(self._retry, name))
+        return await self._node.images.ensure(request, tell) != HOST_IMAGE
 
     def _spec(
         self, pod: Object, container: Object, action: Start, objects: Objects, shared: PodSandbox

@@ -53,6 +53,10 @@ def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> ResolvedEdi
     return ResolvedEdits([each for each in edits if each], _left_out(edits))
 
 
+def device_names(specs: Iterable[Sequence[Object]]) -> set[str]:
+    return {name for folder in specs for name in _unambiguous(folder)}
+
+
 def _unambiguous(specs: Iterable[Object]) -> dict[str, tuple[Object, Object]]:
     """Map each unambiguous device name to its device and spec."""
     found: dict[str, tuple[Object, Object]] = {}

@@ -126,12 +126,8 @@ class NodeDevices:
             )
         return spec
 
-    def has_cdi_device(self, name: str) -> bool:
-        try:
-            cdi.find(read_cdi_specs(self._cdi_folders), [name])
-        except cdi.UnknownDevices:
-            return False
-        return True
+    def cdi_names(self) -> Collection[str]:
+        return cdi.device_names(read_cdi_specs(self._cdi_folders))
 
     def apply(
         self, spec: ContainerSpec, hooks: Collection[str]

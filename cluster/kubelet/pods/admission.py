@@ -22,13 +22,13 @@ NODE_AFFINITY = "NodeAffinity"
 def requests(pod: Object) -> dict[str, int]:
     """Return a pod's effective requests: CPU in millicores, other resources in whole units."""
     spec = pod["spec"]
-    running = _sum(_of(pod, container) for container in spec.get("containers") or ())
+    running = _sum(container_requests(pod, container) for container in spec.get("containers") or ())
     largest: dict[str, int] = {}
     for container in spec.get("initContainers") or ():
         if container.get("restartPolicy") == "Always":
-            running = _sum([running, _of(pod, container)])
+            running = _sum([running, container_requests(pod, container)])
         else:
-            step = _of(pod, container)
+            step = container_requests(pod, container)
             largest = {k: max(largest.get(k, 0), step.get(k, 0)) for k in {*largest, *step}}
     names = {*running, *largest}
     needed = {name: max(running.get(name, 0), largest.get(name, 0)) for name in names}
@@ -36,7 +36,7 @@ def requests(pod: Object) -> dict[str, int]:
     return _sum([needed, amounts(spec.get("overhead") or {})])
 
 
-def _of(pod: Object, container: Object) -> dict[str, int]:
+def container_requests(pod: Object, container: Object) -> dict[str, int]:
     """Return a container's requests, without extended resources that DRA provides."""
     wanted = amounts((container.get("resources") or {}).get("requests") or {})
     for resource, _ in claims.extended(pod, container):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster.client import ClientError
+from cluster.kubelet.allocation import node_gpus
+from cluster.kubelet.containers.security_modules import has_app_armor
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import admission, pod_status, pod_worker, sysctls
 from cluster.kubelet.pods.admission import Refusal
@@ -12,8 +14,6 @@ from cluster.kubelet.pods.pod_runner import PodRunner
 from cluster.machinery import host_ports
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-
-_APP_ARMOR = "/sys/module/apparmor/parameters/enabled"
 
 
 class PodAdmission:
@@ -71,7 +71,8 @@ class PodAdmission:
 
     def _refusal(self, pod: Object, node: Object) -> Refusal | None:
         known = (node.get("status") or {}).get("allocatable") or {}
-        capacity = admission.amounts({**known, **self._node.allocatable})
+        own = {**self._node.allocatable, **node_gpus.alias_capacity(self._node)}
+        capacity = admission.amounts({**known, **own})
         ports = (p for r in self._present() for p in host_ports.of_pod(r.pod["spec"]))
         able = unsupported_feature(
             pod,
@@ -102,15 +103,6 @@ class PodAdmission:
 
 
 # Checks whether this host and its runtime support the features that a pod requests.
-
-
-def has_app_armor(path: str = _APP_ARMOR) -> bool:
-    """Whether the kernel enforces AppArmor profiles."""
-    try:
-        with open(path, encoding="utf-8") as file:
-            return file.read().startswith("Y")
-    except OSError:
-        return False
 
 
 def unsupported_feature(

@@ -114,6 +114,8 @@ class ContainerSpec:
     args: Sequence[str] = ()
     image: str = ""
     """The image as the pod names it."""
+    needs_image: bool = False
+    """Whether the kubelet has found the image, so that the host's files must not replace it."""
     sandbox: PodSandbox | None = None
     """None for a standalone container."""
     hostname: str = ""
@@ -144,6 +146,8 @@ class ContainerSpec:
     """A running container of the same pod whose PID namespace this one shares."""
     cdi_devices: Sequence[str] = ()
     """CDI device names, such as `vendor.com/gpu=0`."""
+    search_paths: Mapping[str, str] = field(default_factory=dict)
+    """A directory that the process runtime appends to each of these environment variables."""
     hooks: Sequence[Mapping[str, Any]] = ()
     """The hooks of its devices, in CDI's format."""
     annotations: Mapping[str, str] = field(default_factory=dict)

@@ -149,7 +149,10 @@ def _program(spec: ContainerSpec, from_image: Json) -> Program:
             raise RuntimeFailure("CreateContainerError", str(error)) from None
     # The primary group is also a supplementary one, so a setgid program cannot drop it.
     groups = list(dict.fromkeys([gid, *groups, *spec.groups]))
-    return Program(from_image["command"], from_image["env"], from_image["cwd"], uid, gid, groups)
+    env = dict(from_image["env"])
+    for name, directory in spec.search_paths.items():
+        env[name] = f"{env[name]}:{directory}" if env.get(name) else directory
+    return Program(from_image["command"], env, from_image["cwd"], uid, gid, groups)
 
 
 @cache

@@ -67,6 +67,8 @@ log = logging.getLogger(__name__)
 _KILL_TIMEOUT_S = 2.0
 HOLDER = ".pod"
 """The pause container of a pod that shares its PID namespace. No real container has this name."""
+_GPU_HANDLER = "nvidia"
+"""Selects the default executor, because the kubelet itself adds a container's GPUs."""
 _HOLDER_USER = 65535
 _PROBE_NAME = ".probe"
 _PROBE = "! test -w /probe/shm"
@@ -145,7 +147,8 @@ class ProcessRuntime:
 
     @property
     def handlers(self) -> Collection[str]:
-        return ("", self.name, *(self._installed if self.isolation == "root" else [BUILTIN.name]))
+        installed = self._installed if self.isolation == "root" else [BUILTIN.name]
+        return {"", self.name, _GPU_HANDLER, *installed}
 
     def mounts_read_only_below(self, handler: str) -> bool:
         return self._is_apart and self._installed.get(handler, BUILTIN).shares_host_kernel
@@ -367,6 +370,9 @@ class ProcessRuntime:
             found = await self._images.prepare(spec.image)
         except PullFailed as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from None
+        if found is None and spec.needs_image:
+            text = f"image {spec.image} was removed while the container was being created"
+            raise RuntimeFailure("CreateContainerError", text)
         if found is None and self._images.host_files == "never":
             text = f"image {spec.image} is not present, and `raykube up --host-files never`"
             raise RuntimeFailure(

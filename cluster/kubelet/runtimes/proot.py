@@ -96,6 +96,8 @@ def create_root(
     folder: str, pod_folder: str, spec: ContainerSpec, record: Json, image_volumes: Sequence[str]
 ) -> Json:
     """Create a container's root, and return it with the bindings for proot. Raises OSError."""
+    if spec.app_armor.name and not spec.privileged:
+        raise OSError("AppArmor profiles do not work under proot: remove `appArmorProfile`")
     root = pod_directories.create_short(pod_folder)
     os.symlink(root, os.path.join(folder, ROOTFS))
     mounts = [*_system_mounts(spec, pod_folder), *spec.mounts]

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from cluster.kubelet.cgroups import detection
 from cluster.kubelet.network import node_network, pod_networks
-from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes import pod_directories, records, root_copies
 from cluster.kubelet.runtimes.helpers import external, linux
 from cluster.kubelet.runtimes.host_mounts import mounts
 from cluster.kubelet.volumes import local_store
@@ -60,6 +60,7 @@ def reap(data_dir: str) -> CleanupResult:
     node_network.clear(data_dir)
     _remove_groups(data_dir)
     local_store.detach_all(data_dir)
+    _remove_pod_directories(data_dir, keep_volumes=False)
     records.remove_tree(os.path.join(data_dir, "pods"))
     return CleanupResult(processes, unmounted)
 
@@ -78,7 +79,15 @@ def halt(data_dir: str, grace_s: float) -> int:
     node_network.clear(data_dir)
     _remove_groups(data_dir)
     local_store.detach_all(data_dir)
+    _remove_pod_directories(data_dir, keep_volumes=True)
     return ended
+
+
+def _remove_pod_directories(data_dir: str, *, keep_volumes: bool) -> None:
+    for folder in filter(root_copies.copied_at_ns, records.folders(data_dir)):
+        root_copies.remove(folder)
+    for uid in records.pod_uids(data_dir):
+        pod_directories.remove(os.path.join(data_dir, "pods", uid), keep_volumes=keep_volumes)
 
 
 def terminate(data_dirs: Iterable[str], grace_s: float) -> None:
@@ -166,7 +175,9 @@ def kill_container(folder: str) -> int:
     for process in (records.process_of(folder), records.init_of(folder)):
         if process is not None and process.is_alive() and process not in found:
             found += [process, *_family(process.pid)]
-    _kill(found)
+    # proot comes last, because its tracees would otherwise continue on the host's paths.
+    tracer = (records.read_json(folder, "init.json") or {}).get("tracer")
+    _kill(sorted(found, key=lambda process: process.pid == tracer))
     _wait_gone(found)
     if records.read_json(folder, "exit.json") is None:
         external.delete(folder, records.read_json(folder, "spec.json") or {})

@@ -95,7 +95,10 @@ async def change_users_and_use_volumes(node: Node) -> None:
     equal(await node.output(IMAGE, show, uid=999, groups=[5]), expected)
     container = await node.start(IMAGE, *IDLE)
     equal(await node.exec(container, "su app -c 'id -u'; echo x > /etc/group"), (0, "999"))
-    equal(await node.output(IMAGE, "head -1 /etc/group; umask"), ["root:x:0:", "0022"])
+    equal(
+        await node.output(IMAGE, "head -1 /etc/group; umask; ulimit -n"),
+        ["root:x:0:", "0022", "4096"],
+    )
     pod = {
         "metadata": {"uid": container.pod_uid, "name": "p"},
         "spec": {"containers": [{"name": "main"}]},
@@ -175,6 +178,8 @@ async def run_without_proot(node: Node) -> None:
         await node.start(IMAGE, "/bin/true")
     os.environ["PATH"] = path
     equal(await node.output(IMAGE, "cat /far"), ["secret"])
+    with pytest.raises(RuntimeFailure, match="was removed"):
+        await node.start("removed:1", "/bin/true", needs_image=True)
 
 
 @needs_proot

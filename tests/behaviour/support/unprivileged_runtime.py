@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import resource
 import runpy
 import subprocess
 import sys
@@ -167,6 +168,7 @@ def _main(host: str, executor: str, home: str, file: str, name: str) -> None:
     if host != "root":
         _become(host)
     _fork_and_reap()
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 4096))
     os.umask(0o027)
     asyncio.run(_run_scenario(Node(host, executor), runpy.run_path(file)[name]))
 

@@ -161,6 +161,15 @@ def test_directory_usage_counts_blocks_and_each_file_once(tmp_path: Path) -> Non
     assert disk.of_folder(str(tmp_path / "none")) == DiskFootprint()
 
 
+def test_the_hosts_file_counts_against_the_pods_storage_limit(tmp_path: Path) -> None:
+    container = {"name": "c", "resources": {"limits": {"ephemeral-storage": "1Mi"}}}
+    writer = {"metadata": {"uid": "u"}, "spec": {"containers": [container]}}
+    (tmp_path / "pods/u/etc").mkdir(parents=True)
+    (tmp_path / "pods/u/etc/hosts").write_bytes(os.urandom(2 * MIB))
+    used = measurements.disk_usage(measurements.volumes(str(tmp_path), writer), {})
+    assert local_storage.violation(writer, used)[0] == "ephemeralpodfs.limit"
+
+
 def test_signals_are_read_from_the_host(tmp_path: Path) -> None:
     found = measurements.signals(str(tmp_path))
     assert {"memory.available", "pid.available", "nodefs.available"} <= found.keys()

@@ -7,7 +7,6 @@ import functools
 import itertools
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,10 +14,9 @@ import pytest
 from actors.errors import HostUnavailable
 from actors.seams.clock import SystemClock
 from actors.simulation.loop import VirtualLoop
-from cluster.kubelet.allocation import pod_reservation, ray_resources
-from cluster.kubelet.allocation.ray_resources import GPU
+from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU
 from cluster.kubelet.allocation.reservations import HostFull, NotReserved, Reservations
-from cluster.kubelet.runtimes.base import ContainerSpec
 
 Bundle = Mapping[str, float]
 TOTAL = {"CPU": 4.0, "memory": 1024.0, "GPU": 3.0}
@@ -216,17 +214,16 @@ def test_containers_that_run_together_get_different_gpus() -> None:
     assert [gpus(name) for name in names] == ["0", "23", "12", "", "3", ""]
 
 
-def test_a_container_cannot_override_its_gpus_and_gets_the_driver_by_cdi() -> None:
-    node: Any = SimpleNamespace(
-        reservations=SimpleNamespace(capacity={GPU: 4}, gpus=lambda _uid: "0123"),
-        devices=SimpleNamespace(uids=set, has_cdi_device=lambda _name: True),
-    )
-
-    def given(name: str, **env: str) -> tuple[str, list[str]]:
-        fields = {"attempt": 0, "container_id": "", "command": [], "log_path": ""}
-        spec = ContainerSpec(pod_uid="u", name=name, env=env, **fields)
-        spec = pod_reservation.with_gpus(node, POD, spec)
-        return spec.env["CUDA_VISIBLE_DEVICES"], list(spec.cdi_devices)
-
-    assert given("a", CUDA_VISIBLE_DEVICES="0") == ("1,2", ["nvidia.com/gpu=all"])
-    assert given("none") == ("", [])
+@on_host
+async def test_removed_groups_are_restored_for_both_gpu_names(
+    host: Host, node: Reservations
+) -> None:
+    await node.reserve("a", {GPU: 1, NVIDIA_GPU: 2})
+    assert node.gpus_by_name() == {GPU: 1, NVIDIA_GPU: 2}
+    host.held.clear()
+    await asyncio.sleep(3)
+    assert (await host.available())["GPU"] == 0
+    host.held.popitem()
+    host.take("task", {"GPU": 1})
+    await asyncio.sleep(15)
+    assert set(host.lost) == {("a", host.devices["task"])}

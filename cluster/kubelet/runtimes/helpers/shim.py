@@ -95,7 +95,8 @@ class _Shim:
         names = ("stdout", "stderr", *(("stdin",) if self._record["stdin"] else ()))
         pipes = streams.Pipes(() if self._container.config["process"]["terminal"] else names)
         self._init, self._master, self._mounts, self._tracer = self._wait_for_creator(pipes)
-        write_json(os.path.join(self._container.folder, "init.json"), _identity(self._init))
+        init = _identity(self._init) | {"tracer": self._tracer}
+        write_json(os.path.join(self._container.folder, "init.json"), init)
         self._take_streams(pipes.ours)
 
     def supervise(self) -> None:

@@ -1,0 +1,36 @@
+"""AppArmor's default profile and SELinux options, on a mock /sys."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from cluster.kubelet.containers import security_modules
+from cluster.kubelet.runtimes.base import ContainerSpec
+
+ENABLED = {"module/apparmor/parameters/enabled": "Y"}
+LOADED = ENABLED | {"kernel/security/apparmor/profiles": "docker-default (enforce)\n"}
+
+
+@pytest.mark.parametrize(
+    ("files", "profile", "expected"),
+    [
+        ({}, "", ["not enabled"]),
+        (ENABLED, "", ["use a Localhost profile"]),
+        (LOADED, "docker-default", []),
+        ({"fs/selinux/enforce": "1"}, "", ["seLinuxOptions", "not enabled"]),
+    ],
+)
+def test_a_setting_is_applied_or_reported(
+    tmp_path: Path, files: dict[str, str], profile: str, expected: list[str]
+) -> None:
+    for name, content in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(content)
+    context = {"appArmorProfile": {"type": "RuntimeDefault"}, "seLinuxOptions": {"level": "s0"}}
+    pod, spec = {"spec": {"securityContext": context}}, ContainerSpec("u", "c", 0, "", [], {}, "")
+    assert security_modules.resolve({"spec": {}}, {}, spec, "process", str(tmp_path)) == (spec, [])
+    spec, warnings = security_modules.resolve(pod, {}, spec, "process", str(tmp_path))
+    assert spec.app_armor.name == profile
+    assert all(text in warning for text, warning in zip(expected, warnings, strict=True))
