@@ -31,10 +31,11 @@ RAYLET_PORTS = (8076, 8077)
 """The ports of a raylet behind a firewall. By default, Ray chooses random ports."""
 _OPEN_PORTS = {
     "tcp": (6379, *RAYLET_PORTS, "10002:19999",
-            6443, 2379, 2380, 23379, 21250, "21257:21259", 4443, 20250),
+            6443, 2379, 2380, 23379, 21250, "21257:21259", 4443, "4800:4809", 20250),
     "udp": (4789, 21250),
 }  # fmt: skip
 """Ray's ports, and the ports that docs/ray-cluster.md lists."""
+_CGROUPS = "/sys/fs/cgroup"
 _STUB_RESOLVER = "127.0.0.53"
 _IDLE = "echo ready; exec >/dev/null 2>&1; while :; do sleep 3600; done"
 """The shell also reaps orphans."""
@@ -63,6 +64,7 @@ def main(boot: Boot) -> None:
     linux.mount("", "/", flags=linux.MS_REC | linux.MS_PRIVATE)
     linux.mount(boot.disk_source, boot.disk, flags=linux.MS_BIND)
     linux.mount("shm", "/dev/shm", "tmpfs", options="size=1g")
+    _mount_sysfs(with_cgroups=not profile.is_root)
     if profile.has_own_system:
         _mount_system(boot)
         _write_names(boot)
@@ -71,6 +73,16 @@ def main(boot: Boot) -> None:
         else:
             _configure_host(boot, profile)
     os.execvp("sh", ["sh", "-c", _IDLE, "-", boot.disk])
+
+
+def _mount_sysfs(*, with_cgroups: bool) -> None:
+    """Show this host's links in /sys. The cgroups are the real host's, so they are read-only."""
+    cgroups = linux.clone_mount(_CGROUPS) if with_cgroups else None
+    linux.unmount("/sys", linux.MNT_DETACH)
+    linux.mount("sysfs", "/sys", "sysfs")
+    if cgroups is not None:
+        linux.restrict(cgroups, linux.ATTR_RDONLY)
+        linux.attach_mount(cgroups, os.open(_CGROUPS, os.O_PATH))
 
 
 def _mount_system(boot: Boot) -> None:

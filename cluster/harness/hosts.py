@@ -264,8 +264,9 @@ class Hosts:
             disk=self.disk, disk_source=str(disk), system=str(system), home=self.home,
             visible=self._visible_paths(),
         )  # fmt: skip
+        network = self._switch if number == SWITCH else self._name(number)
         command = [
-            *("ip", "netns", "exec", self._switch if number == SWITCH else self._name(number)),
+            *("nsenter", f"--net=/run/netns/{network}"),
             *("unshare", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc", "--uts"),
             *(sys.executable, "-P", "-m", host_boot.__name__),
             json.dumps(asdict(boot), ensure_ascii=False),

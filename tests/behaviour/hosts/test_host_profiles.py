@@ -34,6 +34,7 @@ def test_privileges_of_an_ordinary_user(
         assert (user.tried(*MAP_SUBORDINATE_IDS).returncode == 0) == subordinate_ids
         assert (user.tried("sh", "-c", ": </dev/net/tun").returncode == 0) == tun
         assert (" /etc/hosts " in user.run("cat", "/proc/mounts")) != tun
+        assert " ro," in user.run("grep", "/sys/fs/cgroup ", "/proc/mounts")
         assert Path("/etc/passwd").read_text() == accounts
     assert not hosts.shared.exists()
 
