@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import multiprocessing
 import shlex
 import sys
 from collections.abc import Callable, Sequence
@@ -31,6 +32,9 @@ FAULTS = click.option("--faults", default="", metavar="N,N", help="only these of
 SHRINK = click.option("--shrink", is_flag=True, help="find a minimal set of faults that fails")
 BARE = click.argument("bare", default="", metavar="")
 """The seeds as a positional argument, which earlier releases accepted instead of `--seeds`."""
+
+_FORK = multiprocessing.get_context("fork")
+"""Workers that start in another way, the default since Python 3.14, cannot import this module."""
 
 
 @click.group()
@@ -107,7 +111,7 @@ def _run(
 def _end(
     numbers: range, workers: int, work: Callable[[int], Report], tell: Callable[[Report], bool]
 ) -> None:
-    with ProcessPoolExecutor(workers) as pool:
+    with ProcessPoolExecutor(workers, _FORK) as pool:
         failed = sum(map(tell, pool.map(work, numbers)))
     click.echo(json.dumps({"seeds": len(numbers), "failed": failed}))
     sys.exit(1 if failed else 0)
@@ -132,7 +136,7 @@ def scheduler(seeds: str, bare: str, workers: int) -> None:
     """
     numbers = _numbers(bare or seeds)
     failed = bindings = 0
-    with ProcessPoolExecutor(workers) as pool:
+    with ProcessPoolExecutor(workers, _FORK) as pool:
         for report in pool.map(scheduling.run_seed, numbers):
             line = {"seed": report.seed, "violations": report.violations}
             line |= {"bindings": report.bindings, "faults": len(report.faults)}
@@ -150,7 +154,7 @@ def scheduler(seeds: str, bare: str, workers: int) -> None:
 def controllers_planted(seeds: int, only: str, workers: int) -> None:
     """Plant bugs one at a time. Prints one JSON line per bug and exits with 1 if one is missed."""
     names = [name for name in PLANTED if only in name]
-    with ProcessPoolExecutor(workers) as pool:
+    with ProcessPoolExecutor(workers, _FORK) as pool:
         found = sum(map(_tell_found, names, pool.map(partial(find, seeds), names)))
     click.echo(json.dumps({"bugs": len(names), "found": found}))
     sys.exit(0 if names and found == len(names) else 1)

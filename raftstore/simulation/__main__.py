@@ -5,6 +5,7 @@ The commands are `store --seeds A..B` and `planted`. See docs/simulation.md.
 
 from __future__ import annotations
 
+import multiprocessing
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -17,6 +18,9 @@ from raftstore.simulation.planted import PLANTED
 from raftstore.simulation.planted import planted as plant
 from raftstore.simulation.planted.overrides import OVERRIDES, without
 from raftstore.simulation.run import Report, run_seed
+
+_FORK = multiprocessing.get_context("fork")
+"""Workers that start in another way, the default since Python 3.14, cannot import this module."""
 
 
 @click.group()
@@ -40,7 +44,7 @@ def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, 
     """Simulate the store with each seed. Exit with status 1 if there is a violation."""
     first, _, last = seeds.partition("..")
     numbers = range(int(first), int(last or first) + 1)
-    with ProcessPoolExecutor(workers) as pool:
+    with ProcessPoolExecutor(workers, _FORK) as pool:
         reports = pool.map(partial(run_with, bug, members, removed=removed), numbers)
         failed = sum(_tell(report, bug, removed) for report in reports)
     click.echo(f"{len(numbers)} seeds, {failed} with violations")
@@ -55,7 +59,7 @@ def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, 
 def planted(seeds: int, only: str, members: int, workers: int) -> None:
     """Inject known bugs one at a time. Exit with status 1 if the simulation misses any of them."""
     names = [name for name in PLANTED if only in name]
-    with ProcessPoolExecutor(workers) as pool:
+    with ProcessPoolExecutor(workers, _FORK) as pool:
         found = sum(map(_tell_found, names, pool.map(partial(find, seeds, members), names)))
     click.echo(f"{found} of {len(names)} planted bugs found")
     sys.exit(0 if names and found == len(names) else 1)

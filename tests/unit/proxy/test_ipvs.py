@@ -94,6 +94,7 @@ def test_ipvs_balances_a_node_port_only_for_the_first_node_of_a_host() -> None:
         assert is_balanced(port, Rule("ns/web", POD, at_node=True), ranges) == is_first
 
 
+@pytest.mark.filterwarnings("ignore:.*(EventLoopPolicy|event_loop_policy):DeprecationWarning")
 def test_ipvs_calls_work_on_the_component_event_loop() -> None:
     async def ask() -> str:
         return await asyncio.to_thread(virtual_servers.why_not)
