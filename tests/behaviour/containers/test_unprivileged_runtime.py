@@ -29,7 +29,9 @@ pytestmark = [
     pytest.mark.skipif(not os.path.exists(BUSYBOX), reason="busybox-static is not installed"),
 ]
 needs_proot = pytest.mark.skipif(not shutil.which("proot"), reason="proot is not installed")
-RESTRICTED = pytest.param("restricted", marks=needs_proot)
+UNDER_PROOT = [
+    pytest.param(each, marks=needs_proot) for each in ("restricted", "no-mounts", "root")
+]
 IDLE = ("sh", "-c", "trap 'exit 7' TERM; echo up; sleep 1000 & wait")
 
 
@@ -111,7 +113,7 @@ async def change_users_and_use_volumes(node: Node) -> None:
     for image in (IMAGE, ""):
         await node.output(image, "echo a >> /usr/share/new/volume/file", mounts=mounts)
     equal((volume / "file").read_text(), "a\na\n")
-    if node.host != "restricted" or landlock.is_available():
+    if not node.runtime.warning or landlock.is_available():
         mounts = [Mount(str(volume), "/v", read_only=True)]
         script = "for d in /data /etc /v /dev/shm; do mkdir $d/x 2>/dev/null && echo $d; done"
         script += "; cat /data/file"
@@ -119,7 +121,7 @@ async def change_users_and_use_volumes(node: Node) -> None:
         equal(output, ["/data", "/dev/shm", "initial"])
 
 
-@pytest.mark.parametrize("host", ["subordinate", "single", "no-overlay", "user", RESTRICTED])
+@pytest.mark.parametrize("host", ["subordinate", "single", "no-overlay", "user", *UNDER_PROOT])
 def test_containers_change_users_and_have_private_roots_and_volumes(home: Path, host: str) -> None:
     run(host, change_users_and_use_volumes, home, "auto")
 
@@ -158,11 +160,11 @@ async def follow_lifecycle(node: Node) -> None:
     await node.logged(container, "up")
     status = Path(f"/proc/{await node.runtime.host_pid(container.container_id)}/status").read_text()
     os.kill(int(status.partition("TracerPid:")[2].split()[0]), signal.SIGKILL)
-    assert await node.exit_code(container) != 0
+    equal(await node.exit_code(container), 137)
     assert has_no_container_processes()
     for uid in node.runtime.pod_uids():
         await node.runtime.remove_pod(uid)
-    equal([*Path("/dev/shm").iterdir(), *Path(node.data_dir).glob("pod??*")], [])
+    equal([*Path("/dev/shm").iterdir(), *Path(node.data_dir).glob("_*")], [])
 
 
 @needs_proot

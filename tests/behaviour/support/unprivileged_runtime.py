@@ -2,16 +2,18 @@
 
 No cluster is started. On each host, /etc/hosts and directories below /usr are mounts.
 
-- "root": the host's root.
+- "root": root without CAP_SYS_ADMIN, as in an unprivileged container.
 - "subordinate", "single": root of a user namespace, with 65,537 mapped IDs or with one.
 - "no-overlay": like "single", with the node's directory on overlayfs, as in a container.
 - "user": an ordinary user who may create namespaces.
+- "no-mounts": an ordinary user who may create namespaces but not mounts, as on Ubuntu 24.04.
 - "restricted": an ordinary user whose seccomp filter forbids namespaces and mounts.
 """
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import resource
 import runpy
@@ -30,7 +32,7 @@ from cluster.kubelet.images import settings
 from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.base import Container, ContainerSpec
-from cluster.kubelet.runtimes.helpers import linux, mapped_users, seccomp
+from cluster.kubelet.runtimes.helpers import capabilities, linux, mapped_users, seccomp
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 
@@ -126,6 +128,14 @@ def _become(host: str) -> None:
         _fork_and_reap()
         linux.mount("proc", "/proc", "proc")
         _set_up_network()
+    if host == "no-mounts":
+        linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
+        mount = (165, 40)[seccomp.native_architecture()[1]]
+        denied = [
+            (seccomp.LOAD, 0, 0, 0),
+            *seccomp.return_for([mount], seccomp.SKIP | errno.EACCES),
+        ]
+        seccomp.install(seccomp.packed([*denied, (seccomp.RETURN, 0, 0, seccomp.ALLOW)]))
     if host == "restricted":
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
         seccomp.install(seccomp.packed(seccomp.default_filter(())))
@@ -165,7 +175,10 @@ def _main(host: str, executor: str, home: str, file: str, name: str) -> None:
     for path in filter(os.path.exists, ("/etc/hosts", "/usr/share/doc", "/usr/lib/locale")):
         linux.mount(path, path, flags=linux.MS_BIND)
     _set_up_network()
-    if host != "root":
+    if host == "root":
+        seccomp.install(seccomp.packed(seccomp.default_filter(())))
+        capabilities.limit_bounding_set(capabilities.mask_of(capabilities.DEFAULT))
+    else:
         _become(host)
     _fork_and_reap()
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 4096))

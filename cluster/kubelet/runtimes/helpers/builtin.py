@@ -34,6 +34,10 @@ _NEW = {
 }
 """The caller is already in a new mount namespace, and the user namespace is entered last."""
 _MOUNTED, _TERMINAL, _ERROR = b"m", b"t", b"e"
+_NO_TRACER = (
+    b"raykube: this container cannot change users, because the host forbids ptrace: "
+    b"set runAsUser, or give the node's user subordinate IDs\n"
+)
 _MESSAGE_BYTES_MAX = 4096
 
 Pipes = Sequence[int | None]
@@ -152,6 +156,8 @@ def _first_process(bundle: Bundle, pipes: Pipes, host: HostHandles, link: socket
             link.recv(1)
         filesystem.protect(root, config)
         filesystem.pivot(root)
+    if bundle.record.get("emulates_ids") and not host.has_id_tracer:
+        os.write(2, _NO_TRACER)
     hooks.run_in_container(bundle, partial(become.drop_privileges, bundle, process, host, None))
     become.program(bundle, process, host, link)
 

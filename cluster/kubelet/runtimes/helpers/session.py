@@ -60,6 +60,9 @@ class Command:
         if exited not in select.select([exited, cancelled, *self._lifelines], [], [])[0]:
             _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
         code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+        if self._tracer:  # Without proot, the command has not run on the container's files.
+            tracer = os.waitid(os.P_PID, self._tracer, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            code = -tracer.si_status if tracer and tracer.si_code != os.CLD_EXITED else code
         return code if code >= 0 else 128 - code
 
     def wait_for_descendants(self) -> None:

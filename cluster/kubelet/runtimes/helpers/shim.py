@@ -82,7 +82,7 @@ class _Shim:
         self._log = crilog.LogFile(self._record["log"], *limits)
         self._outputs: dict[int, _Output] = {}
         self._creator = 0
-        self._init = self._tracer = 0
+        self._init = self._tracer = self._tracer_failure = 0
         self._signals: list[int] = []
         self._mounts: int | None = None
         self._status: int | None = None
@@ -226,8 +226,14 @@ class _Shim:
                     return
                 if pid == self._init:
                     self._status = status
-                elif pid == self._tracer and self._status is None:
-                    descendants.kill([self._init])
+                elif pid == self._tracer:
+                    self._on_tracer_exit(status)
+
+    def _on_tracer_exit(self, status: int) -> None:
+        """Fail a container that has lost proot, even if its program still exits successfully."""
+        self._tracer_failure = status if os.WIFSIGNALED(status) else 0
+        if self._status is None:
+            descendants.kill([self._init])
 
     def _kill_rest(self) -> None:
         """Kill the container's remaining processes after its first process has exited.
@@ -272,7 +278,7 @@ class _Shim:
 
     def _record_exit(self, out_of_memory: bool) -> None:
         assert self._status is not None
-        code = os.waitstatus_to_exitcode(self._status)
+        code = os.waitstatus_to_exitcode(self._tracer_failure or self._status)
         record: dict[str, Any] = {
             "exit_code": code if code >= 0 else 128 - code,
             "signal": -code if code < 0 else 0,
