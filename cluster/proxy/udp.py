@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 Address = tuple[str, int]
 
-_IDLE_TIMEOUT_S, _RETRY_S = 60.0, 1.0
+_IDLE_TIMEOUT_S, _IDLE_WHEN_FULL_S, _RETRY_S = 60.0, 2.0, 1.0
 _CLIENTS_MAX = 2048
 _WAITING_MAX = 16
 
@@ -95,6 +95,8 @@ class UdpFrontend(asyncio.DatagramProtocol):
 
     def _open(self, client: Address, now_s: float) -> _Flow | None:
         self._drop(client)
+        if len(self._flows) >= _CLIENTS_MAX:  # Resolvers use a new port for each query.
+            self._drop_idle(_IDLE_WHEN_FULL_S)
         if len(self._flows) >= _CLIENTS_MAX:
             log.warning("UDP client limit reached for %s", self._balancer.rule.owner)
             return None
@@ -122,10 +124,13 @@ class UdpFrontend(asyncio.DatagramProtocol):
             return
         flow.opened(transport)
 
-    def _expire(self) -> None:
+    def _drop_idle(self, idle_s: float) -> None:
         now_s = self._seams.clock.now()
-        for client in [c for c, f in self._flows.items() if now_s - f.last_s >= _IDLE_TIMEOUT_S]:
+        for client in [c for c, f in self._flows.items() if now_s - f.last_s >= idle_s]:
             self._drop(client)
+
+    def _expire(self) -> None:
+        self._drop_idle(_IDLE_TIMEOUT_S)
         again = bool(self._flows)
         self._timer = None
         if again:
