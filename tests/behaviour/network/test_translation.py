@@ -38,7 +38,7 @@ SHIM = """
 import os, sys
 sys.path.insert(0, sys.argv[1])
 from cluster.translation import translator
-install = translator.start(sys.argv[2])
+install = translator.start(sys.argv[2], {})
 if os.fork():
     sys.exit(bool(os.wait()[1]))
 install()
