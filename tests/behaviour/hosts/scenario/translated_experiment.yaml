@@ -7,4 +7,4 @@ spec:
   checks:
   - {name: page, http: {url: "http://web.default.svc/", contains: nginx}, timeout: 20s}
   faults:
-  - {action: DeletePod, target: {pods: {namespace: default, selector: app=client}}}
+  - {action: DeletePod, after: 1s, target: {pods: {namespace: default, selector: app=client}}}
