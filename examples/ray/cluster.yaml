@@ -8,14 +8,14 @@ provider:
   head_ip: 192.168.0.10
   worker_ips: [192.168.0.11, 192.168.0.12]
 auth:
-  ssh_user: root                       # pods get networks of their own
+  ssh_user: root                       # for other users, see docs/without-root.md
   ssh_private_key: ~/.ssh/id_ed25519
 
 file_mounts:
   /opt/raykube/source: .
 rsync_exclude: [.git, .venv]
 setup_commands:
-  - apt-get install -y python3-venv nftables iproute2
+  - apt-get install -y python3-venv nftables haproxy iproute2
   - python3 -m venv /opt/raykube && /opt/raykube/bin/pip install /opt/raykube/source
   - grep -q /opt/raykube ~/.bashrc || echo 'export PATH=/opt/raykube/bin:$PATH' >> ~/.bashrc
 

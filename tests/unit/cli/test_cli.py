@@ -295,7 +295,8 @@ from cluster.cli.main import cli, main
 def wait():
     try:
         print("begun", flush=True)
-        time.sleep(600)
+        for _ in range(6000):  # A signal that arrives just before a sleep is handled after it.
+            time.sleep(0.1)
     finally:
         print("cleaned up", flush=True)
 
