@@ -88,11 +88,11 @@ def _ways_back(ranges: NodeRanges) -> tuple[str, ...]:
 
 
 def _from_afar(ranges: NodeRanges) -> tuple[str, ...]:
-    pods = ranges.all_pods
+    local = ranges.beside or [ranges.pods]
     return (
         f"-d {ranges.pods} -m addrtype --src-type LOCAL {_as_node(ranges)}",
-        *(f"-d {here} -j RETURN" for here in ranges.beside or [ranges.pods]),
-        f"! -s {pods} -d {pods} {_as_node(ranges)}",
+        *(f"{side} {pods} -j RETURN" for side in ("-d", "-s") for pods in local),
+        f"-d {ranges.all_pods} {_as_node(ranges)}",
     )
 
 

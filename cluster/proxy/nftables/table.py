@@ -92,6 +92,6 @@ def _ways_back(ranges: NodeRanges) -> list[str]:
         "ct status & dnat != dnat return",
         f"{ip} saddr . {ip} daddr @own-pods {as_node}",
         f"{ip} daddr {pods} fib saddr type local {as_node}",
-        f"{ip} daddr {pods} {ip} daddr != {{ {here} }} {ip} saddr != {pods} {as_node}",
+        f"{ip} daddr {pods} {ip} daddr != {{ {here} }} {ip} saddr != {{ {here} }} {as_node}",
         f"{_target(ranges)} @{MASQUERADED} masquerade",
     ]

@@ -96,6 +96,13 @@ def test_the_api_server_and_the_hosts_reach_pods(site: Site) -> None:
     eventually(lambda: "use a port from 1024" in site.user.kubectl(*warnings))
 
 
+def test_a_node_port_of_another_node_leads_back_to_the_clients_node(site: Site) -> None:
+    site.user.kubectl("expose", "pod", "client", "--port=80", "--type=NodePort")
+    port = site.get("service", "client")["spec"]["ports"][0]["nodePort"]
+    other_node = site.get("pod", "web")["status"]["hostIP"]
+    eventually(lambda: site.page(f"{other_node}:{port}") == "nginx in client")
+
+
 def test_a_large_transfer_between_hosts_arrives_intact(site: Site) -> None:
     write = "head -c 30000000 /dev/urandom | tee /usr/share/nginx/html/large | md5sum"
     expected = site.user.kubectl("exec", "web", "--", "sh", "-c", write)
