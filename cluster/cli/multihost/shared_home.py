@@ -75,18 +75,16 @@ def is_idle(cluster: ClusterSpec) -> bool:
 
 
 def _has_all_data(cluster: ClusterSpec) -> bool:
-    """Return whether each host with a node or a store member has written to this directory."""
+    """Return whether the other hosts, including all that hold data, wrote to this directory."""
     if not cluster.home or not Path(cluster.path(store_access.MAIN.members_file)).exists():
         return False
     members = store_access.all_places(cluster.folder).values()
     stores = {member.peer.rpartition(":")[0] for member in members}
     records = [*host_records.recall(cluster.folder), *host_records.of_added(cluster.folder)]
-    others = {
-        record.machine.address
-        for record in records
-        if not record.here and (record.nodes or record.machine.address in stores)
-    }
-    return others <= ports.addresses(cluster.folder)
+    others = {record.machine.address for record in records if not record.here}
+    with_data = others & (stores | {record.machine.address for record in records if record.nodes})
+    writers = others & ports.addresses(cluster.folder)
+    return not others or (bool(writers) and with_data <= writers)
 
 
 def _supervisor_locks(cluster: ClusterSpec) -> list[Path]:

@@ -26,8 +26,7 @@ spec:
       containers:
       - name: writer
         image: redis:7-alpine
-        command: [sh, -c, "echo $HOST_IP >>/data/hosts; trap exit TERM; sleep 9999 & wait"]
-        env: [{name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}]
+        command: [sh, -c, "echo started >>/data/log; trap exit TERM; sleep 9999 & wait"]
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
   - metadata: {name: data}
@@ -35,27 +34,24 @@ spec:
 """
 
 
-def expect_hosts(user: Machine, *addresses: str) -> None:
-    def has_run_there() -> bool:
-        written = user.kubectl("exec", "writer-0", "--", "cat", "/data/hosts")
-        assert written.split() == list(addresses)
-        return True
-
-    eventually(has_run_there, usual_s=90)
+def expect_starts(user: Machine, count: int) -> None:
+    read = ("exec", "writer-0", "--", "cat", "/data/log")
+    eventually(lambda: user.kubectl(*read) == "started\n" * count, f"start {count}", 90)
 
 
 def state(user: Machine) -> str:
     return str(json.loads(user.raykube("clusters", "-o", "json"))[0]["state"])
 
 
-def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses() -> None:
+@pytest.mark.parametrize("network", ["own", "translated"])
+def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses(network: str) -> None:
     with profile_hosts("slurm", 3, off=1) as hosts:
         first, second = login(hosts), login(hosts, 2)
-        first.raykube(*UP)
+        first.raykube(*UP, f"--pod-network={network}")
         hosts.power_on(3)
         (hosts.shared / "writer.yaml").write_text(WRITER)
         first.kubectl("apply", "-f", str(hosts.shared / "writer.yaml"))
-        expect_hosts(first, "10.77.0.3")
+        expect_starts(first, 1)
 
         # Host 3 is forgotten at the end of the job, and its pod keeps running.
         for switch in (hosts.power_off, hosts.power_on):
@@ -66,7 +62,7 @@ def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses() -> None:
 
         hosts.power_off(3)
         second.raykube(*UP)
-        expect_hosts(second, "10.77.0.3", "10.77.0.4")
+        expect_starts(second, 2)
         assert ready_nodes(second) == {"node-0", "node-1", "node-2"}
         for listing in (second.raykube("store", "members"), second.kubectl("get", "no", "-owide")):
             assert "10.77.0.5" in listing
@@ -81,5 +77,6 @@ def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses() -> None:
         hosts.power_off(2)
         hosts.power_off(1)
         hosts.power_on(1)
+        first.run("ray", "stop", "--force")  # as on a login host
         first.raykube("down")
         assert not Path(hosts.home, ".raykube").exists()

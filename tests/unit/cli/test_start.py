@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import configparser
 import json
+import os
 import socket
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from actors import control, discovery
+from actors import control, discovery, files, ports
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.directory import clusters, host_records, key_files, state
+from cluster.cli.directory import client_files, clusters, host_records, key_files, state
 from cluster.cli.errors import STOPPED, USAGE, CommandError
 from cluster.cli.inspection import status
 from cluster.cli.lifecycle import start, systemd_unit
@@ -155,3 +156,17 @@ def test_nodes_that_joined_later_keep_their_names_when_a_cluster_moves() -> None
     cluster = clusters.create("one", nodes=2, removed_nodes=[1])
     moved = shared_home.with_nodes(cluster, ["node-1", "node-5"])
     assert moved.node_names == ["node-0", "node-1", "node-2", "node-5"]
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_a_directory_is_idle_only_if_it_is_shared_and_unlocked(nodes: int) -> None:
+    cluster = clusters.create("one", members=1, nodes=nodes, home=ONE.pin)
+    plan = compose.plan(cluster, [ONE, TWO])
+    host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)
+    client_files.save_members(cluster, plan)
+    assert not shared_home.is_idle(cluster)
+    ports.reserve(cluster.folder, TWO.address, {})
+    lock = files.share_lock(Path(cluster.path(control.LOCK)))
+    assert not shared_home.is_idle(cluster)
+    os.close(lock)
+    assert shared_home.is_idle(cluster)
