@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 from patience import Limit
 
 import cluster  # noqa: F401  # Imported first, or tests/behaviour/cluster would take its name.
+import raftstore  # noqa: F401  # The same holds for tests/behaviour/raftstore.
 from actors import collector
 
 # Subprocesses that tests start import `campaigns`.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 from pathlib import Path
 
@@ -39,6 +40,10 @@ def expect_starts(user: Machine, count: int) -> None:
     eventually(lambda: user.kubectl(*read) == "started\n" * count, f"start {count}", 90)
 
 
+def addresses(listing: str) -> set[str]:
+    return set(re.findall(r"10\.77\.0\.\d+", listing))
+
+
 def state(user: Machine) -> str:
     return str(json.loads(user.raykube("clusters", "-o", "json"))[0]["state"])
 
@@ -64,9 +69,9 @@ def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses(network: str
         second.raykube(*UP)
         expect_starts(second, 2)
         assert ready_nodes(second) == {"node-0", "node-1", "node-2"}
-        for listing in (second.raykube("store", "members"), second.kubectl("get", "no", "-owide")):
-            assert "10.77.0.5" in listing
-            assert "10.77.0.2" not in listing
+        moved = {hosts.address(1), hosts.address(2)}
+        assert addresses(second.raykube("store", "members")) == moved
+        eventually(lambda: addresses(second.kubectl("get", "nodes", "-o", "wide")) == moved)
 
         # Over NFS, another host's socket refuses connections.
         (path := Path(hosts.home, ".raykube/default/supervisor.sock")).unlink()
