@@ -27,6 +27,7 @@ from cluster.harness.host_profiles import (
 from cluster.kubelet.runtimes.helpers import linux
 
 READY = b"ready\n"
+TEMPORARY = ("tmp", "var/tmp")
 RAYLET_PORTS = (8076, 8077)
 """The ports of a raylet behind a firewall. By default, Ray chooses random ports."""
 _OPEN_PORTS = {
@@ -50,7 +51,7 @@ class Boot:
     """The path at which every host mounts its own disk."""
     disk_source: str
     system: str
-    """The directory with the host's own `etc` and `tmp`."""
+    """The directory with the host's own `etc` and `TEMPORARY` directories."""
     home: str
     visible: list[str]
     """The paths of the real host that stay readable, even below /tmp or /root."""
@@ -89,7 +90,9 @@ def _mount_system(boot: Boot) -> None:
     """Replace /etc, /tmp, /run and the home directories, except for the visible paths."""
     visible = sorted({Path(each) for each in boot.visible if os.path.exists(each)})
     emptied = {Path("/run"), Path("/home"), *filter(None, map(_private_parent, visible))}
-    trees = {Path("/", name): linux.clone_mount(f"{boot.system}/{name}") for name in ("etc", "tmp")}
+    trees = {
+        Path("/", name): linux.clone_mount(f"{boot.system}/{name}") for name in ("etc", *TEMPORARY)
+    }
     replaced = emptied | set(trees)
     trees |= {
         path: linux.clone_mount(str(path))

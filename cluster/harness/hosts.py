@@ -256,9 +256,10 @@ class Hosts:
         for directory in (disk, disk / "home"):
             directory.mkdir(parents=True, exist_ok=True)
             self._give_to_user(directory)
-        shutil.rmtree(system / "tmp", ignore_errors=True)
-        (system / "tmp").mkdir(parents=True, exist_ok=True)
-        (system / "tmp").chmod(0o1777)
+        for name in host_boot.TEMPORARY:
+            shutil.rmtree(system / name, ignore_errors=True)
+            (system / name).mkdir(parents=True, exist_ok=True)
+            (system / name).chmod(0o1777)
         boot = host_boot.Boot(
             profile=self.profile.name, hostname=f"host-{own.rpartition('.')[2]}", address=own,
             disk=self.disk, disk_source=str(disk), system=str(system), home=self.home,

@@ -66,9 +66,9 @@ def test_a_firewall_admits_only_the_documented_ports() -> None:
 def test_a_slurm_host_returns_with_a_new_address_and_only_its_shared_home() -> None:
     with profile_hosts("slurm", ray=False, registry=False) as hosts:
         user = login(hosts)
-        user.run("touch", f"{hosts.home}/kept", "/tmp/lost", f"{hosts.disk}/lost")
+        user.run("touch", f"{hosts.home}/kept", "/tmp/lost", "/var/tmp/lost", f"{hosts.disk}/lost")
         hosts.power_off(1)
         hosts.power_on(1)
         assert user.run("hostname", "-I").split() == [hosts.address(1)] == ["10.77.0.3"]
-        assert "lost" not in user.run("ls", "/tmp", hosts.disk)
+        assert "lost" not in user.run("ls", "/tmp", "/var/tmp", hosts.disk)
         assert user.run("ls", hosts.home, number=2) == "kept\n"
