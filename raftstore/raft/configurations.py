@@ -38,6 +38,14 @@ class Configurations:
         """Return the configuration that applied when the entry at `index` was appended."""
         return next(c for i, c in reversed(self._known) if i <= index)
 
+    def last_committed(self, commit_index: int) -> Configuration:
+        """Return the newest configuration that is known to be committed.
+
+        A leader appends a configuration only after the previous one is committed. That holds even
+        if `commit_index` is older, as it is after a restart.
+        """
+        return self.as_of(max(commit_index, self.index - 1))
+
     def appended(self, index: int, command: bytes) -> bool:
         """Record an appended entry, and return whether it changed the configuration."""
         if command[:1] != CONFIGURATION:

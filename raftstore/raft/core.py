@@ -253,9 +253,19 @@ class Raft(FlowControl):
         self.set_followers(followers if self.is_leader else ())
         self._is_changing_members = True
 
+    @property
+    def awaits_first_replies(self) -> bool:
+        """Whether a follower has not had an election timeout yet to respond to this leader."""
+        return not self._alive().issuperset(self._not_timed_out())
+
     def _alive(self) -> set[str]:
+        """Return this member and the followers that have responded within an election timeout."""
+        replied = (peer for peer in self._not_timed_out() if self._flows[peer].has_replied)
+        return {self._name, *replied}
+
+    def _not_timed_out(self) -> list[str]:
         oldest_s = self._clock.now() - self._timing.election_timeout_s[0]
-        return {self._name, *(peer for peer in self._flows if self.last_reply_s(peer) > oldest_s)}
+        return [peer for peer in self._flows if self.last_reply_s(peer) > oldest_s]
 
     def _finish_change(self) -> None:
         """Finish a membership change once it has been applied, and stop replicating to removed

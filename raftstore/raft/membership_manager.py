@@ -77,6 +77,9 @@ class MembershipManager:
             try:
                 raft.change_members(change, callback)
             except StoreError as error:
+                if isinstance(error, UnhealthyCluster) and raft.awaits_first_replies:
+                    self._waiting.appendleft((change, callback))
+                    break
                 callback(Outcome.REFUSED, error)
         if self._unpublished and raft.can_change:
             self._publish(raft)

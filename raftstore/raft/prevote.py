@@ -18,7 +18,7 @@ class PreVote(Guarded):
 
     def may_campaign(self) -> bool:
         voters = self._journal.configurations.current.voters
-        if self._name not in voters:
+        if not self._is_eligible():
             self.expect_election()
             return False
         if not self.is_taking_over and not self._has_pre_votes():
@@ -34,6 +34,15 @@ class PreVote(Guarded):
                 return False
         self._pre_votes = None
         return True
+
+    def _is_eligible(self) -> bool:
+        """Return whether this member is a voter, or its removal may be uncommitted (thesis 4.2.2).
+
+        A leader that removed itself may have the only log that can win an election.
+        """
+        configurations = self._journal.configurations
+        committed = configurations.last_committed(self.commit_index)
+        return self._name in configurations.current.voters or self._name in committed.voters
 
     def _has_pre_votes(self) -> bool:
         voters = self._journal.configurations.current.voters

@@ -28,6 +28,10 @@ class _Flow:
     probing: bool = True
     awaiting: bool = False
     sent_commit: int = 0
+    has_replied: bool = False
+    """Whether the follower has responded to this leader. Until then, `last_reply_s` is the time at
+    which replication started.
+    """
 
 
 class FlowControl(PreVote):
@@ -55,7 +59,7 @@ class FlowControl(PreVote):
         """
         self._linked.add(peer)
         if peer in self._flows:
-            self._flows[peer] = _Flow()
+            self._flows[peer] = _Flow(has_replied=self._flows[peer].has_replied)
             if match := self.match_index(peer):
                 self.set_next_index(peer, match + 1)
         if self.leader is None:
@@ -109,6 +113,7 @@ class FlowControl(PreVote):
 
     def heard_from(self, peer: str) -> None:
         if peer in self._flows:
+            self._flows[peer].has_replied = True
             super().heard_from(peer)
 
     def snapshot_installed_by(self, peer: str, index: int) -> None:
@@ -118,6 +123,7 @@ class FlowControl(PreVote):
         flow = self._flows.get(peer)
         if flow is None:
             return
+        flow.has_replied |= message["term"] == self.term
         next_index, match = self.next_index(peer), self.match_index(peer)
         if message["accepted"]:
             super()._on_append_reply(peer, message)

@@ -169,7 +169,7 @@ async def _run(loop: VirtualLoop, seed: int, members: int) -> Report:
     await asyncio.sleep(HEALED_S)
     await simulation.end()
     digest = cluster.trace.digest()
-    await _shut_down(cluster)
+    await shut_down(cluster)
     calls = simulation.workload.calls
     answered = sum(call.outcome == "ok" for call in calls)
     return Report(
@@ -178,7 +178,7 @@ async def _run(loop: VirtualLoop, seed: int, members: int) -> Report:
     )  # fmt: skip
 
 
-async def _shut_down(cluster: SimulatedCluster) -> None:
+async def shut_down(cluster: SimulatedCluster) -> None:
     """Kill all simulated processes and cancel all tasks, so that no code runs in garbage
     collection.
     """
