@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from raftstore import wire
-from raftstore.errors import InvalidRequest, NotLeader, StoreError, Unavailable, UnknownOutcome
+from raftstore.errors import NotLeader, StoreError, Unavailable, UnknownOutcome
 from raftstore.mvcc.state_machine import Request
 from raftstore.raft.interface import Callback, Outcome
 
@@ -67,14 +67,12 @@ class Batcher:
         self._propose(wire.pack([request for request, _ in batch]), done)
 
     def _answers(self, outcome: Outcome, result: Any, batch: Sequence[Any]) -> Sequence[bytes]:
-        if outcome is Outcome.APPLIED and not isinstance(result, Exception):
+        if outcome is Outcome.APPLIED:
             answers: Sequence[bytes] = result
             return answers
-        return [wire.failure(self._error(outcome, result))] * len(batch)
+        return [wire.failure(self._error(outcome))] * len(batch)
 
-    def _error(self, outcome: Outcome, result: Any) -> StoreError:
+    def _error(self, outcome: Outcome) -> StoreError:
         if outcome is Outcome.REFUSED:
             return NotLeader(self._leader_address())
-        if outcome is Outcome.UNKNOWN:
-            return UnknownOutcome("leadership changed before the write was acknowledged")
-        return InvalidRequest(f"the store failed to execute the request: {result!r}")
+        return UnknownOutcome("leadership changed before the write was acknowledged")

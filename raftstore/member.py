@@ -271,6 +271,7 @@ class Member:
         return chain((head,), chunks)
 
     def _read_now(self, question: Any, is_confirmed: bool) -> Any:
+        self.check_running()
         if not is_confirmed:
             raise NotLeader(self._leader_address())
         try:
@@ -306,9 +307,13 @@ class Member:
             self._propose([Kind.ALARM, "raise", *self._alarm])
         raise NoSpace(f"the store would exceed its quota of {self._quota_bytes} bytes")
 
-    def _raft(self) -> Any:
+    def check_running(self) -> None:
         if self._node is None or self._failure is not None:
             raise Unavailable(f"member {self._name} is not running")
+
+    def _raft(self) -> Raft:
+        self.check_running()
+        assert self._node is not None
         return self._node.raft
 
     # ---- what happens by itself

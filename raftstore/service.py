@@ -42,6 +42,10 @@ class Backend(Protocol):
     @property
     def hub(self) -> WatchHub: ...
 
+    def check_running(self) -> None:
+        """Raise Unavailable if the member has stopped, so that its state must not be served."""
+        ...
+
     def write(self, request: Request, answer: Answer) -> None: ...
 
     def read(self, operation: Any, serializable: bool, ready: Callable[[Query], None]) -> None: ...
@@ -230,6 +234,7 @@ class Connection(FrameProtocol):
             f not in ("put", "delete") for f in filters
         ):
             raise InvalidRequest("malformed request: a watch filter must be put or delete")
+        self._backend.check_running()
         watcher = self._backend.hub.open(
             key, range_end, start_revision, prev_kv, lambda: self._has_news(request_id), filters
         )

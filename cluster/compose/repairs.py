@@ -8,11 +8,14 @@ from collections.abc import Iterator
 from actors.repairs import AWAY, Repair
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.store_access import KINDS
+from raftstore.failures import APPLY_FAILED
 
 WITHOUT_NODES = (*KINDS, "api-server", "controller-manager", "scheduler", "fleet")
 DAMAGED = ("CorruptLog:", "CorruptSnapshot:", "is not the one that the others know")
 """Parts of the errors of a member whose directory is damaged or was wiped."""
 LEADERLESS_S = 30.0
+REPLAYING_S = 10.0
+"""How long restarts may try to apply an entry before the member is replaced."""
 
 
 def command(cluster: str, *words: str) -> tuple[str, ...]:
@@ -29,6 +32,7 @@ def repairs(cluster: ClusterSpec) -> Iterator[Repair]:
     if cluster.members > 1:
         replace_member = command(cluster.name, "store", "replace-member", "{name}")
         yield Repair(KINDS, DAMAGED, replace_member, home)
+        yield Repair(KINDS, (APPLY_FAILED,), replace_member, home, REPLAYING_S)
         # After a restore or a move, a wiped member founds another store, which never has a leader.
         if_foreign = (*replace_member, "--if-foreign")
         yield Repair(KINDS, ("no leader is known",), if_foreign, home, LEADERLESS_S)

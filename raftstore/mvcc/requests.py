@@ -9,7 +9,7 @@ from raftstore import wire
 from raftstore.errors import InvalidRequest
 from raftstore.mvcc import txn
 from raftstore.mvcc.auth import Auth
-from raftstore.types import Txn
+from raftstore.types import Op, Txn
 from raftstore.wire import Kind
 
 _GROWING = (Kind.PUT, Kind.TXN, Kind.LEASE_GRANT)
@@ -30,21 +30,31 @@ def check(operation: Sequence[Any]) -> None:
 
     Raises InvalidRequest if every member would reject it.
     """
+    request = check_form(operation)
+    if isinstance(request, Txn):
+        txn.check(request)
+    elif request is not None:
+        txn.check_one(request)
+
+
+def check_form(operation: Sequence[Any]) -> Op | None:
+    """Check a write's kind and field types, and return it decoded if it operates on keys.
+
+    Raises InvalidRequest. Never make this check stricter: every release has logged the operations
+    that pass it, and a member stops at a logged operation that does not.
+    """
     kind = operation[0] if operation else None
     if kind == Kind.AS_USER:
-        check(_inner(operation))
-    elif kind in (Kind.PUT, Kind.DELETE, Kind.TXN):
-        request = wire.decode_op(operation)
-        if isinstance(request, Txn):
-            txn.check(request)
-        else:
-            txn.check_one(request)
-    elif kind == Kind.AUTH:
+        return check_form(_inner(operation))
+    if kind in (Kind.PUT, Kind.DELETE, Kind.TXN):
+        return wire.decode_op(operation)
+    if kind == Kind.AUTH:
         Auth().check_form(operation[1] if len(operation) > 1 else "", operation[2:])
     elif kind in _FIELDS:
         _check_fields(operation)
     else:
         raise InvalidRequest(f"unknown operation {kind}")
+    return None
 
 
 def check_question(operation: Sequence[Any]) -> None:

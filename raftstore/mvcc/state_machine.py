@@ -1,7 +1,8 @@
 """The replicated state machine, which turns batches of client requests into packed responses.
 
 It is deterministic: the same batches in the same order give the same state and responses on every
-member. An error is an ordinary response, and a rejected request changes nothing.
+member. A StoreError is an ordinary response, and a rejected request changes nothing. Any other
+exception stops the member.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ from typing import Any, NamedTuple
 
 from raftstore import wire
 from raftstore.errors import InvalidRequest, StoreError
-from raftstore.mvcc import alarms, txn
+from raftstore.failures import UnknownOperation
+from raftstore.mvcc import alarms, requests, txn
 from raftstore.mvcc.alarms import Alarms
 from raftstore.mvcc.auth import Auth
 from raftstore.mvcc.leases import LeaseTable
@@ -87,8 +89,8 @@ class Machine:
 
     def _answer(self, client: int, sequence: int, acknowledged: int, packed: bytes) -> bytes:
         """Execute one request, or return its recorded response if it is a retry."""
+        operation = wire.unpack(packed)
         try:
-            operation = wire.unpack(packed)
             if client == NO_CLIENT:
                 return self._execute(operation)
             if operation[0] in (Kind.SESSION_OPEN, Kind.SESSION_CLOSE):
@@ -110,6 +112,7 @@ class Machine:
         try:
             return wire.success(self._executed(operation))
         except StoreError as error:
+            _check_known(operation)
             return wire.failure(error)
 
     def _executed(self, operation: Sequence[Any]) -> Any:
@@ -273,3 +276,14 @@ class Machine:
         if later:
             self.auth.load(later[0])
             self.alarms.load(later[1])
+
+
+def _check_known(operation: Sequence[Any]) -> None:
+    """Raise UnknownOperation if this version would not have logged the operation.
+
+    The leader that did log it is newer and executes it, so rejecting it would split the state.
+    """
+    try:
+        requests.check_form(operation)
+    except InvalidRequest as error:
+        raise UnknownOperation(str(error)) from error

@@ -21,6 +21,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
 from actors.seams import Clock, Randomness
+from raftstore.failures import UnknownOperation
 from raftstore.raft import library
 from raftstore.raft.configurations import CONFIGURATION
 from raftstore.raft.consensus import Entry, Position
@@ -32,6 +33,7 @@ from raftstore.raft.wal import Wal
 
 REGULAR = b"\x00"
 """The first byte of an entry that holds a command for the state machine."""
+_NO_OP = b"\x01"
 MAX_APPLIED_PER_TICK = 256
 MAX_MESSAGE_ENTRIES = 4096
 MAX_MESSAGE_BYTES = 1 << 20
@@ -395,11 +397,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return True  # The library then calls `replicate` if this member is the leader.
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> Any:
-        if command[:1] == REGULAR:
-            return self.execute(self._SyncObj__raftLastApplied + 1, command[1:])
-        if command[:1] == CONFIGURATION:
-            self._driver.configuration_applied(Configuration.unpack(command[1:]))
-        return None
+        return self.execute(self._SyncObj__raftLastApplied + 1, command)
 
     def _SyncObj__getEntries(
         self, start: int, count: int | None = None, size_bytes: int | None = None
@@ -455,8 +453,16 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         applied.
         """
 
-    def execute(self, index: int, command: bytes) -> Any:
-        return self._driver.apply(index, command)
+    def execute(self, index: int, entry: bytes) -> Any:
+        """Apply a committed entry, and return its result."""
+        kind = entry[:1]
+        if kind == REGULAR:
+            return self._driver.apply(index, entry[1:])
+        if kind == CONFIGURATION:
+            self._driver.configuration_applied(Configuration.unpack(entry[1:]))
+        elif kind != _NO_OP:
+            raise UnknownOperation(f"unknown entry type {kind!r}")
+        return None
 
     def call_back(self, callback: Callable[..., None], *arguments: Any) -> None:
         """Report the outcome of a proposal."""

@@ -17,6 +17,7 @@ from typing import Any, Protocol
 
 from actors.seams import Seams
 from actors.seams.clock import TimerHandle
+from raftstore.failures import ApplyFailed
 from raftstore.identity import Organizations
 from raftstore.raft import snapshot
 from raftstore.raft.consensus import Position, SafetyViolation
@@ -251,7 +252,7 @@ class RaftNode:
             self._work()
         except CorruptSnapshot as error:
             self._fail(CorruptSnapshot(f"{error}. {REPLACE} {self._name}"))
-        except (SafetyViolation, OSError) as error:
+        except (SafetyViolation, ApplyFailed, OSError) as error:
             self._fail(error)
 
     def _work(self) -> None:
@@ -300,9 +301,10 @@ class RaftNode:
             self._arm_timer()
 
     def _fail(self, error: BaseException) -> None:
-        """Stop without sending further responses, because the disk can no longer be trusted."""
+        """Stop without sending further responses, because the disk or the state is unreliable."""
         _logger.critical("%s stops: %s", self._name, error)
         self._running = False
+        self._snapshotter.cancel()
         if self._timer is not None:
             self._timer.cancel()
         self._fail_pending()
@@ -317,7 +319,7 @@ class RaftNode:
             return
         try:
             self.raft.receive(peer, message)
-        except (SafetyViolation, OSError) as error:
+        except (SafetyViolation, ApplyFailed, OSError) as error:
             self._fail(error)
 
     def _connected(self, peer: str) -> None:

@@ -11,8 +11,9 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from raftstore.failures import apply_failure
 from raftstore.raft import consensus
-from raftstore.raft.consensus import Position, SafetyViolation
+from raftstore.raft.consensus import Position
 from raftstore.raft.engine import Engine
 from raftstore.raft.interface import Message
 
@@ -141,23 +142,20 @@ class CommitOnlyDurableEntries(Engine):
         return max(before, durable) if durable >= self.noop_index else before
 
 
-class ErrorsAreResults(Engine):
-    """Treats an exception from a command as its result, so that each entry is applied exactly
-    once.
+class StopOnApplyError(Engine):
+    """Stops the member if an entry raises an exception.
 
-    PySyncObj would otherwise apply the command again in every tick and stop sending heartbeats,
-    which violates state machine safety (Raft paper, figure 3). Only a failure of the host stops the
-    member.
+    PySyncObj would apply the entry again in every tick, on top of its partial effect. Skipping the
+    entry would also violate state machine safety (Raft paper, figure 3), because the other members
+    may have applied it.
     """
 
-    def execute(self, index: int, command: bytes) -> Any:
+    def execute(self, index: int, entry: bytes) -> Any:
         try:
-            return super().execute(index, command)
-        except (MemoryError, OSError) as error:
-            raise SafetyViolation(f"cannot apply entry {index}: {error}") from error
+            return super().execute(index, entry)
         except Exception as error:
             _logger.exception("failed to apply entry %d", index)
-            return error
+            raise apply_failure(index, error) from error
 
 
 class IsolateCallbacks(Engine):
@@ -182,7 +180,7 @@ class Guarded(
     CountEachVoteOnce,
     PersistBeforeSending,
     CommitOnlyDurableEntries,
-    ErrorsAreResults,
+    StopOnApplyError,
     IsolateCallbacks,
 ):
     """PySyncObj with all of the overrides in this module applied."""

@@ -75,6 +75,11 @@ class Snapshotter:
             self._task = self._tasks.run("snapshot", self._take(raft, wal), expected=Exception)
             self._task.add_done_callback(self._done)
 
+    def cancel(self) -> None:
+        """Abandon the pending snapshot, which could otherwise save a partly applied entry."""
+        if self._task is not None:
+            self._task.cancel()
+
     async def stop(self) -> None:
         await self._tasks.stop()
 

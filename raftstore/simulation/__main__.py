@@ -16,7 +16,7 @@ import click
 
 from raftstore.simulation.planted import PLANTED
 from raftstore.simulation.planted import planted as plant
-from raftstore.simulation.planted.overrides import OVERRIDES, without
+from raftstore.simulation.planted.overrides import FORMER_NAMES, OVERRIDES, without
 from raftstore.simulation.run import Report, run_seed
 
 _FORK = multiprocessing.get_context("fork")
@@ -37,7 +37,7 @@ def main() -> None:
     "--without",
     "removed",
     multiple=True,
-    type=click.Choice([*OVERRIDES, "all"]),
+    type=click.Choice([*OVERRIDES, *FORMER_NAMES, "all"]),
     help="switch off this override of PySyncObj",
 )
 def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, ...]) -> None:

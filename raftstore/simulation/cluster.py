@@ -14,6 +14,7 @@ from actors.simulation.network import Fabric
 from actors.simulation.trace import Trace
 from actors.tasks import Tasks
 from raftstore.client import StoreClient
+from raftstore.failures import ApplyFailed
 from raftstore.member import Member
 from raftstore.raft.consensus import SafetyViolation
 from raftstore.raft.membership import MemberRemoved
@@ -148,9 +149,9 @@ class SimulatedCluster:
         self.members[name] = None
 
     def examine(self, name: str) -> None:
-        """Record a violation if the member stopped because it detected a Raft safety violation."""
+        """Record a violation if the member stopped for a reason that no fault explains."""
         member = self.members[name]
-        if member is not None and isinstance(member._failure, SafetyViolation):
+        if member is not None and isinstance(member._failure, SafetyViolation | ApplyFailed):
             self.violations.append(f"{name} stopped: {member._failure}")
 
     def is_up(self, name: str) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from raftstore.raft.overrides import Guarded
 
 OVERRIDES: dict[str, type] = {override.__name__: override for override in Guarded.__bases__}
+FORMER_NAMES = {"ErrorsAreResults": "StopOnApplyError"}
 
 
 @contextlib.contextmanager
@@ -16,7 +17,7 @@ def without(names: Iterable[str]) -> Iterator[None]:
     """Disable the named overrides during the `with` block, restoring PySyncObj's own behaviour."""
     removed = [
         (OVERRIDES[name], method, function)
-        for name in set(names)
+        for name in {FORMER_NAMES.get(name, name) for name in names}
         for method, function in vars(OVERRIDES[name]).items()
         if inspect.isfunction(function)
     ]

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from raftstore.failures import ApplyFailed
 from raftstore.raft import library
 from raftstore.raft.consensus import SafetyViolation
 from raftstore.raft.core import Raft
@@ -144,9 +145,10 @@ def a_command_raises(cluster: Any) -> bool:
     net = cluster("A")
     a = net.elect("A")
     a.propose(b"boom")
-    for _ in range(4):
-        with contextlib.suppress(ValueError):
-            a.turn()
+    with contextlib.suppress(ApplyFailed):
+        for _ in range(4):
+            with contextlib.suppress(ValueError):
+                a.turn()
     return bool(a.applied == [b"boom"])
 
 
@@ -168,7 +170,7 @@ SCHEDULES: dict[str, Callable[[Any], bool]] = {
     "CountEachVoteOnce": a_vote_is_delivered_twice,
     "PersistBeforeSending": a_follower_loses_power_before_its_sync,
     "CommitOnlyDurableEntries": a_single_voter_loses_power_before_its_sync,
-    "ErrorsAreResults": a_command_raises,
+    "StopOnApplyError": a_command_raises,
     "IsolateCallbacks": a_callback_raises,
 }
 

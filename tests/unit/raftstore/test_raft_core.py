@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from raftstore.failures import ApplyFailed
 from raftstore.raft import library
 from raftstore.raft.consensus import SafetyViolation
 from raftstore.raft.interface import Outcome
@@ -96,16 +97,16 @@ def test_t4_a_raising_callback_does_not_apply_an_entry_twice(cluster: MakeCluste
     assert [net[n].applied for n in "ABC"] == [[b"once"]] * 3
 
 
-def test_t5_an_error_in_the_state_machine_is_a_result_not_a_poison_pill(
+def test_t5_an_error_in_the_state_machine_stops_the_member_at_that_entry(
     cluster: MakeCluster,
 ) -> None:
     net = cluster("ABC")
     a = net.elect("A")
     boom, after = a.propose(b"boom"), a.propose(b"after")
-    net.run()
-    assert isinstance(boom[0][1], ValueError)
-    assert after[0][0] is Outcome.APPLIED
-    assert [net[n].applied for n in "ABC"] == [[b"boom", b"after"]] * 3
+    with pytest.raises(ApplyFailed, match="boom"):
+        net.run()
+    assert boom == after == []
+    assert a.applied == [b"boom"]
 
 
 def test_t8_a_minority_leader_commits_nothing_and_steps_down(cluster: MakeCluster) -> None:

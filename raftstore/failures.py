@@ -1,0 +1,32 @@
+"""The failures after which a member must not serve its state.
+
+The supervisor sees only an error's text, so each text starts with a stable code.
+"""
+
+from __future__ import annotations
+
+APPLY_FAILED = "APPLY_FAILED:"
+UNKNOWN_OPERATION = "UNKNOWN_OPERATION:"
+
+
+class UnknownOperation(Exception):
+    """A committed entry has an operation that this version cannot decode."""
+
+
+class ApplyFailed(BaseException):
+    """A committed entry could not be applied, and the state may contain a part of its effect."""
+
+
+def apply_failure(index: int, cause: Exception) -> ApplyFailed:
+    """Build the error that stops a member, with the remedy for its cause."""
+    if isinstance(cause, UnknownOperation):
+        return ApplyFailed(
+            f"{UNKNOWN_OPERATION} entry {index} was written by a newer version ({cause}). "
+            "Install that version on this host, and run `raykube upgrade`"
+        )
+    if isinstance(cause, MemoryError | OSError):
+        return ApplyFailed(f"cannot apply entry {index}: {cause!r}. Check the host's resources")
+    return ApplyFailed(
+        f"{APPLY_FAILED} cannot apply entry {index}: {cause!r}. If a restart does not help, run "
+        "`raykube store replace-member`. If all members fail, restore a backup"
+    )
