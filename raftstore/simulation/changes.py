@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 
 from actors.seams.randomness import Randomness
 from raftstore.client import StoreClient
@@ -14,6 +15,7 @@ from raftstore.errors import (
     UnhealthyCluster,
     UnknownOutcome,
 )
+from raftstore.simulation.availability import DEAD_S
 from raftstore.simulation.cluster import PEER_PORT, SimulatedCluster
 from raftstore.types import Member, Members
 
@@ -83,3 +85,40 @@ class MemberChanges:
             await self._client.member_remove(gone.id)
             if gone.name in self._cluster.names:
                 self._cluster.names.remove(gone.name)
+
+
+class TimedChanges(MemberChanges):
+    """Shrinks the store to one voter and grows it again, during restarts and after elections.
+
+    These windows last less than a second, so independent faults rarely coincide with a change.
+    """
+
+    _is_shrinking = True
+
+    async def _change(self, members: Members) -> None:
+        cluster, randomness = self._cluster, self._randomness
+        voters = [m for m in members.members if m.name and not m.learner]
+        if not 1 < len(voters) < self._size:
+            self._is_shrinking = len(voters) > 1
+        followers = [m for m in voters if m.name not in cluster.leaders]
+        randomness.shuffle(followers)
+        stopped = followers.pop() if followers and randomness.random() < 0.6 else None
+        if stopped is not None:
+            cluster.stop(stopped.name, power_loss=randomness.random() < 0.5)
+            await asyncio.sleep(randomness.choice((0.0, DEAD_S + 0.5)) if followers else 0.0)
+        if followers and randomness.random() < 0.6:
+            with contextlib.suppress(*REFUSALS):
+                await self._client.move_leader(followers[0].id)
+        with contextlib.suppress(*REFUSALS):
+            await self._resize(members, voters)
+        if stopped is not None:
+            await cluster.revive(stopped.name)
+
+    async def _resize(self, members: Members, voters: list[Member]) -> None:
+        learners = [m for m in members.members if m.learner]
+        if self._is_shrinking:
+            await self._remove(voters)
+        elif learners:
+            await self._client.member_promote(learners[0].id)
+        else:
+            await self._add()

@@ -17,6 +17,7 @@ from raftstore.client import StoreClient
 from raftstore.failures import ApplyFailed
 from raftstore.member import Member
 from raftstore.raft.consensus import SafetyViolation
+from raftstore.raft.core import Raft
 from raftstore.raft.membership import MemberRemoved
 from raftstore.raft.snapshot import CorruptSnapshot
 from raftstore.raft.wal import CorruptLog
@@ -30,6 +31,7 @@ _logger = logging.getLogger(__name__)
 
 
 MAX_CLIENTS = 10
+NORMAL_DELAY_S = (0.0002, 0.002)
 OnRevision = Callable[[int, Sequence[Event]], None]
 
 
@@ -95,6 +97,12 @@ class SimulatedCluster:
             if name in self._joining:
                 self._joining[name].cancel()
             self._joining[name] = self._tasks.run("member", self._start(name), name)
+
+    async def revive(self, name: str) -> None:
+        """Start a member that is down, unless its disk is damaged."""
+        if name not in self.refusing and not self.is_up(name):
+            self.stop(name, power_loss=False)
+            await self.start(name)
 
     async def _start(self, name: str) -> None:
         """Start a member. If it fails to start, it stays down."""
@@ -162,6 +170,17 @@ class SimulatedCluster:
     @property
     def leaders(self) -> list[str]:
         return [n for n, m in self._running() if m._node is not None and m._node.raft.is_leader]
+
+    @property
+    def is_disturbed(self) -> bool:
+        """Whether a network fault or a pause can currently delay messages."""
+        fabric, processes = self.fabric, [machine.process for machine in self.machines.values()]
+        is_slow = fabric.slow or fabric.loss or fabric.delay_s != NORMAL_DELAY_S
+        return bool(fabric.cut or is_slow or any(p and p.paused for p in processes))
+
+    def running_rafts(self) -> dict[str, Raft]:
+        """Return the Raft state of each running member, by member ID."""
+        return {m._node.raft.key: m._node.raft for _, m in self._running() if m._node}
 
     def _running(self) -> list[tuple[str, Member]]:
         return [(n, m) for n, m in self.members.items() if m is not None and self.is_up(n)]

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from actors.seams.randomness import Randomness
 from actors.tasks import Tasks
-from raftstore.simulation.cluster import SimulatedCluster
+from raftstore.simulation.cluster import NORMAL_DELAY_S, SimulatedCluster
 
 KINDS = (
     "kill", "power_loss", "power_loss_all", "torn_power", "last_words", "last_copies", "pause",
@@ -62,7 +62,7 @@ class Nemesis:
         cluster = self._cluster
         cluster.fabric.cut.clear()
         cluster.fabric.slow.clear()
-        cluster.fabric.delay_s, cluster.fabric.loss = (0.0002, 0.002), 0.0
+        cluster.fabric.delay_s, cluster.fabric.loss = NORMAL_DELAY_S, 0.0
         for name, machine in cluster.machines.items():
             machine.resume()
             machine.clock.drift(1.0)
@@ -70,32 +70,26 @@ class Nemesis:
             cluster.last_words.pop(name, None)
             machine.disk.full, machine.disk.failing_syncs = False, 0
             if name in cluster.names:
-                await self._restart(name)
+                await self._cluster.revive(name)
         cluster.fabric.heal()
 
     # ---- machines
 
-    async def _restart(self, name: str) -> None:
-        cluster = self._cluster
-        if name not in cluster.refusing and not cluster.is_up(name):
-            cluster.stop(name, power_loss=False)
-            await cluster.start(name)
-
     async def _kill(self, name: str, duration_s: float) -> None:
         self._cluster.stop(name, power_loss=False)
         await asyncio.sleep(duration_s)
-        await self._restart(name)
+        await self._cluster.revive(name)
 
     async def _power_loss(self, name: str, duration_s: float) -> None:
         await self._cut_power([name])
         await asyncio.sleep(duration_s)
-        await self._restart(name)
+        await self._cluster.revive(name)
 
     async def _power_loss_all(self, name: str, duration_s: float) -> None:
         await self._cut_power(self._cluster.names)
         await asyncio.sleep(duration_s / 2)
         for each in self._cluster.names:
-            await self._restart(each)
+            await self._cluster.revive(each)
 
     async def _cut_power(self, names: Sequence[str]) -> None:
         """Cut the power of some hosts, mostly between a write and its sync."""
@@ -113,14 +107,14 @@ class Nemesis:
         self._cluster.machines[name].operations_left = self._randomness.randint(0, 40)
         await asyncio.sleep(duration_s)
         self._cluster.machines[name].operations_left = None
-        await self._restart(name)
+        await self._cluster.revive(name)
 
     async def _last_words(self, name: str, duration_s: float) -> None:
         """Cut a host's power right after it sends a message of a random type."""
         self._cluster.last_words[name] = self._randomness.choice(MESSAGES)
         await asyncio.sleep(duration_s)
         self._cluster.last_words.pop(name, None)
-        await self._restart(name)
+        await self._cluster.revive(name)
 
     async def _last_copies(self, name: str, duration_s: float) -> None:
         """Cut the followers' power just after they acknowledge log entries, and also stop the
@@ -164,9 +158,9 @@ class Nemesis:
             if damaged and self._may_damage(each):
                 cluster.stop(each, power_loss=True)
                 self._damage(each, ".wal", newest=True)
-            await self._restart(each)
+            await self._cluster.revive(each)
         await asyncio.sleep(4.0)
-        await self._restart(leader)
+        await self._cluster.revive(leader)
 
     async def _disputed(self, name: str, duration_s: float) -> None:
         """Force competing elections while the voters lose power and restart.
@@ -191,7 +185,7 @@ class Nemesis:
         cut = self._tasks.run("cut", self._isolate(ways, self._randomness.uniform(1.0, 4.0)))
         await asyncio.sleep(self._randomness.uniform(0.0, 0.3))
         for each in voters:
-            await self._restart(each)
+            await self._cluster.revive(each)
         await cut
 
     async def _first_to_fall(self, names: Sequence[str], timeout_s: float) -> list[str]:
@@ -305,7 +299,7 @@ class Nemesis:
         fabric = self._cluster.fabric
         fabric.delay_s, fabric.loss = delay_s, loss
         await asyncio.sleep(duration_s)
-        fabric.delay_s, fabric.loss = (0.0002, 0.002), 0.0
+        fabric.delay_s, fabric.loss = NORMAL_DELAY_S, 0.0
 
     async def _reset(self, name: str, duration_s: float) -> None:
         for other in [*self._cluster.names, *self._cluster.clients]:
@@ -342,14 +336,14 @@ class Nemesis:
         await asyncio.sleep(duration_s)
         disk = self._cluster.machines[name].disk
         disk.full, disk.failing_syncs = False, 0
-        await self._restart(name)
+        await self._cluster.revive(name)
 
     async def _bit_flip(self, name: str, duration_s: float) -> None:
         """Flip a bit in a member's log or snapshot."""
         if self._may_damage(name):
             self._cluster.stop(name, power_loss=True)
             self._damage(name, self._randomness.choice([".wal", ".snap"]), newest=False)
-            await self._restart(name)
+            await self._cluster.revive(name)
 
     def _may_damage(self, name: str) -> bool:
         """Return whether a member's disk may be damaged.

@@ -13,7 +13,8 @@ from actors.seams.randomness import Randomness, seeded_randomness
 from actors.simulation.loop import VirtualLoop
 from actors.tasks import Tasks, end
 from raftstore.client import StoreClient
-from raftstore.simulation.changes import MemberChanges
+from raftstore.simulation.availability import AvailabilityCheck
+from raftstore.simulation.changes import MemberChanges, TimedChanges
 from raftstore.simulation.cluster import SimulatedCluster
 from raftstore.simulation.leasing import Leasing
 from raftstore.simulation.nemesis import MAX_DRIFT, Fault, Nemesis, plan
@@ -25,6 +26,8 @@ from raftstore.verify import hashes, leases, linearizability, revisions, watches
 CLIENTS, HOLDERS = 4, 3
 CHANGING_MEMBERS = 0.5
 """The share of seeds that change the membership."""
+TIMED_CHANGES = 0.3
+"""The share of seeds, included in the above, that use `TimedChanges`."""
 FAULTY_S, HEALED_S = 45.0, 15.0
 SETTLED_S = 5.0
 """How long after healing elections may still occur."""
@@ -44,6 +47,8 @@ class Report:
     revisions: int
     leases: int
     members: int = 3
+    voter_counts: Sequence[int] = ()
+    """The successive numbers of voters."""
 
     @property
     def replay(self) -> str:
@@ -83,6 +88,7 @@ class _Simulation:
     def __init__(self, loop: VirtualLoop, seed: int, members: int) -> None:
         self.loop, self.seed = loop, seed
         self.cluster = SimulatedCluster(loop, seed, members)
+        self.availability = AvailabilityCheck(self.cluster)
         self.workload = Workload(loop.time)
         self.leasing = Leasing(loop.time, self.workload.calls)
         self.healed_s = self.end_s = 0.0
@@ -110,9 +116,11 @@ class _Simulation:
         self._do(work.compact(third, self.randomness("compact")))
         self._do(work.compare(fourth, self.cluster.endpoints, self.randomness("compare")))
         randomness = self.randomness("members")
-        if randomness.random() < CHANGING_MEMBERS:
+        self.tasks.run("availability", self.availability.run())
+        if (draw := randomness.random()) < CHANGING_MEMBERS:
             self.cluster.changing = True
-            self.changing = MemberChanges(self.cluster, first, randomness)
+            changes = TimedChanges if draw < TIMED_CHANGES else MemberChanges
+            self.changing = changes(self.cluster, first, randomness)
             self.changes = self.tasks.run("changes", self.changing.run())
 
     def _do(self, work: Coroutine[Any, Any, None]) -> None:
@@ -175,6 +183,7 @@ async def _run(loop: VirtualLoop, seed: int, members: int) -> Report:
     return Report(
         seed, faults, _violations(simulation), digest, len(calls), answered,
         len(cluster.applied.events), len(simulation.leasing.held), members,
+        simulation.availability.voter_counts,
     )  # fmt: skip
 
 

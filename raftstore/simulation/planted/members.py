@@ -25,7 +25,19 @@ def _founders_again(original: Any) -> Any:
     return restore
 
 
+def _only_current_voters(original: Any) -> Any:
+    return lambda self: self.key in self.voters
+
+
+def _alive_without_reply(original: Any) -> Any:
+    return lambda self: {self.key, *self._not_timed_out()}
+
+
 PLANTED: dict[str, Patch] = {
+    "a leader that removes itself never campaigns": replace(
+        core.Raft, "_is_eligible", _only_current_voters
+    ),
+    "a new leader counts dead members as alive": replace(core.Raft, "_alive", _alive_without_reply),
     "learners and removed members count in quorums": replace(
         core.Raft, "limit_commit", _anybody_counts
     ),
