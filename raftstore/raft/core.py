@@ -18,8 +18,11 @@ from raftstore.errors import UnhealthyCluster
 from raftstore.raft.configurations import CONFIGURATION
 from raftstore.raft.consensus import Position
 from raftstore.raft.engine import REGULAR
-from raftstore.raft.interface import Callback, Message, Outcome
+from raftstore.raft.interface import Callback, Outcome
 from raftstore.raft.membership import Configuration, Peer, check_change
+from raftstore.raft.messages import (
+    AppendRequest,
+)
 from raftstore.raft.replication import FlowControl
 
 _logger = logging.getLogger(__name__)
@@ -136,7 +139,7 @@ class Raft(FlowControl):
             self._end_transfer(self.leader)
         self._driver.leadership_changed()
 
-    def _on_append(self, peer: str, message: Message) -> None:
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
         if message["term"] >= self.term:
             self._leader_commit_index = message["commit"]
         super()._on_append(peer, message)

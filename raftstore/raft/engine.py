@@ -25,10 +25,20 @@ from raftstore.failures import UnknownOperation
 from raftstore.raft import library
 from raftstore.raft.configurations import CONFIGURATION
 from raftstore.raft.consensus import Entry, Position
-from raftstore.raft.interface import Message, RaftDriver, Timing
+from raftstore.raft.interface import RaftDriver, Timing
 from raftstore.raft.journal import WalJournal
 from raftstore.raft.library import STATE
 from raftstore.raft.membership import Configuration
+from raftstore.raft.messages import (
+    AppendReply,
+    AppendRequest,
+    Message,
+    PreVoteReply,
+    PreVoteRequest,
+    TimeoutNow,
+    VoteReply,
+    VoteRequest,
+)
 from raftstore.raft.wal import Wal
 
 REGULAR = b"\x00"
@@ -37,6 +47,7 @@ _NO_OP = b"\x01"
 MAX_APPLIED_PER_TICK = 256
 MAX_MESSAGE_ENTRIES = 4096
 MAX_MESSAGE_BYTES = 1 << 20
+_LibraryMessage = dict[str, Any]
 _TICK_S = 1e-6
 """The library acts only when the time is strictly after a deadline."""
 
@@ -48,7 +59,7 @@ class _Node(int, Node):  # type: ignore[misc]
 
 
 class _Transport(Transport):  # type: ignore[misc]
-    def __init__(self, send: Callable[[Any, Message], None]) -> None:
+    def __init__(self, send: Callable[[Any, _LibraryMessage], None]) -> None:
         super().__init__(None, None, [])
         self.send = send
 
@@ -268,7 +279,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         if not is_heartbeat:
             self._SyncObj__newAppendEntriesTime = heartbeat_s
 
-    def _deliver(self, peer: str, message: Message) -> None:
+    def _deliver(self, peer: str, message: _LibraryMessage) -> None:
         self._enter()
         self._SyncObj__onMessageReceived(self._node(peer), message)
         self._report_role()
@@ -282,10 +293,30 @@ class Engine(library.SyncObj):  # type: ignore[misc]
     # ---- Messages from peers
 
     def receive(self, peer: str, message: Message) -> None:
-        handler = getattr(self, f"_on_{message['type']}", self._driver.other_message)
-        handler(peer, message)
+        if message["type"] == "append":
+            self._on_append(peer, message)
+        elif message["type"] == "append_reply":
+            self._on_append_reply(peer, message)
+        elif message["type"] == "vote":
+            self._on_vote(peer, message)
+        elif message["type"] == "vote_reply":
+            self._on_vote_reply(peer, message)
+        elif message["type"] == "timeout_now":
+            self._on_timeout_now(peer, message)
+        elif message["type"] == "pre_vote":
+            self._on_pre_vote(peer, message)
+        elif message["type"] == "pre_vote_reply":
+            self._on_pre_vote_reply(peer, message)
+        else:
+            self._driver.other_message(peer, message)
 
-    def _on_vote(self, peer: str, message: Message) -> None:
+    def _on_pre_vote(self, peer: str, message: PreVoteRequest) -> None:
+        """Do nothing: the library has no pre-vote, which `prevote` adds."""
+
+    def _on_pre_vote_reply(self, peer: str, message: PreVoteReply) -> None:
+        """Do nothing, like `_on_pre_vote`."""
+
+    def _on_vote(self, peer: str, message: VoteRequest) -> None:
         request = {
             "type": "request_vote",
             "term": message["term"],
@@ -294,16 +325,16 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         }
         self._deliver(peer, request)
 
-    def _on_vote_reply(self, peer: str, message: Message) -> None:
+    def _on_vote_reply(self, peer: str, message: VoteReply) -> None:
         if message["granted"]:
             self._deliver(peer, {"type": "response_vote", "term": message["term"]})
 
-    def _on_timeout_now(self, peer: str, message: Message) -> None:
+    def _on_timeout_now(self, peer: str, message: TimeoutNow) -> None:
         self._deliver(peer, {"type": "timeout_now", "term": message["term"]})
         if self.is_taking_over:
             self.doTick()
 
-    def _on_append(self, peer: str, message: Message) -> None:
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
         self._previous_index = message["previous_index"]
         request = {
             "type": "append_entries",
@@ -315,7 +346,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         }
         self._deliver(peer, request)
 
-    def _on_append_reply(self, peer: str, message: Message) -> None:
+    def _on_append_reply(self, peer: str, message: AppendReply) -> None:
         accepted = message["accepted"]
         reply = {"next_node_idx": message["match"] + 1, "success": accepted, "reset": not accepted}
         self._deliver(peer, {"type": "next_node_idx", **reply})
@@ -336,7 +367,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
 
     # ---- Messages to peers
 
-    def _from_library(self, node: _Node, message: Message) -> None:
+    def _from_library(self, node: _Node, message: _LibraryMessage) -> None:
         kind, peer, term = message["type"], node.id, self._SyncObj__raftCurrentTerm
         if kind == "append_entries":
             if not self._send_entries(peer, message):
@@ -345,23 +376,33 @@ class Engine(library.SyncObj):  # type: ignore[misc]
             accepted, match = message["success"], message["next_node_idx"] - 1
             if not accepted:
                 match = self.retry_after(self._previous_index, match)
-            reply = {"accepted": accepted, "previous": self._previous_index, "match": match}
-            self.send(peer, {"type": "append_reply", "term": term, **reply})
-        elif kind == "request_vote":
-            last = {"last_term": message["last_log_term"], "last_index": message["last_log_index"]}
-            self.send(
-                peer, {"type": "vote", "term": term, "by_transfer": self._by_transfer, **last}
+            reply = AppendReply(
+                type="append_reply",
+                term=term,
+                accepted=accepted,
+                previous=self._previous_index,
+                match=match,
             )
+            self.send(peer, reply)
+        elif kind == "request_vote":
+            request = VoteRequest(
+                type="vote",
+                term=term,
+                by_transfer=self._by_transfer,
+                last_term=message["last_log_term"],
+                last_index=message["last_log_index"],
+            )
+            self.send(peer, request)
         elif kind == "response_vote":
             self.send(peer, {"type": "vote_reply", "term": term, "granted": True})
-        else:
-            self.send(peer, message)
+        elif kind == "timeout_now":
+            self.send(peer, {"type": "timeout_now", "term": message["term"]})
 
-    def _send_entries(self, peer: str, message: Message) -> bool:
+    def _send_entries(self, peer: str, message: _LibraryMessage) -> bool:
         if "serialized" in message:
             self._driver.send_snapshot(peer)
             return False
-        request = {
+        request: AppendRequest = {
             "type": "append",
             "term": message["term"],
             "previous_index": message["prevLogIdx"],
@@ -420,7 +461,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         """Send a message other than AppendEntries to a peer."""
         self._driver.post(peer, message)
 
-    def send_append(self, peer: str, message: Message) -> bool:
+    def send_append(self, peer: str, message: AppendRequest) -> bool:
         """Send an AppendEntries message, and return whether more may be sent to this peer now."""
         return self._driver.post(peer, message)
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from actors.seams import Disk
 from actors.seams.disk import File
 from raftstore.raft.consensus import Position
+from raftstore.raft.messages import (
+    SnapshotChunk,
+)
 from raftstore.raft.snapshot import IncomingSnapshot, Snapshot
 
 RESEND_S = 2.0
@@ -25,7 +26,7 @@ class SnapshotSender:
         self._offset = 0
         self._sent_s = float("-inf")
 
-    def next_message(self, term: int, now_s: float) -> dict[str, Any] | None:
+    def next_message(self, term: int, now_s: float) -> SnapshotChunk | None:
         """Return the next chunk, or None while a recently sent chunk is unacknowledged."""
         if now_s - self._sent_s < RESEND_S:
             return None
@@ -55,7 +56,7 @@ class SnapshotReceiver:
         self._disk, self._folder = disk, folder
         self._incoming: IncomingSnapshot | None = None
 
-    def add(self, message: dict[str, Any]) -> Snapshot | None:
+    def add(self, message: SnapshotChunk) -> Snapshot | None:
         """Add a chunk. If it is the last chunk, return the verified and durable snapshot.
 
         Raises CorruptSnapshot, after which the transfer must restart at the first chunk.

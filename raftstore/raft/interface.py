@@ -8,8 +8,9 @@ from enum import Enum
 from typing import Any, Protocol
 
 from raftstore.raft.membership import Configuration
-
-Message = dict[str, Any]
+from raftstore.raft.messages import (
+    Message,
+)
 
 
 class Outcome(Enum):

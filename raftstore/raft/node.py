@@ -25,9 +25,16 @@ from raftstore.raft.core import Raft
 from raftstore.raft.folder import JOINED, BootstrapConfig
 from raftstore.raft.identity_discovery import IdentityDiscovery
 from raftstore.raft.install import SnapshotReceiver, SnapshotSender
-from raftstore.raft.interface import Callback, Message, Outcome, Timing
+from raftstore.raft.interface import Callback, Outcome, Timing
 from raftstore.raft.membership import Configuration, FolderLost, MemberRemoved, Peer
 from raftstore.raft.membership_manager import Change, MembershipManager
+from raftstore.raft.messages import (
+    Message,
+    ReadReply,
+    ReadRequest,
+    SnapshotChunk,
+    SnapshotReply,
+)
 from raftstore.raft.readindex import ReadIndex
 from raftstore.raft.snapshot import CorruptSnapshot, Snapshot
 from raftstore.raft.snapshotter import SnapshotPolicy, Snapshotter
@@ -348,30 +355,29 @@ class RaftNode:
         self._on_leadership()
 
     def other_message(self, peer: str, message: Message) -> None:
-        handlers = {
-            "read": self._on_read,
-            "read_reply": self._on_read_reply,
-            "snapshot": self._on_snapshot,
-            "snapshot_reply": self._on_snapshot_reply,
-        }
-        handler = handlers.get(message["type"])
-        if handler is not None:
-            handler(peer, message)
+        if message["type"] == "read":
+            self._on_read(peer, message)
+        elif message["type"] == "read_reply":
+            self._on_read_reply(peer, message)
+        elif message["type"] == "snapshot":
+            self._on_snapshot(peer, message)
+        elif message["type"] == "snapshot_reply":
+            self._on_snapshot_reply(peer, message)
 
     # ---- reads
 
     def _ask(self, round_number: int) -> None:
-        question = {"type": "read", "term": self.raft.term, "round": round_number}
+        question: ReadRequest = {"type": "read", "term": self.raft.term, "round": round_number}
         for peer in self.raft.voters:
             if peer != self._key:
                 self.transport.send(peer, question)
 
-    def _on_read(self, peer: str, message: Message) -> None:
+    def _on_read(self, peer: str, message: ReadRequest) -> None:
         if self.raft.follow_leader(peer, message["term"]):
-            reply = {"type": "read_reply", "term": message["term"], "round": message["round"]}
+            reply = ReadReply(type="read_reply", term=message["term"], round=message["round"])
             self.raft.send(peer, reply)
 
-    def _on_read_reply(self, peer: str, message: Message) -> None:
+    def _on_read_reply(self, peer: str, message: ReadReply) -> None:
         if self.raft.is_leader and message["term"] == self.raft.term:
             self.raft.heard_from(peer)
             self._read_index.answered(peer, message["round"])
@@ -458,7 +464,7 @@ class RaftNode:
             if message is not None:
                 self.transport.send(peer, message)
 
-    def _on_snapshot(self, peer: str, message: Message) -> None:
+    def _on_snapshot(self, peer: str, message: SnapshotChunk) -> None:
         if not self.raft.follow_leader(peer, message["term"]):
             self._reply_snapshot(peer, message, installed=False)
             return
@@ -474,8 +480,8 @@ class RaftNode:
             self.raft.installed(received.position, self._restore(received))
         self._reply_snapshot(peer, message, installed=received is not None)
 
-    def _reply_snapshot(self, peer: str, message: Message, installed: bool) -> None:
-        reply = {
+    def _reply_snapshot(self, peer: str, message: SnapshotChunk, installed: bool) -> None:
+        reply: SnapshotReply = {
             "type": "snapshot_reply",
             "term": self.raft.term,
             "index": message["position"][1],
@@ -484,7 +490,7 @@ class RaftNode:
         }
         self.raft.send(peer, reply)
 
-    def _on_snapshot_reply(self, peer: str, message: Message) -> None:
+    def _on_snapshot_reply(self, peer: str, message: SnapshotReply) -> None:
         sender = self._senders.get(peer)
         if not self.raft.is_leader or message["term"] != self.raft.term or sender is None:
             return

@@ -15,7 +15,12 @@ from raftstore.failures import apply_failure
 from raftstore.raft import consensus
 from raftstore.raft.consensus import Position
 from raftstore.raft.engine import Engine
-from raftstore.raft.interface import Message
+from raftstore.raft.messages import (
+    AppendReply,
+    AppendRequest,
+    Message,
+    VoteReply,
+)
 
 _logger = logging.getLogger(__name__)
 
@@ -29,15 +34,19 @@ class TruncateOnlyOnConflict(Engine):
 
     _has_new_entries = False
 
-    def _on_append(self, peer: str, message: Message) -> None:
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
         if message["term"] >= self.term:
             previous = Position(message["previous_term"], message["previous_index"])
             moved, entries = consensus.skip_present(
                 self._wal, self.commit_index, previous, message["entries"]
             )
             if moved != previous:
-                start = {"previous_term": moved.term, "previous_index": moved.index}
-                message = {**message, **start, "entries": entries}
+                message = {
+                    **message,
+                    "previous_term": moved.term,
+                    "previous_index": moved.index,
+                    "entries": entries,
+                }
             self._has_new_entries = bool(entries)
         super()._on_append(peer, message)
 
@@ -52,7 +61,7 @@ class CommitOnlyMatchedEntries(Engine):
     leader.
     """
 
-    def _on_append(self, peer: str, message: Message) -> None:
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
         matched = message["previous_index"] + len(message["entries"])
         if message["commit"] > matched:
             message = {**message, "commit": matched}
@@ -66,7 +75,7 @@ class IgnoreStaleReplies(Engine):
     sender never received.
     """
 
-    def _on_append_reply(self, peer: str, message: Message) -> None:
+    def _on_append_reply(self, peer: str, message: AppendReply) -> None:
         if message["term"] >= self.term:
             super()._on_append_reply(peer, message)
 
@@ -79,16 +88,22 @@ class AdoptHigherTerms(Engine):
     leader.
     """
 
-    def _on_append(self, peer: str, message: Message) -> None:
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
         if message["term"] < self.term:
-            rejection = {"accepted": False, "previous": message["previous_index"], "match": 0}
-            self.send(peer, {"type": "append_reply", "term": self.term, **rejection})
+            rejection = AppendReply(
+                type="append_reply",
+                term=self.term,
+                accepted=False,
+                previous=message["previous_index"],
+                match=0,
+            )
+            self.send(peer, rejection)
         super()._on_append(peer, message)
 
     def receive(self, peer: str, message: Message) -> None:
         # The term of a pre-vote is only a proposal, so its response names the current term too.
         if message["type"].endswith("_reply"):
-            term = message["current" if "current" in message else "term"]
+            term = message["current"] if message["type"] == "pre_vote_reply" else message["term"]
             if term > self.term:
                 self.step_down(term)
         super().receive(peer, message)
@@ -102,7 +117,7 @@ class CountEachVoteOnce(Engine):
 
     _votes: tuple[int, frozenset[str]] = (0, frozenset())
 
-    def _on_vote_reply(self, peer: str, message: Message) -> None:
+    def _on_vote_reply(self, peer: str, message: VoteReply) -> None:
         voted = self._votes[1] if self._votes[0] == self.term else frozenset()
         is_new = peer in self._journal.configurations.current.voters and peer not in voted
         if is_new and message["granted"] and message["term"] == self.term:
@@ -121,7 +136,7 @@ class PersistBeforeSending(Engine):
     def send(self, peer: str, message: Message) -> None:
         self._ready.append((peer, message))
 
-    def send_append(self, peer: str, message: Message) -> bool:
+    def send_append(self, peer: str, message: AppendRequest) -> bool:
         if self._wal.durable_index >= self.noop_index:
             return super().send_append(peer, message)
         self._ready.append((peer, message))

@@ -6,7 +6,13 @@ import math
 
 from raftstore.raft import consensus
 from raftstore.raft.consensus import Position, SafetyViolation
-from raftstore.raft.interface import Message
+from raftstore.raft.messages import (
+    AppendRequest,
+    PreVoteReply,
+    PreVoteRequest,
+    TimeoutNow,
+    VoteRequest,
+)
 from raftstore.raft.overrides import Guarded
 
 
@@ -26,10 +32,12 @@ class PreVote(Guarded):
             self.step_down(self.term)
             self._pre_votes = {self._name}
             last = self._position()
-            request = {"term": self.term + 1, "last_term": last.term, "last_index": last.index}
+            request = PreVoteRequest(
+                type="pre_vote", term=self.term + 1, last_term=last.term, last_index=last.index
+            )
             for peer in voters:
                 if peer != self._name:
-                    self.send(peer, {"type": "pre_vote", **request})
+                    self.send(peer, request)
             if not self._has_pre_votes():
                 return False
         self._pre_votes = None
@@ -48,15 +56,17 @@ class PreVote(Guarded):
         voters = self._journal.configurations.current.voters
         return consensus.is_quorum(self._pre_votes or (), voters)
 
-    def _on_pre_vote(self, peer: str, message: Message) -> None:
+    def _on_pre_vote(self, peer: str, message: PreVoteRequest) -> None:
         theirs = Position(message["last_term"], message["last_index"])
         granted = consensus.grants_pre_vote(
             self.term, message["term"], self._position(), theirs, self._is_leader_alive()
         )
-        reply = {"term": message["term"], "granted": granted, "current": self.term}
-        self.send(peer, {"type": "pre_vote_reply", **reply})
+        reply = PreVoteReply(
+            type="pre_vote_reply", term=message["term"], granted=granted, current=self.term
+        )
+        self.send(peer, reply)
 
-    def _on_pre_vote_reply(self, peer: str, message: Message) -> None:
+    def _on_pre_vote_reply(self, peer: str, message: PreVoteReply) -> None:
         if self._pre_votes is None or message["term"] != self.term + 1 or not message["granted"]:
             return
         self._pre_votes.add(peer)
@@ -64,17 +74,17 @@ class PreVote(Guarded):
             self.expect_election(0.0)
             self.doTick()
 
-    def _on_vote(self, peer: str, message: Message) -> None:
+    def _on_vote(self, peer: str, message: VoteRequest) -> None:
         if message["by_transfer"] or not self._is_leader_alive():
             if message["term"] > self.term:
                 self._pre_votes = None
             super()._on_vote(peer, message)
 
-    def _on_timeout_now(self, peer: str, message: Message) -> None:
+    def _on_timeout_now(self, peer: str, message: TimeoutNow) -> None:
         if self._name in self._journal.configurations.current.voters:
             super()._on_timeout_now(peer, message)
 
-    def _on_append(self, peer: str, message: Message) -> None:
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
         self._saw_leader(message["term"])
         super()._on_append(peer, message)
 

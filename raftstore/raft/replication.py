@@ -11,7 +11,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftstore.raft import consensus
-from raftstore.raft.interface import Message
+from raftstore.raft.messages import (
+    AppendReply,
+    AppendRequest,
+)
 from raftstore.raft.prevote import PreVote
 
 MAX_UNACKNOWLEDGED_ENTRIES = 4096
@@ -101,7 +104,7 @@ class FlowControl(PreVote):
         flow = self._flows[peer]
         return not flow.awaiting if flow.probing else unacknowledged <= MAX_UNACKNOWLEDGED_ENTRIES
 
-    def send_append(self, peer: str, message: Message) -> bool:
+    def send_append(self, peer: str, message: AppendRequest) -> bool:
         flow, is_sent = self._flows[peer], super().send_append(peer, message)
         if flow.probing or not is_sent:
             self.set_next_index(peer, message["previous_index"] + 1)
@@ -117,9 +120,12 @@ class FlowControl(PreVote):
             super().heard_from(peer)
 
     def snapshot_installed_by(self, peer: str, index: int) -> None:
-        self._on_append_reply(peer, {"term": self.term, "accepted": True, "match": index})
+        reply = AppendReply(
+            type="append_reply", term=self.term, accepted=True, previous=index, match=index
+        )
+        self._on_append_reply(peer, reply)
 
-    def _on_append_reply(self, peer: str, message: Message) -> None:
+    def _on_append_reply(self, peer: str, message: AppendReply) -> None:
         flow = self._flows.get(peer)
         if flow is None:
             return

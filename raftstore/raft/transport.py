@@ -28,6 +28,9 @@ from raftstore.framing import FrameProtocol
 from raftstore.identity import Organizations, is_allowed
 from raftstore.raft.folder import Identity
 from raftstore.raft.membership import FolderLost, MemberRemoved, Peer
+from raftstore.raft.messages import (
+    Message,
+)
 
 MAX_BUFFERED_BYTES = 32 << 20
 BACK_OFF_S = (0.05, 1.0)
@@ -50,7 +53,7 @@ class Events:
 
     def __init__(
         self,
-        message: Callable[[str, dict[str, Any]], None],
+        message: Callable[[str, Message], None],
         connected: Callable[[str], None],
         disconnected: Callable[[str], None],
         silenced: Callable[[str], None],
@@ -130,7 +133,7 @@ class Outgoing(FrameProtocol):
         self._refused = refused
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
-    def post(self, message: dict[str, Any]) -> bool:
+    def post(self, message: Message) -> bool:
         """Send a message and return True, or drop it and return False if the link is congested.
 
         Raft resends dropped messages.
@@ -199,7 +202,7 @@ class PeerTransport:
         for link in (*self._links.values(), *self.incoming):
             link.abort()
 
-    def send(self, peer: str, message: dict[str, Any]) -> bool:
+    def send(self, peer: str, message: Message) -> bool:
         link = self._links.get(peer)
         return link is not None and link.post(message)
 

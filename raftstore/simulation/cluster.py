@@ -19,6 +19,9 @@ from raftstore.member import Member
 from raftstore.raft.consensus import SafetyViolation
 from raftstore.raft.core import Raft
 from raftstore.raft.membership import MemberRemoved
+from raftstore.raft.messages import (
+    Message,
+)
 from raftstore.raft.snapshot import CorruptSnapshot
 from raftstore.raft.wal import CorruptLog
 from raftstore.types import Event
@@ -129,7 +132,7 @@ class SimulatedCluster:
         transport, machine = member._node.transport, self.machines[name]
         process, send = machine.process, transport.send
 
-        def send_and_fall(peer: str, message: dict[str, Any]) -> bool:
+        def send_and_fall(peer: str, message: Message) -> bool:
             sent = send(peer, message)
             last = sent and machine.process is process and process is not None and process.alive
             if last and self.last_words.get(name) == message["type"]:
