@@ -6,7 +6,12 @@ The supervisor sees only an error's text, so each text starts with a stable code
 from __future__ import annotations
 
 APPLY_FAILED = "APPLY_FAILED:"
+CORRUPT = "CORRUPT:"
 UNKNOWN_OPERATION = "UNKNOWN_OPERATION:"
+
+
+class CorruptState(Exception):
+    """The member's state differs from that of a majority."""
 
 
 class UnknownOperation(Exception):

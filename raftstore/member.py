@@ -18,6 +18,7 @@ from raftstore import wire
 from raftstore.batcher import Batcher
 from raftstore.compaction import CompactionPolicy, Compactions
 from raftstore.errors import InvalidRequest, NoSpace, NotLeader, StoreError, Unavailable
+from raftstore.hash_check import HashCheck
 from raftstore.identity import Organizations, own_organizations
 from raftstore.lease import Lessor
 from raftstore.member_admin import MemberAdmin
@@ -60,6 +61,7 @@ class Member:
         self._address: str | None = None
         self._failure: BaseException | None = None
         self._ready = False
+        self._hash_check: HashCheck | None = None
         self._progress_timer: TimerHandle | None = None
         self._compact_timer: TimerHandle | None = None
         self._sweep_timer: TimerHandle | None = None
@@ -87,7 +89,7 @@ class Member:
     async def start(self, seams: Seams, config: Config) -> None:
         """Recover from the disk, connect to the other members, and start serving.
 
-        Raises CorruptLog, CorruptSnapshot, MemberRemoved or OSError.
+        Raises CorruptLog, CorruptSnapshot, CorruptState, MemberRemoved or OSError.
         """
         settings = read(MemberSettings, config)
         self._seams, self._name = seams, settings.name
@@ -103,6 +105,9 @@ class Member:
         await node.start(seams)
         self._members = MemberAdmin(node)
         self._alarm = Alarm(self._members.own_id, "nospace")
+        self._hash_check = HashCheck(
+            node, self._state, seams.clock, settings.hash_check_s, self._raise_corrupt_alarm
+        )
         host, port = split_address(settings.client_address)
         self._listener = await seams.network.listen(
             host, port, lambda: Connection(self, self._connections, allowed), tls=server_tls
@@ -154,6 +159,8 @@ class Member:
         if self._node is not None:
             self._lessor.stop()
             await self._node.stop()
+        if self._hash_check is not None:
+            self._hash_check.stop()
         for connection in list(self._connections):
             connection.abort()
 
@@ -167,6 +174,7 @@ class Member:
             return Health(False, "starting")
         status = self._status()
         facts = status._asdict() | {"quota_bytes": self._quota_bytes, "watchers": self.hub.watchers}
+        facts["hash_confirmed_index"] = self._hash_check.confirmed_index if self._hash_check else 0
         self._ready = bool(status.leader) and self._has_caught_up(self._node.raft)
         if not status.leader:
             return Health(False, "no leader is known", facts)
@@ -338,6 +346,13 @@ class Member:
                 "postponing the revocation of lease %d: too many writes are queued", lease_id
             )
 
+    def _raise_corrupt_alarm(self) -> None:
+        """Make all members reject requests. The ID 0 means that the wrong member is unknown."""
+        try:
+            self._propose([Kind.ALARM, "raise", 0, "corrupt"])
+        except Unavailable:
+            _logger.warning("postponing the alarm CORRUPT: too many writes are queued")
+
     def _propose(self, operation: Any) -> None:
         """Propose a write that originates from this member rather than a client.
 
@@ -390,6 +405,8 @@ class Member:
 
     def _failed(self, error: BaseException) -> None:
         self._failure = error
+        if self._hash_check is not None:
+            self._hash_check.stop()
         self._lessor.stop()
         for connection in list(self._connections):
             connection.abort()

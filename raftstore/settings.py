@@ -58,6 +58,8 @@ class MemberSettings:
     """The data size at which writes are rejected."""
     watch_progress_s: float = 5.0
     """The interval of progress notifications to idle watches."""
+    hash_check_s: Annotated[float, POSITIVE] = 300.0
+    """The interval at which the members compare their state hashes."""
     compaction: Mapping[str, Any] | None = None
     """`mode` (`periodic`, `revision` or `off`) and `retention`, as in etcd's flags."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any
 
@@ -12,6 +12,8 @@ from raftstore.mvcc.state_machine import Machine
 from raftstore.watch import WatchHub
 
 CHUNK_BYTES = 256 << 10
+CHECKPOINT = wire.pack([])
+"""The command at which members hash their state: an empty batch, which every release can apply."""
 
 
 class ReplicatedState:
@@ -20,8 +22,11 @@ class ReplicatedState:
     def __init__(self) -> None:
         self.hub = WatchHub(lambda: self.machine.store)
         self.machine = Machine(self.hub.publish)
+        self.on_checkpoint: Callable[[int], None] = lambda index: None
 
     def apply(self, index: int, command: bytes) -> list[bytes]:
+        if command == CHECKPOINT:
+            self.on_checkpoint(index)
         return self.machine.apply(command)
 
     @property

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from actors.repairs import AWAY, Repair
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.store_access import KINDS
-from raftstore.failures import APPLY_FAILED
+from raftstore.failures import APPLY_FAILED, CORRUPT
 
 WITHOUT_NODES = (*KINDS, "api-server", "controller-manager", "scheduler", "fleet")
-DAMAGED = ("CorruptLog:", "CorruptSnapshot:", "is not the one that the others know")
+DAMAGED = ("CorruptLog:", "CorruptSnapshot:", CORRUPT, "is not the one that the others know")
 """Parts of the errors of a member whose directory is damaged or was wiped."""
 LEADERLESS_S = 30.0
 REPLAYING_S = 10.0

@@ -49,7 +49,11 @@ class History:
 
     def cut(self) -> Iterator[Records]:
         """Return all current records in order. Later changes do not affect the iterator."""
-        return (tuple(map(expanded, records)) for records in list(self._by_revision.values()))
+        return (tuple(map(expanded, records)) for records in self.stored())
+
+    def stored(self) -> list[Records]:
+        """Return all current records in order, without decompressing their values."""
+        return list(self._by_revision.values())
 
 
 def record_size_bytes(record: KeyValue) -> int:

@@ -34,6 +34,10 @@ class KeyIndex:
         found: KeyValue | None = self._live.get(key)
         return found
 
+    def live(self) -> list[KeyValue]:
+        """Return the current version of every key, unsorted because that is much faster."""
+        return list(dict.values(self._live))
+
     def add(self, record: KeyValue) -> None:
         """Append a record, which must be newer than all others of its key."""
         key, live = record.key, self._live

@@ -36,6 +36,10 @@ class LeaseTable:
         except KeyError:
             raise LeaseNotFound(f"lease {lease_id} does not exist") from None
 
+    def ttls_s(self) -> dict[int, int]:
+        """Return a copy of the granted TTLs by lease ID."""
+        return self._ttls_s.copy()
+
     def keys(self, lease_id: int) -> list[bytes]:
         """Return a lease's keys, sorted so that every member revokes them in the same order."""
         return sorted(self._keys.get(lease_id, ()))

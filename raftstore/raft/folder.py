@@ -17,12 +17,14 @@ import msgpack
 
 from actors.seams import Disk
 from raftstore import identity
+from raftstore.failures import CORRUPT, CorruptState
 from raftstore.raft.consensus import Position
 from raftstore.raft.membership import Configuration, Peer
 from raftstore.raft.snapshot import SnapshotWriter
 from raftstore.raft.wal import CorruptLog
 
 _FILE, _TEMPORARY, _WAL = "identity", "identity.tmp", "wal"
+_CORRUPT_MARKER = "corrupt"
 FOUNDED = Position(0, 1)
 JOINED = Position(0, 0)
 
@@ -104,6 +106,20 @@ def write(disk: Disk, folder: str, found: Identity) -> None:
     file.close()
     disk.rename(f"{folder}/{_TEMPORARY}", f"{folder}/{_FILE}")
     disk.sync_folder(folder)
+
+
+def mark_corrupt(disk: Disk, folder: str) -> None:
+    """Keep the member from starting again, because its snapshot may contain the wrong state."""
+    file = disk.open(f"{folder}/{_CORRUPT_MARKER}", create=True)
+    file.sync()
+    file.close()
+    disk.sync_folder(folder)
+
+
+def check_not_corrupt(disk: Disk, folder: str) -> None:
+    """Raise CorruptState if `mark_corrupt` has marked the directory."""
+    if disk.exists(path := f"{folder}/{_CORRUPT_MARKER}"):
+        raise CorruptState(f"{CORRUPT} {path} records that the state differed from the majority's")
 
 
 def begin(

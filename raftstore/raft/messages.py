@@ -100,6 +100,15 @@ class SnapshotReply(TypedDict):
     installed: bool
 
 
+class StateHash(TypedDict):
+    type: Literal["state_hash"]
+    term: int
+    version: int
+    index: int
+    """The log index of the checkpoint: see `raftstore.hash_check`."""
+    hash: int
+
+
 Message = (
     PreVoteRequest
     | PreVoteReply
@@ -112,4 +121,5 @@ Message = (
     | ReadReply
     | SnapshotChunk
     | SnapshotReply
+    | StateHash
 )

@@ -17,12 +17,12 @@ from typing import Any, Protocol
 
 from actors.seams import Seams
 from actors.seams.clock import TimerHandle
-from raftstore.failures import ApplyFailed
+from raftstore.failures import CORRUPT, ApplyFailed, CorruptState
 from raftstore.identity import Organizations
 from raftstore.raft import snapshot
 from raftstore.raft.consensus import Position, SafetyViolation
 from raftstore.raft.core import Raft
-from raftstore.raft.folder import JOINED, BootstrapConfig
+from raftstore.raft.folder import JOINED, BootstrapConfig, check_not_corrupt, mark_corrupt
 from raftstore.raft.identity_discovery import IdentityDiscovery
 from raftstore.raft.install import SnapshotReceiver, SnapshotSender
 from raftstore.raft.interface import Callback, Outcome, Timing
@@ -34,6 +34,7 @@ from raftstore.raft.messages import (
     ReadRequest,
     SnapshotChunk,
     SnapshotReply,
+    StateHash,
 )
 from raftstore.raft.readindex import ReadIndex
 from raftstore.raft.snapshot import CorruptSnapshot, Snapshot
@@ -96,6 +97,7 @@ class RaftNode:
         self._bootstrap, self._listen = bootstrap, listen
         self._timing, self._policy = timing, policy
         self._on_leadership, self._on_fatal = on_leadership, on_fatal
+        self.on_state_hash: Callable[[str, StateHash], None] = lambda peer, message: None
         events = Events(
             message=self._received,
             connected=self._connected,
@@ -118,7 +120,7 @@ class RaftNode:
     async def start(self, seams: Seams) -> None:
         """Recover from the disk and join the consensus. A joining member first waits for its ID.
 
-        Raises CorruptLog, CorruptSnapshot, MemberRemoved or OSError.
+        Raises CorruptLog, CorruptSnapshot, CorruptState, MemberRemoved or OSError.
         """
         self._seams = seams
         self._loop = asyncio.get_running_loop()
@@ -133,7 +135,7 @@ class RaftNode:
             self._discovery.open()
             await self.transport.listen(seams, self._listen)
             self._recover((await self._discovery.wait()).key)
-        except (CorruptLog, CorruptSnapshot, MemberRemoved) as error:
+        except (CorruptLog, CorruptSnapshot, CorruptState, MemberRemoved) as error:
             await self.transport.stop()
             raise type(error)(f"{error}. {REPLACE} {self._name}") from error
         except BaseException:
@@ -145,6 +147,7 @@ class RaftNode:
 
     def _recover(self, key: str) -> None:
         """Load the snapshot and the log. Raises CorruptLog, CorruptSnapshot or MemberRemoved."""
+        check_not_corrupt(self._seams.disk, self._folder)
         self._receiver = SnapshotReceiver(self._seams.disk, self._folder)
         position, configuration = self._load_snapshot()
         self.wal = Wal.open(self._seams.disk, f"{self._folder}/wal", self._policy.segment_bytes)
@@ -242,6 +245,14 @@ class RaftNode:
         """
         self.raft.transfer_leadership(target, done)
         self.kick()
+
+    def stop_as_corrupt(self, reason: str) -> None:
+        """Stop this member until it is replaced."""
+        try:
+            mark_corrupt(self._seams.disk, self._folder)
+        except OSError as error:
+            _logger.error("failed to mark %s as corrupt: %s", self._folder, error)
+        self._fail(CorruptState(f"{CORRUPT} {reason}. {REPLACE} {self._name}"))
 
     def kick(self) -> None:
         """Schedule one round of Raft processing. Calls made before it runs are coalesced."""
@@ -363,6 +374,8 @@ class RaftNode:
             self._on_snapshot(peer, message)
         elif message["type"] == "snapshot_reply":
             self._on_snapshot_reply(peer, message)
+        elif message["type"] == "state_hash":
+            self.on_state_hash(peer, message)
 
     # ---- reads
 

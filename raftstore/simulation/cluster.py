@@ -14,7 +14,7 @@ from actors.simulation.network import Fabric
 from actors.simulation.trace import Trace
 from actors.tasks import Tasks
 from raftstore.client import StoreClient
-from raftstore.failures import ApplyFailed
+from raftstore.failures import ApplyFailed, CorruptState
 from raftstore.member import Member
 from raftstore.raft.consensus import SafetyViolation
 from raftstore.raft.core import Raft
@@ -33,6 +33,7 @@ SEGMENT_BYTES, CHUNK_BYTES = 16 << 10, 2 << 10
 _logger = logging.getLogger(__name__)
 
 
+_UNEXPECTED_FAILURES = SafetyViolation, ApplyFailed, CorruptState
 MAX_CLIENTS = 10
 NORMAL_DELAY_S = (0.0002, 0.002)
 OnRevision = Callable[[int, Sequence[Event]], None]
@@ -116,7 +117,7 @@ class SimulatedCluster:
         try:
             await member.start(seams, self._config(name))
             self._listen_for_last_words(name, member)
-        except (CorruptLog, CorruptSnapshot) as error:
+        except (CorruptLog, CorruptSnapshot, CorruptState) as error:
             self.refusing[name] = str(error)
             if name not in self.damaged:
                 self.violations.append(
@@ -162,7 +163,7 @@ class SimulatedCluster:
     def examine(self, name: str) -> None:
         """Record a violation if the member stopped for a reason that no fault explains."""
         member = self.members[name]
-        if member is not None and isinstance(member._failure, SafetyViolation | ApplyFailed):
+        if member is not None and isinstance(member._failure, _UNEXPECTED_FAILURES):
             self.violations.append(f"{name} stopped: {member._failure}")
 
     def is_up(self, name: str) -> bool:

@@ -34,6 +34,8 @@ SETTLED_S = 5.0
 STALE_S = 4.0
 """Two progress notification intervals, plus the time for a reconnection."""
 CALL_TIMEOUT_S = 3.0
+HASH_CHECK_S = 0.5
+"""The interval of state hash checks in every fourth seed. The default is longer than a run."""
 
 
 @dataclass
@@ -87,7 +89,8 @@ class _Simulation:
 
     def __init__(self, loop: VirtualLoop, seed: int, members: int) -> None:
         self.loop, self.seed = loop, seed
-        self.cluster = SimulatedCluster(loop, seed, members)
+        settings = {"hash_check_s": HASH_CHECK_S} if seed % 4 == 3 else {}
+        self.cluster = SimulatedCluster(loop, seed, members, settings=settings)
         self.availability = AvailabilityCheck(self.cluster)
         self.workload = Workload(loop.time)
         self.leasing = Leasing(loop.time, self.workload.calls)
