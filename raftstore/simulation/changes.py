@@ -15,7 +15,6 @@ from raftstore.errors import (
     UnhealthyCluster,
     UnknownOutcome,
 )
-from raftstore.simulation.availability import DEAD_S
 from raftstore.simulation.cluster import PEER_PORT, SimulatedCluster
 from raftstore.types import Member, Members
 
@@ -105,7 +104,7 @@ class TimedChanges(MemberChanges):
         stopped = followers.pop() if followers and randomness.random() < 0.6 else None
         if stopped is not None:
             cluster.stop(stopped.name, power_loss=randomness.random() < 0.5)
-            await asyncio.sleep(randomness.choice((0.0, DEAD_S + 0.5)) if followers else 0.0)
+            await asyncio.sleep(randomness.choice((0.0, 2.0)) if followers else 0.0)
         if followers and randomness.random() < 0.6:
             with contextlib.suppress(*REFUSALS):
                 await self._client.move_leader(followers[0].id)

@@ -62,6 +62,8 @@ class SimulatedCluster:
         """The names of the current and the joining members."""
         self.machines = {n: Machine(n, self.fabric, str(seed)) for n in self.names}
         self.members: dict[str, Member | None] = dict.fromkeys(self.names)
+        self.rafts: list[Raft] = []
+        """The Raft state of every member process that has started, even if it is down now."""
         self._tasks = Tasks()
         self._joining: dict[str, asyncio.Task[None]] = {}
         self.refusing: dict[str, str] = {}
@@ -116,6 +118,8 @@ class SimulatedCluster:
         self.members[name] = member
         try:
             await member.start(seams, self._config(name))
+            assert member._node is not None
+            self.rafts.append(member._node.raft)
             self._listen_for_last_words(name, member)
         except (CorruptLog, CorruptSnapshot, CorruptState) as error:
             self.refusing[name] = str(error)

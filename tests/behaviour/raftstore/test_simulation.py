@@ -27,6 +27,12 @@ def test_invariants_hold_under_seeded_faults(seed: int) -> None:
     assert report.leases > 5
 
 
+def test_invariants_hold_while_the_store_shrinks_to_one_voter_and_grows() -> None:
+    report = run_seed(3)
+    assert report.violations == [], f"replay: {report.replay}"
+    assert 3 in report.voter_counts[report.voter_counts.index(1) :]
+
+
 @pytest.mark.more
 def test_a_client_whose_members_were_all_removed_continues_with_new_endpoints() -> None:
     """With this seed, one client misses the only member that is added before the rest leave."""
@@ -58,6 +64,8 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
         ("sessions do not deduplicate", 1),
         ("lease expires early", 1),
         ("a restored snapshot lost old values", 2),
+        ("a leader that removes itself never campaigns", 3),
+        ("a new leader counts dead members as alive", 6),
         pytest.param("keep-alives without confirmation", 5, marks=pytest.mark.more),
         pytest.param("reads before an entry of the own term", 36, marks=pytest.mark.more),
         pytest.param("snapshots have the founders as members", 1, marks=pytest.mark.more),
