@@ -1,4 +1,4 @@
-"""Members of the release before PySyncObj ran the protocol work together with today's."""
+"""Members of earlier releases work together with today's."""
 
 from __future__ import annotations
 
@@ -20,32 +20,34 @@ from raftstore.errors import Unavailable, UnknownOutcome
 
 pytestmark = pytest.mark.more
 
-OLD_RELEASE = "580ab481"
+BEFORE_PYSYNCOBJ, BEFORE_HASH_CHECKS = "580ab481", "ac3734fc"
 ROOT = pathlib.Path(__file__).parents[2]
 
 
 class MixedStore(StoreProcesses):
-    def __init__(self, directory: pathlib.Path) -> None:
+    def __init__(self, directory: pathlib.Path, release: str) -> None:
         super().__init__(directory, snapshot_entries=40, keep_entries=5)
         self.upgraded: set[str] = set()
         self._old_source = directory / "old"
         self._old_source.mkdir()
-        archive = ["git", "-C", ROOT, "archive", OLD_RELEASE, "actors", "raftstore"]
+        archive = ["git", "-C", ROOT, "archive", release, "actors", "raftstore"]
         done = subprocess.run(archive, capture_output=True)
         if done.returncode:
-            pytest.skip(f"this checkout does not have commit {OLD_RELEASE}")
+            pytest.skip(f"this checkout does not have commit {release}")
         subprocess.run(["tar", "-xC", self._old_source], input=done.stdout, check=True)
 
     def _command(self, name: str) -> list[str]:
         command = super()._command(name)
         if name in self.upgraded:
+            self.configure(name, hash_check_s=0.1)
             return command
         return ["env", "-C", str(self._old_source), sys.executable, *command[1:]]
 
 
-def test_a_rolling_upgrade_under_writes_loses_nothing(tmp_path: pathlib.Path) -> None:
+@pytest.mark.parametrize("release", [BEFORE_PYSYNCOBJ, BEFORE_HASH_CHECKS])
+def test_a_rolling_upgrade_under_writes_loses_nothing(tmp_path: pathlib.Path, release: str) -> None:
     """At each stage every member leads once, is killed as leader, and catches up by snapshot."""
-    store = MixedStore(tmp_path)
+    store = MixedStore(tmp_path, release)
     client = StoreClient(store.endpoints, timeout_s=seconds(10))
     acknowledged: set[bytes] = set()
 
@@ -67,6 +69,7 @@ def test_a_rolling_upgrade_under_writes_loses_nothing(tmp_path: pathlib.Path) ->
         store.kill(name)
         target = len(acknowledged) + 300
         await comes_true(lambda: len(acknowledged) > target)
+        await client.compact((await client.put(b"k/0/0", b"")).revision)
         store.start(name)
 
     async def have_equal_hashes() -> bool:
@@ -95,6 +98,8 @@ def test_a_rolling_upgrade_under_writes_loses_nothing(tmp_path: pathlib.Path) ->
         store.start()
         asyncio.run(main())
         assert store.ended() == []
-        assert " leads in term " in store.logs(), "no member of the old release has led"
+        assert "state hash check failed" not in store.logs()
+        if release == BEFORE_PYSYNCOBJ:
+            assert " leads in term " in store.logs(), "no member of the old release has led"
     finally:
         store.stop()

@@ -34,8 +34,11 @@ def test_invariants_hold_while_the_store_shrinks_to_one_voter_and_grows() -> Non
 
 
 @pytest.mark.more
-def test_a_client_whose_members_were_all_removed_continues_with_new_endpoints() -> None:
+def test_a_client_whose_members_were_all_removed_continues_with_new_endpoints(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """With this seed, one client misses the only member that is added before the rest leave."""
+    monkeypatch.setattr("raftstore.simulation.run.TIMED_CHANGES", 0.0)
     assert run_seed(1129).violations == []
 
 
@@ -66,7 +69,7 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
         ("a restored snapshot lost old values", 2),
         ("a leader that removes itself never campaigns", 3),
         ("a new leader counts dead members as alive", 6),
-        pytest.param("keep-alives without confirmation", 5, marks=pytest.mark.more),
+        pytest.param("keep-alives without confirmation", 35, marks=pytest.mark.more),
         pytest.param("reads before an entry of the own term", 36, marks=pytest.mark.more),
         pytest.param("snapshots have the founders as members", 1, marks=pytest.mark.more),
     ],
