@@ -18,6 +18,9 @@ from actors.tasks import alongside
 from campaigns.workloads import Writer
 from cluster.client.config import ClientConfig
 from raftstore.client import StoreClient
+from raftstore.failures import APPLY_FAILED, CORRUPT
+from raftstore.raft import snapshot
+from raftstore.raft.folder import mark_corrupt
 
 
 async def write_until(stop: threading.Event, writer: Writer) -> None:
@@ -89,6 +92,33 @@ def test_a_member_whose_directory_was_wiped_is_replaced(cluster: Any) -> None:
     shutil.rmtree(cluster.folder / "store" / "store-2")
     cluster.raykube("kill", "store-2", "--release")
     eventually(lambda: member_id() != before and _hashes(cluster) == 1)
+
+
+def overflow_revision(folder: Path) -> None:
+    """Rewrite a member's snapshot so that it loads, but the next write cannot be applied."""
+    disk = system_seams().disk
+    loaded = snapshot.load(disk, snapshot.newest(disk, str(folder)))
+    configuration, (_, *others) = loaded.head
+    head = [configuration, [2**64 - 1, *others]]
+    snapshot.SnapshotWriter(disk, str(folder), loaded.position, head).finish()
+
+
+@pytest.mark.more
+@pytest.mark.parametrize(("victim", "code"), [("store-0", CORRUPT), ("store-1", APPLY_FAILED)])
+def test_a_member_that_stops_itself_is_replaced(cluster: Any, victim: str, code: str) -> None:
+    folder = cluster.folder / "store" / victim
+    before = set(folder.parent.glob("*.replaced-*"))
+    cluster.raykube("kill", victim, "--hold", "1h")
+    eventually(lambda: "held down" in cluster.components()[victim]["detail"])
+    if code == CORRUPT:
+        mark_corrupt(system_seams().disk, str(folder))
+    else:
+        overflow_revision(folder)
+    cluster.raykube("kill", victim, "--release")
+    eventually(lambda: code in cluster.raykube("logs", victim).stdout)
+    # If an earlier test had this member replaced, the supervisor first waits for a minute.
+    eventually(lambda: set(folder.parent.glob("*.replaced-*")) > before, usual_s=150)
+    eventually(lambda: _voters(cluster) == 3 and _hashes(cluster) == 1)
 
 
 def _voters(cluster: Any) -> int:
