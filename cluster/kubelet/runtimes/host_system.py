@@ -184,4 +184,4 @@ def _python(folders: list[str]) -> list[str]:
     found |= {sys.prefix, sys.base_prefix}
     homes = _homes()
     kept = [path for path in found if not any(f"{home}/".startswith(f"{path}/") for home in homes)]
-    return _topmost({path for path in kept if path != "/" and not _is_below(path, folders)})
+    return _topmost({path for path in kept if path != "/" and not _is_in(path, folders)})

@@ -195,3 +195,10 @@ def test_files_that_are_not_world_readable_are_hidden(
     hidden = {os.path.relpath(path, tmp_path) for path in found}
     assert hidden >= {"closed", "keys", "a/b/own"}
     assert not {"open", "a", "keys/one"} & hidden
+
+
+def test_a_python_in_usr_does_not_make_usr_read_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "base_prefix", "/usr")
+    system = host_system.HostSystem([]).record()
+    assert "/usr" in system["folders"]
+    assert "/usr" not in system["mounts"]
