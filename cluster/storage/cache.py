@@ -24,6 +24,10 @@ WINDOW_CHANGES = 4096
 OBJECTS_PER_CHANGE = 4
 """A large resource keeps one change per this many objects, because its lists take longer. A client
 can only start to watch if the window still has the changes since the start of its list."""
+WINDOW_BYTES = 48 << 20
+"""The limit of the changes' total size. It also grows in proportion to a large resource."""
+EXPIRED_CHANGES, EXPIRED_BYTES = 100, 1 << 20
+"""This much history stays at any age, as upstream, for clients that watch without bookmarks."""
 SHARED_BATCHES = 32
 SHARED_LABEL_SETS, SHARED_LABELS_MAX = 256, 32
 LAST = "\U0010ffff"
@@ -56,6 +60,7 @@ class ResourceCache:
         self._prepared: dict[tuple[str, int], Entry] = {}
         self._window: deque[Change] = deque()
         self._window_size = window
+        self._window_bytes = self._entries_bytes = 0
         self._watchers: dict[Watcher, None] = {}
         self._selections: WeakValueDictionary[Selection, Selection] = WeakValueDictionary()
         self._batches: dict[tuple[int, int, int], tuple[Selection, Batch, int]] = {}
@@ -96,6 +101,8 @@ class ResourceCache:
         )
         self.first_sequence = self.end_sequence
         self._window.clear()
+        self._window_bytes = 0
+        self._entries_bytes = sum(len(entry.data) for entry in self._entries.values())
         self.generation += 1
         self.floor = self.changed_revision = revision
         for watcher in list(self._watchers):
@@ -110,6 +117,7 @@ class ResourceCache:
         entry = self.entry(key, stored, revision)
         previous = self._entries.get(key)
         self._entries[key] = entry
+        self._entries_bytes += len(entry.data) - (len(previous.data) if previous else 0)
         self._remember(Change(key, revision, entry, previous))
         for mirror in self.mirrors:
             mirror.put(key, stored, revision)
@@ -118,19 +126,36 @@ class ResourceCache:
         """Remove an object from the cache."""
         previous = self._entries.pop(key, None)
         if previous is not None:
+            self._entries_bytes -= len(previous.data)
             self._remember(Change(key, revision, None, previous))
         for mirror in self.mirrors:
             mirror.delete(key, revision)
 
     def _remember(self, change: Change) -> None:
         self._window.append(change)
+        self._window_bytes += change.size_bytes
         self.end_sequence += 1
         self.changed_revision = change.revision
         for listener in self._listeners:
             listener()
         while len(self._window) > max(self._window_size, len(self._entries) // OBJECTS_PER_CHANGE):
-            self.floor = self._window.popleft().revision
-            self.first_sequence += 1
+            self._drop_oldest()
+
+    def _drop_oldest(self) -> None:
+        change = self._window.popleft()
+        self._window_bytes -= change.size_bytes
+        self.floor = change.revision
+        self.first_sequence += 1
+
+    def expire(self, revision: int) -> None:
+        """Drop the changes up to a revision, except for a short tail."""
+        while len(self._window) > EXPIRED_CHANGES or self._window_bytes > EXPIRED_BYTES:
+            if self._window[0].revision > revision:
+                break
+            self._drop_oldest()
+        self._batches.clear()
+        for mirror in self.mirrors:
+            mirror.expire(revision)
 
     def on_change(self, listener: Callable[[], None]) -> None:
         """Register a listener that is called on every change. It must return quickly.
@@ -150,6 +175,9 @@ class ResourceCache:
         for watcher in list(self._watchers):
             watcher.resume()
         self._batches.clear()
+        # The limit applies after the delivery, so that a burst does not close every watch.
+        while self._window_bytes > max(WINDOW_BYTES, self._entries_bytes // OBJECTS_PER_CHANGE):
+            self._drop_oldest()
         for mirror in self.mirrors:
             mirror.notify()
 

@@ -64,18 +64,16 @@ class Change:
     change are encoded once per format and shared by all watchers.
     """
 
-    __slots__ = ("_frames", "_gone", "entry", "key", "previous", "revision")
+    __slots__ = ("_frames", "_gone", "entry", "key", "previous", "revision", "size_bytes")
 
     def __init__(self, key: str, revision: int, entry: Entry | None, previous: Entry | None):
         self.key, self.revision = key, revision
         self.entry, self.previous = entry, previous
+        self.size_bytes = max(
+            len(entry.data) if entry else 0, len(previous.data) if previous else 0
+        )
         self._frames: dict[Hashable, bytes] = {}
         self._gone: bytes | None = None
-
-    @property
-    def size_bytes(self) -> int:
-        """The size of the old or the new object, whichever is larger."""
-        return max(len(each.data) for each in (self.entry, self.previous) if each is not None)
 
     def subject(self, type_: EventType) -> bytes:
         """Return the encoded object to send in a watch event of this type."""

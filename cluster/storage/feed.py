@@ -51,6 +51,8 @@ class Follower(Protocol):
 
     def notify(self) -> None: ...
 
+    def expire(self, revision: int) -> None: ...
+
 
 async def _prepare(cache: Follower, stored: Sequence[Stored]) -> None:
     """Decode many objects in steps, so that the server keeps responding to health checks."""
@@ -144,6 +146,11 @@ class Feed:
         """Stop updating the cache for this key prefix."""
         for known in (self._caches, self._loading, self._loaded):
             known.pop(prefix, None)
+
+    def expire(self, revision: int) -> None:
+        """Release the caches' history up to a revision."""
+        for cache in self._caches.values():
+            cache.expire(revision)
 
     # -- following the store -----------------------------------------------------------------
 

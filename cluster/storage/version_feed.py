@@ -84,6 +84,9 @@ class VersionFeed:
     def notify(self) -> None:
         self._cache.notify()
 
+    def expire(self, revision: int) -> None:
+        self._cache.expire(revision)
+
     @property
     def _behind(self) -> bool:
         return self._anew or bool(self._waiting)
@@ -232,3 +235,7 @@ class FanOut:
     def notify(self) -> None:
         for each in self._versions:
             each.notify()
+
+    def expire(self, revision: int) -> None:
+        for each in self._versions:
+            each.expire(revision)

@@ -12,7 +12,7 @@ from storage_helper import Storage, config_map, run, running
 from cluster.machinery import resources, selectors
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding
-from cluster.storage.cache import ResourceCache
+from cluster.storage.cache import WINDOW_BYTES, ResourceCache
 from cluster.storage.listing import Lister, ListOptions, matching
 from cluster.storage.options import DeleteOptions
 from cluster.storage.selection import Selection
@@ -361,3 +361,30 @@ def test_a_long_list_with_a_selector_is_consistent_although_it_lets_writes_run(
         return [entry.key.rpartition("/")[2] for entry in found]
 
     assert asyncio.run(main()) == ["a", "m11", "m7", "m9"]
+
+
+def large(name: str) -> bytes:
+    return stored(name, padding="x" * 500_000)
+
+
+def test_the_history_of_a_large_object_is_bounded_in_bytes() -> None:
+    cache = filled()
+    client = Client(cache, Selection(PREFIX), 5)
+    for revision in range(6, 206):
+        cache.put(PREFIX + "d/a", large("a"), revision)
+    cache.notify()
+    assert (len(client.seen), client.error) == (200, None), "a burst must not close the watch"
+    assert len(Client(cache, Selection(PREFIX), cache.floor).seen) == WINDOW_BYTES // 500_000
+    cache.expire(205)
+    assert cache.floor == 203
+
+
+def test_old_changes_expire_except_for_a_short_tail() -> None:
+    cache, mirror = filled(), filled()
+    cache.mirrors.append(mirror)
+    for revision in range(6, 506):
+        write(cache, "a", revision)
+    cache.expire(200)
+    assert (cache.floor, mirror.floor) == (200, 200)
+    cache.expire(505)
+    assert len(Client(cache, Selection(PREFIX), cache.floor).seen) == 100
