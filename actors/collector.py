@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import ctypes
 import gc
 import sys
 from collections.abc import Iterator
@@ -14,6 +16,10 @@ LOOKS_AT_YOUTH = 4
 LOOKS_AT_ALL = 3300
 LARGE_BLOCKS = 3_000_000
 """This many allocated blocks take about 200 MB."""
+RELEASE_INTERVAL_S = 60.0
+RELEASE_GROWTH = 1.02
+RELEASE_BLOCKS_MAX = 1_500_000
+"""A full collection of a larger heap would pause the process for too long."""
 
 
 def calm() -> None:
@@ -24,6 +30,23 @@ def calm() -> None:
     member for 0.4 s per million keys.
     """
     gc.set_threshold(YOUNG_OBJECTS, LOOKS_AT_YOUTH, LOOKS_AT_ALL)
+
+
+async def release_periodically() -> None:
+    """Collect old garbage while the heap is small, and return free pages to the kernel.
+
+    After `calm`, reference cycles of long-lived objects would otherwise stay for months.
+    """
+    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # Only glibc has this function.
+    blocks = 0
+    while True:
+        await asyncio.sleep(RELEASE_INTERVAL_S)
+        if blocks * RELEASE_GROWTH < sys.getallocatedblocks() < RELEASE_BLOCKS_MAX:
+            gc.collect()
+            blocks = sys.getallocatedblocks()
+        blocks = min(blocks, sys.getallocatedblocks())
+        if trim is not None:
+            trim(0)
 
 
 def collect_if_large() -> None:

@@ -219,6 +219,7 @@ class _Child:
         if spec.log_file:
             log_to_file(spec.log_file)
         collector.calm()
+        Tasks().keep("memory release", collector.release_periodically)
         self._group, self._usage = ComponentGroup(spec, seams_for(spec)), Usage()
         return await self._group.start()
 

@@ -40,7 +40,8 @@ class Connection(asyncio.Protocol):
         self._begin()
 
     def _begin(self) -> None:
-        self._parser = httptools.HttpResponseParser(self)
+        self._parser: httptools.HttpResponseParser | None = httptools.HttpResponseParser(self)
+        self._status = 0
         self._headers: dict[str, str] = {}
         self._chunks: deque[bytes] = deque()
         self._buffered_bytes = 0
@@ -62,7 +63,7 @@ class Connection(asyncio.Protocol):
     @property
     def switched(self) -> bool:
         """Whether the server has agreed to switch protocols."""
-        return self._head_done and bool(self._parser.get_status_code() == SWITCHING)
+        return self._head_done and self._status == SWITCHING
 
     def send(self, request: bytes) -> None:
         """Send a request. Raises ConnectionLost, without sending, if the connection is closed."""
@@ -75,7 +76,7 @@ class Connection(asyncio.Protocol):
         """Return the status code and the headers, with lower-case names. Raises ConnectionLost."""
         while not self._head_done:
             await self._wait()
-        return self._parser.get_status_code(), self._headers
+        return self._status, self._headers
 
     async def chunk(self) -> bytes:
         """Return the next chunk of the body, or b"" at the end. Raises ConnectionLost."""
@@ -115,7 +116,7 @@ class Connection(asyncio.Protocol):
     async def write(self, data: bytes) -> None:
         """Send more of the request body, with backpressure. Raises ConnectionLost."""
         if self.closed or self._transport is None:
-            raise self._error or ConnectionLost("closed")
+            raise ConnectionLost(str(self._error or "closed"))
         self._transport.write(data)
         await self._writable.wait()
 
@@ -137,7 +138,8 @@ class Connection(asyncio.Protocol):
 
     async def _wait(self) -> None:
         if self._error is not None:
-            raise self._error
+            # Raising the stored error would create a reference cycle through its traceback.
+            raise ConnectionLost(*self._error.args)
         self._changed.clear()
         await self._changed.wait()
 
@@ -168,6 +170,8 @@ class Connection(asyncio.Protocol):
         if self.switched:
             self._after_upgrade += data
             return
+        if self._parser is None:
+            return
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
@@ -190,6 +194,7 @@ class Connection(asyncio.Protocol):
             self._link.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._parser = None  # The parser refers to this object, and would keep it in memory.
         self._writable.set()
         if self._link is not None:
             self._link.connection_lost(exc)
@@ -209,7 +214,8 @@ class Connection(asyncio.Protocol):
         self._headers[key] = text if known is None else f"{known}, {text}"
 
     def on_headers_complete(self) -> None:
-        status = self._parser.get_status_code()
+        assert self._parser is not None
+        status = self._status = self._parser.get_status_code()
         if status < 200 and status != SWITCHING:
             self._headers = {}
             return

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import weakref
 from collections.abc import AsyncIterator
 
 import pytest
 
+from actors import collector
 from actors.seams.network import SystemNetwork
 from cluster.http.client import Url, connect, encode_request, fetch
-from cluster.http.client_connection import BodyTooLarge
+from cluster.http.client_connection import BodyTooLarge, Connection, ConnectionLost
 
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n"
 LAST_CHUNK = b"0\r\n\r\n"
@@ -107,3 +109,18 @@ def test_a_body_may_reach_its_limit_but_not_exceed_it() -> None:
     assert asyncio.run(read(6)) == b"abcdef"
     with pytest.raises(BodyTooLarge, match="5 bytes"):
         asyncio.run(read(5))
+
+
+def test_a_lost_connection_is_freed_without_garbage_collection() -> None:
+    async def main() -> None:
+        connection = Connection()
+        connection.data_received(CHUNKED)
+        connection.connection_lost(None)
+        with contextlib.suppress(ConnectionLost):
+            await connection.body(100)
+        reference = weakref.ref(connection)
+        del connection
+        assert reference() is None
+
+    with collector.paused():
+        asyncio.run(main())
