@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from actors.hosts.child import python_command
 from cluster.kubelet.network import availability
+from cluster.kubelet.runtimes.helpers import id_maps
 from cluster.netfilter import command
 from cluster.proxy import modes
 from cluster.rootless import namespaces, outbound
@@ -119,7 +120,10 @@ def _has_several_ids() -> bool:
 
 
 def _try_overlayfs(directory: str) -> str:
-    mount = "mount -t overlay -o lowerdir=a,upperdir=b,workdir=c overlay a && : > a/file"
+    options = "lowerdir=a,upperdir=b,workdir=c"
+    if not id_maps.available().is_complete:
+        options += ",userxattr"  # The runtime mounts images with this option too.
+    mount = f"mount -t overlay -o {options} overlay a && : > a/file"
     try:
         with tempfile.TemporaryDirectory(prefix=".probe-", dir=directory) as scratch:
             script = f'cd "$0" && mkdir a b c && {mount}'

@@ -37,9 +37,10 @@ def measure(kube, load):
     return float(subprocess.check_output(command, text=True).splitlines()[-1].split('"')[3])
 
 kube = raykube.connect()
-server = kube.get("pod", "redis")["status"]["hostIP"]
+status = kube.get("node", kube.get("pod", "redis")["spec"]["nodeName"])["status"]
+server = {each["address"] for each in status["addresses"]}
 ray.init("auto", log_to_driver=False)
-(other,) = [node["NodeID"] for node in ray.nodes() if node["NodeManagerAddress"] != server]
+(other,) = [node["NodeID"] for node in ray.nodes() if node["NodeManagerAddress"] not in server]
 task = measure.options(label_selector={"ray.io/node-id": other})
 print(json.dumps([ray.get(task.remote(kube, load)) for load in sys.argv[1:]]))
 """
