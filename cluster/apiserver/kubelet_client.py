@@ -68,7 +68,8 @@ class KubeletClient:
         try:
             return await wait_for(connecting, CONNECT_TIMEOUT_S)
         except (OSError, TimeoutError) as error:
-            raise KubeletError(f"dial tcp {host}:{port}: {error or 'timed out'}") from error
+            cause = str(error) or "timed out"
+            raise KubeletError(f"dial tcp {host}:{port}: {cause}") from error
 
 
 async def _status(connection: Connection, request: bytes) -> int:
