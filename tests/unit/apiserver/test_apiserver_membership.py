@@ -91,7 +91,8 @@ def test_servers_on_one_host_share_the_control_plane_endpoint(tmp_path: Path) ->
 async def connections(config: ClientConfig, *servers: ApiServer) -> list[int]:
     """Open 40 connections, and return how many each server received."""
     clients = [Client(config, system_seams(), "test") for _ in range(40)]
-    answers = await asyncio.gather(*(client.raw("GET", "/readyz") for client in clients))
+    # Creating the clients blocks the servers' event loop, which can make /readyz fail for a moment.
+    answers = await asyncio.gather(*(client.raw("GET", "/version") for client in clients))
     assert {answer.status for answer in answers} == {200}
     counts = [server._listener.connections for server in servers if server._listener]
     for client in clients:
