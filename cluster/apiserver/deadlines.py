@@ -9,9 +9,7 @@ from typing import TypeVar
 
 from actors.seams.clock import Clock, TimerHandle
 from cluster.http.messages import Request
-from cluster.machinery import status
-from cluster.machinery.cel.clock import parse_duration
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery import durations, status
 
 REQUEST_TIMEOUT_S = 60.0
 T = TypeVar("T")
@@ -67,8 +65,8 @@ def allowed_s(request: Request) -> float:
     if not text:
         return REQUEST_TIMEOUT_S
     try:
-        asked_s = parse_duration(text).seconds
-    except EvaluationError:
+        asked_s = durations.seconds(text)
+    except ValueError:
         why = f'invalid timeout specified in the request URL - time: invalid duration "{text}"'
         raise status.bad_request(why) from None
     return min(asked_s, REQUEST_TIMEOUT_S) if asked_s > 0 else REQUEST_TIMEOUT_S

@@ -18,9 +18,7 @@ from cluster.kubelet.eviction import thresholds
 from cluster.kubelet.images.collection import Thresholds
 from cluster.kubelet.images.verification import Verification
 from cluster.kubelet.shipping import metric_shipper, shipper
-from cluster.machinery import quantity
-from cluster.machinery.cel.clock import parse_duration
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery import durations, quantity
 from cluster.machinery.config_files import FieldError, check_kind
 from cluster.machinery.meta import Object
 
@@ -31,10 +29,7 @@ def _seconds(given: Any) -> float:
     """Parse a number of seconds or a Go duration."""
     if isinstance(given, int | float):
         return float(given)
-    try:
-        return parse_duration(str(given)).seconds
-    except EvaluationError:
-        raise ValueError(f"{given!r} is not a duration such as 90s or 1m30s") from None
+    return durations.seconds(str(given))
 
 
 def _graces(values: Mapping[str, Any]) -> dict[str, float]:

@@ -6,8 +6,9 @@ and names. It can also be a macro such as `@hourly`, or `@every 1h30m`.
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
+
+from cluster.machinery import durations
 
 MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
@@ -27,7 +28,6 @@ _FIELDS: tuple[tuple[int, int, dict[str, int]], ...] = (
     (1, 12, {name: at for at, name in enumerate(MONTHS, 1)}),
     (0, 6, {name: at for at, name in enumerate(DAYS)}),
 )
-_DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,11 +65,10 @@ def parse(text: str) -> Schedule:
 
 
 def _duration(text: str) -> int:
-    match = _DURATION.fullmatch(text)
-    if match is None or not text:
-        raise ValueError(f"failed to parse duration @every {text}")
-    hours, minutes, seconds = (int(part or 0) for part in match.groups())
-    return max(hours * 3600 + minutes * 60 + seconds, 1)
+    try:
+        return max(int(durations.seconds(text)), 1)
+    except ValueError:
+        raise ValueError(f"failed to parse duration @every {text}") from None
 
 
 def _values(field: str, low: int, high: int, names: dict[str, int]) -> frozenset[int]:

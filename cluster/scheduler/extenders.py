@@ -12,6 +12,7 @@ import orjson
 
 from actors.seams import Seams
 from cluster.client import Client, ClientConfig, ClientError
+from cluster.machinery import durations
 from cluster.machinery.meta import Object
 from cluster.scheduler.columns import Columns
 from cluster.scheduler.framework.effects import Unbindable
@@ -175,7 +176,7 @@ class Extender:
             raise ExtenderError(f"{path}: {error}") from error
 
 
-def _timeout_s(given: Mapping[str, Any]) -> float:
-    text = str(given.get("httpTimeout") or "5s")
-    number, unit = text.rstrip("ms"), text[len(text.rstrip("ms")) :]
-    return float(number) * {"ms": 0.001, "m": 60.0}.get(unit, 1.0)
+def _timeout_s(extender: Mapping[str, Any]) -> float:
+    """Return the extender's timeout. A number without a unit is in seconds."""
+    text = str(extender.get("httpTimeout") or 0)
+    return durations.seconds(f"{text}s" if text[-1].isdigit() else text) or 5.0

@@ -7,9 +7,7 @@ from dataclasses import dataclass
 from importlib import resources
 from pathlib import Path
 
-from cluster.machinery import config_files, meta
-from cluster.machinery.cel import CelError
-from cluster.machinery.cel.clock import parse_duration
+from cluster.machinery import config_files, durations, meta
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
@@ -100,8 +98,8 @@ def parse(document: Object, directory: Path = Path()) -> Profile:
 
 def _seconds(limits: Mapping[str, str]) -> dict[str, float]:
     try:
-        return {what: parse_duration(text).seconds for what, text in limits.items()}
-    except CelError as error:
+        return {what: durations.seconds(text) for what, text in limits.items()}
+    except ValueError as error:
         raise ValueError(f"p99: expected a duration such as 500ms or 2s: {error}") from None
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
@@ -14,12 +13,13 @@ from cluster.ingress.gateway.snapshot import ReferencedObject, Snapshot
 from cluster.ingress.quoting import UnusableText
 from cluster.ingress.references import Missing, service_port
 from cluster.ingress.routes import Action, Backend, Match, Owner, Redirect, Reply, Route
+from cluster.machinery import durations
 from cluster.machinery.isolation import age
 from cluster.machinery.meta import Object
 
 _INVALID = Backend(actions=(Reply(500, "This route has no backend that can be used."),))
 _ANY = {"path": {"type": "PathPrefix", "value": "/"}}
-_UNITS_S = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
+
 _FOREVER_S = 86_400.0
 _MAX_WEIGHT = 1_000_000
 
@@ -179,5 +179,7 @@ def _timeout_s(timeouts: Object) -> float:
 
 
 def _seconds(text: str) -> float:
-    parts = re.findall(r"(\d+)(h|ms|m|s)", text)
-    return sum(int(number) * _UNITS_S[unit] for number, unit in parts) or _FOREVER_S
+    try:
+        return max(durations.seconds(text), 0.0) or _FOREVER_S
+    except ValueError:  # The Gateway API's CRDs reject such a value.
+        return _FOREVER_S

@@ -6,9 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.machinery import config_files
-from cluster.machinery.cel.clock import parse_duration
-from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery import config_files, durations
 from cluster.machinery.meta import Object
 
 KIND = ("kubelet.config.k8s.io/v1", "CredentialProviderConfig")
@@ -70,8 +68,8 @@ def _provider(given: Object) -> Provider:
     if not given["matchImages"]:
         raise ValueError(f"provider {name}: matchImages must have a pattern")
     try:
-        keep_s = parse_duration(str(given["defaultCacheDuration"])).seconds
-    except EvaluationError:
+        keep_s = durations.seconds(str(given["defaultCacheDuration"]))
+    except ValueError:
         raise ValueError(f"provider {name}: set defaultCacheDuration to a duration (5m)") from None
     return Provider(
         name,

@@ -23,7 +23,7 @@ from cluster.kubelet.images.provider_config import API, Provider, TokenWish
 from cluster.kubelet.images.verification import PullAccount, Source
 from cluster.kubelet.pods.tokens import DEFAULT_S, Tokens
 from cluster.kubelet.runtimes.images import Credentials
-from cluster.machinery.cel.clock import parse_duration
+from cluster.machinery import durations
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -131,7 +131,7 @@ class CredentialProviders:
         answer = json.loads(await self._execute(provider, json.dumps(request).encode()))
         auths = auths_of(answer, account.token, provider)
         given = answer.get("cacheDuration")
-        keep_s = provider.keep_s if given is None else parse_duration(str(given)).seconds
+        keep_s = provider.keep_s if given is None else durations.seconds(str(given))
         place = _places(name).get(answer.get("cacheKeyType"))
         if place is None:
             raise ValueError(f"it returned an invalid cacheKeyType: {answer.get('cacheKeyType')!r}")

@@ -6,7 +6,8 @@ import re
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from cluster.machinery.cel.bounds import checked_duration, checked_time
+from cluster.machinery import durations
+from cluster.machinery.cel.bounds import checked_time
 from cluster.machinery.cel.errors import EvaluationError
 from cluster.machinery.cel.values import Duration, Timestamp
 
@@ -14,12 +15,8 @@ NS = 10**9
 _TIMESTAMP = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,30}))?(?:([Zz])|([+-])(\d\d):(\d\d))"
 )
-_UNITS = {"ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": NS, "m": 60 * NS,
-          "h": 3600 * NS}  # fmt: skip
-_PART = re.compile(r"(\d+)?(?:\.(\d*))?(ns|us|µs|μs|ms|s|m|h)")
 _OFFSET = re.compile(r"([+-]?)(\d\d):(\d\d)")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-MAX_LENGTH = 100
 
 
 def parse_timestamp(text: str) -> Timestamp:
@@ -53,22 +50,10 @@ def format_timestamp(value: Timestamp) -> str:
 
 
 def parse_duration(text: str) -> Duration:
-    """Parse Go's duration syntax: `1h30m`, `-1.5s`, `0`."""
-    sign = -1 if text.startswith("-") else 1
-    rest = text[1:] if text[:1] in ("+", "-") else text
-    if rest == "0":
-        return Duration(0)
-    total, at = 0, 0
-    while at < len(rest) and len(text) <= MAX_LENGTH:
-        match = _PART.match(rest, at)
-        if match is None or (match[1] is None and not match[2]):
-            break
-        unit, decimals = _UNITS[match[3]], match[2] or ""
-        total += int(match[1] or 0) * unit + int(decimals or 0) * unit // 10 ** len(decimals)
-        at = match.end()
-    if not rest or at < len(rest):
-        raise EvaluationError(f'type conversion error from "{text}" to duration')
-    return checked_duration(sign * total)
+    try:
+        return Duration(durations.nanoseconds(text))
+    except ValueError:
+        raise EvaluationError(f'type conversion error from "{text}" to duration') from None
 
 
 def duration_seconds(value: Duration) -> str:

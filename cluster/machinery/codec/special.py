@@ -5,9 +5,10 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Callable
+from decimal import Decimal
 from typing import Any
 
-from cluster.machinery import meta, schema
+from cluster.machinery import durations, meta, schema
 from cluster.machinery.codec import wire
 from cluster.machinery.errors import BadRequest
 
@@ -93,11 +94,11 @@ def _encode_items(_: str, value: list[str]) -> bytes:
 
 
 def _decode_duration(_: str, data: bytes, __: int) -> str:
-    return f"{_int(by_number(data).get(1)) / 10**9:g}s"
+    return f"{Decimal(_int(by_number(data).get(1))).scaleb(-9).normalize():f}s"
 
 
 def _encode_duration(_: str, value: str) -> bytes:
-    return wire.number_field(1, round(float(value.removesuffix("s")) * 10**9))
+    return wire.number_field(1, durations.nanoseconds(value))
 
 
 _Decode = Callable[[str, bytes, int], Any]

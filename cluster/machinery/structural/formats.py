@@ -12,8 +12,8 @@ from datetime import datetime
 from functools import lru_cache
 from urllib.parse import urlsplit
 
-_DURATION = re.compile(r"[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|μs|ms|s|m|h)"
-                       r"(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))*|[-+]?0")  # fmt: skip
+from cluster.machinery import durations
+
 _LONG_DURATION = re.compile(
     r"(\d+)\s*(?:ns|nanos?|nanoseconds?|us|µs|micros?|microseconds?|ms|millis?|milliseconds?|s|secs?"
     r"|seconds?|m|mins?|minutes?|h|hr|hours?|d|days?|w|wk|weeks?)"
@@ -60,7 +60,7 @@ def is_time(value: str) -> bool:
 
 def is_duration(value: str) -> bool:
     """Return whether a string is a duration, such as "1h30m" or "3 days"."""
-    return bool(_DURATION.fullmatch(value) or _LONG_DURATION.fullmatch(value))
+    return _parses(durations.nanoseconds, value) or bool(_LONG_DURATION.fullmatch(value))
 
 
 def _date(value: str) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from cluster.machinery.cel.clock import parse_duration
+from cluster.machinery import durations
 from cluster.scheduler.plugins.claim_writes import BINDING_TIMEOUT_S
 from cluster.scheduler.plugins.default_preemption import DefaultPreemption
 from cluster.scheduler.plugins.dynamic_resources import DynamicResources
@@ -115,7 +115,7 @@ def volume_binding(given: Arguments) -> VolumeBinding:
 
 def dynamic_resources(given: Arguments) -> DynamicResources:
     """Build the DynamicResources plugin. Its timeouts are durations such as "10s"."""
-    found = {name: parse_duration(str(text)).seconds for name, text in given.items()
+    found = {name: durations.seconds(str(text)) for name, text in given.items()
              if name in ("filterTimeout", "bindingTimeout")}  # fmt: skip
     if found.get("filterTimeout", 0) < 0:
         raise ValueError("filterTimeout: must be zero or positive")

@@ -19,6 +19,7 @@ import grpc
 
 from actors.seams import Seams
 from actors.tasks import Tasks
+from cluster.machinery import durations
 from cluster.storage.encryption import envelope, kms_pb2
 from cluster.storage.encryption.envelope import Seed, Source
 from cluster.storage.encryption.providers import START
@@ -210,8 +211,7 @@ def make(described: Mapping[str, Any], seams: Seams) -> Kms:
 
 
 def _seconds(text: str) -> float:
-    for unit, factor in (("ms", 0.001), ("s", 1.0), ("m", 60.0)):
-        number = text.removesuffix(unit)
-        if number != text and number.replace(".", "", 1).isdigit():
-            return float(number) * factor
+    with contextlib.suppress(ValueError):
+        if (timeout_s := durations.seconds(text)) >= 0:
+            return timeout_s
     raise ValueError(f"timeout {text!r} is not a valid duration")

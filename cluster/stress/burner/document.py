@@ -7,9 +7,7 @@ from collections.abc import Iterator, Sequence
 from importlib import resources
 from typing import Any
 
-from cluster.machinery import config_files
-from cluster.machinery.cel import CelError
-from cluster.machinery.cel.clock import parse_duration
+from cluster.machinery import config_files, durations
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
@@ -112,8 +110,8 @@ def _drop_exports(document: Object) -> Iterator[str]:
 
 def _seconds(value: Any, field: str) -> float:
     try:
-        if (seconds := parse_duration(str(value)).seconds) >= 0:
+        if (seconds := durations.seconds(str(value))) >= 0:
             return seconds
-    except CelError:
+    except ValueError:
         pass
     raise FieldError(field, f"{field}: expected a duration such as 30s or 2m, found {value!r}")
