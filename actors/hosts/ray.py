@@ -419,6 +419,7 @@ class SupervisorShell:
                 injection = Injection(
                     str(request["fault"]), dict(request["settings"]), float(request["for_s"]),
                     str(request.get("id", "")), bool(request.get("dry_run")),
+                    dict(request.get("about", {})),
                 )  # fmt: skip
                 return await self._supervisor.inject(str(request["name"]), injection)
             case "call":

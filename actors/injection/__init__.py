@@ -12,6 +12,9 @@ from typing import Any
 
 REPLY_S = 0.5
 """A fault that stops or kills a process waits this long, so that the process can reply first."""
+SIDE_EFFECT = "side effect: "
+"""Starts a warning about harm that the mechanism of a fault does, apart from the fault itself."""
+WARNINGS_MAX = 10
 
 Undo = Callable[[], Awaitable[None] | None]
 Evidence = dict[str, float]
@@ -29,10 +32,21 @@ class Injection:
     """Names the injection in later requests for its evidence or its removal."""
     dry_run: bool = False
     """Only check that the fault can work here."""
+    about: Mapping[str, Any] = field(default_factory=dict)
+    """Describes the fault in the user's terms, for the component's health report."""
     observed: Evidence = field(default_factory=lambda: defaultdict(int))
     """Counts effects on the target, never the steps taken to set the fault up."""
     measure: Callable[[], None] | None = None
     """Updates `observed`. Called for each evidence request, and before the fault is removed."""
+    warnings: list[str] = field(default_factory=list)
+    begun_s: float = 0.0
+    ended_s: float | None = None
+    """When the fault ceased to be in force. Both times are of the event loop's clock."""
+
+    def warn(self, text: str) -> None:
+        """Report that the fault is incomplete, or that it has a `SIDE_EFFECT`."""
+        if text not in self.warnings and len(self.warnings) < WARNINGS_MAX:
+            self.warnings.append(text)
 
 
 @dataclass(frozen=True)

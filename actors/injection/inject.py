@@ -29,13 +29,15 @@ HEAL = "heal"
 """Not a fault: ends the active faults whose id starts with the request's id."""
 EVIDENCE = "evidence"
 """Not a fault: returns the evidence of the faults whose id starts with the request's id."""
+STATUS = "status"
+"""A setting of `EVIDENCE` that adds this key to each result, with `lasted_s` and `warnings`."""
 RESPONSE_TIMEOUT_S = 25.0
 FINISHED_MAX = 1000
 """The number of finished injections whose evidence is kept."""
 REPORTED_MAX = 50
 
 _active: dict[int, tuple[Injection, Undo]] = {}
-_finished: OrderedDict[str, Evidence] = OrderedDict()
+_finished: OrderedDict[str, Injection] = OrderedDict()
 _numbers = itertools.count()
 
 
@@ -67,7 +69,7 @@ async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> 
             if running.id.startswith(injection.id):
                 await _end(number)
     if injection.fault in (HEAL, EVIDENCE):
-        return _evidence(injection.id)
+        return _evidence(injection.id, with_status=bool(injection.settings.get(STATUS)))
     faults = {**process_faults.faults(seams), **(own or {})}
     if (fault := faults.get(injection.fault)) is None:
         known = ", ".join(sorted(faults))
@@ -81,8 +83,10 @@ async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> 
 def active() -> list[dict[str, Any]]:
     """Describe the active faults in this process, for its health report."""
     return [
-        {"fault": injection.fault} | (_links(injection) if injection.fault == "links" else {})
+        {"fault": injection.fault, **injection.about}
+        | (_links(injection) if injection.fault == "links" else {})
         for injection, _ in itertools.islice(_active.values(), REPORTED_MAX)
+        if injection.ended_s is None
     ]
 
 
@@ -94,7 +98,7 @@ async def _begin(fault: Fault, injection: Injection) -> None:
     text = "injecting fault %s for %.1f s: %s"
     log.warning(text, injection.fault, injection.for_s, dict(injection.settings))
     undo: Undo = await _awaited(fault.begin(injection))
-    number = next(_numbers)
+    number, injection.begun_s = next(_numbers), asyncio.get_running_loop().time()
     _active[number] = injection, undo
 
     def expire() -> None:
@@ -108,23 +112,30 @@ async def _end(number: int) -> None:
     if number not in _active:
         return
     injection, undo = _active.pop(number)
-    _finished[injection.id] = injection.observed
+    _finished[injection.id] = injection
+    injection.ended_s = injection.ended_s or asyncio.get_running_loop().time()
     if len(_finished) > FINISHED_MAX:
         _finished.popitem(last=False)
     try:
         _measure(injection)
     finally:
+        injection.measure = None
         await _awaited(undo())
     log.warning("fault %s was removed", injection.fault)
 
 
-def _evidence(prefix: str) -> dict[str, Evidence]:
-    found = dict(_finished)
-    for injection, _ in _active.values():
-        if injection.id.startswith(prefix):
+def _evidence(prefix: str, *, with_status: bool) -> dict[str, Evidence]:
+    reports: dict[str, dict[str, Any]] = {}
+    for injection in (*_finished.values(), *(each for each, _ in _active.values())):
+        if injection.id and injection.id.startswith(prefix):
             _measure(injection)
-            found[injection.id] = injection.observed
-    return {name: dict(each) for name, each in found.items() if name and name.startswith(prefix)}
+            until_s = injection.ended_s or asyncio.get_running_loop().time()
+            status = {"lasted_s": until_s - injection.begun_s, "warnings": [*injection.warnings]}
+            reports[injection.id] = {
+                **injection.observed,
+                **({STATUS: status} if with_status else {}),
+            }
+    return reports
 
 
 def _measure(injection: Injection) -> None:

@@ -76,6 +76,7 @@ class Actions:
             problem, unmatched = str(error) or type(error).__name__, isinstance(error, NoTarget)
         return {
             "place": fault.place, "action": fault.action, "candidates": candidates,
+            "settings": fault.description,
             "chosen": targets.how_many(len(candidates), fault.target),
             "problem": problem, "unmatched": unmatched,
         }  # fmt: skip

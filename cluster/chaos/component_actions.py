@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
 
 from actors.errors import ActorError, HostUnavailable
 from actors.injection import Evidence
 from actors.ports import is_this_host
 from actors.seams import Randomness
-from cluster.chaos import draining, targets
+from cluster.chaos import draining, partitions, targets
 from cluster.chaos.injector import Injector, NoTarget
 from cluster.chaos.selection import Selection
 from cluster.chaos.targets import Picture
@@ -22,9 +23,6 @@ INJECTED = {
 """The actions that are faults inside the component's process: see `actors.injection`."""
 OF_HOSTS = {"KillRaylet": "raylet", "SwitchOffHost": "host-off", "UnplugHost": "host-unplug"}
 RAY_HEAD = "Ray's head"
-
-PARTITION_SIZE_MIN = {"Bridge": 3, "Ring": 4}
-"""Minimum number of components. With fewer, there is no link to cut."""
 
 
 class ComponentActions:
@@ -84,7 +82,9 @@ class ComponentActions:
             self._journal(fault.action, name)
         if fault.action in INJECTED:
             before = self._components.picture()
-            await injector.inject(name, INJECTED[fault.action], name)
+            await injector.inject(
+                name, injector.injection(INJECTED[fault.action], name, {}), [name]
+            )
             if fault.action == "Pause" or fault.settings.get("torn"):
                 self._observe_processes([name], before, silence=fault.action == "Pause")
         elif injector.dry_run:
@@ -122,15 +122,16 @@ class ComponentActions:
         if not found or (found == names and len(found) == 1):
             raise NoTarget("its `to` matches no other component")
         peers = targets.choose(found, to, self._randomness) if to and to.percent != 100 else found
+        self._injector.occurrence.peers = [*peers] if to else []
         for name in names:
             others = [peer for peer in peers if peer != name]
             await self._impair(name, others, one_way=self._fault.one_way)
 
     async def _cut_among(self, names: list[str]) -> None:
         shape = self._fault.shape
-        if len(names) < (fewest := PARTITION_SIZE_MIN[shape]):
+        if len(names) < (fewest := partitions.SIZE_MIN[shape]):
             raise ActorError(f"a {shape} needs {fewest} components, but {len(names)} match")
-        cuts = partition_cuts(shape, names)
+        cuts = self._injector.occurrence.cuts = partitions.cuts(shape, names)
         for name, others in cuts.items():
             await self._impair(name, others, one_way=True)
         self._injector.hit(*(name for name in names if name not in cuts))
@@ -142,7 +143,9 @@ class ComponentActions:
             for holder in await self._components.break_links(
                 name, others, injection, one_way=one_way
             ):
-                injector.poll(holder)
+                to = others if holder == name else [name]
+                again = partial(self._components.break_links, holder, to, one_way=True)
+                injector.track(holder, injection, [name], again)
         injector.hit(name)
 
     async def _break_hosts(self, names: list[str]) -> None:
@@ -169,9 +172,9 @@ class ComponentActions:
         problems, picture = [], self._components.picture()
         for host in targets.by_machine(picture):
             try:
-                await self._injector.inject(
-                    _running(host, picture), "ray-head", RAY_HEAD, end_file=self._end_file
-                )
+                settings = {"end_file": self._end_file}
+                injection = self._injector.injection("ray-head", RAY_HEAD, settings)
+                await self._injector.inject(_running(host, picture), injection, [RAY_HEAD])
                 return self._injector.hit(RAY_HEAD)
             except ActorError as error:
                 problems.append(str(error))
@@ -181,32 +184,3 @@ class ComponentActions:
 def _running(names: Collection[str], picture: Picture) -> str:
     """Choose one of the named components, preferring one that is running."""
     return min(names, key=lambda name: (picture[name]["phase"] != "running", name))
-
-
-# Computes the links to cut for partial partitions, which isolate no component.
-
-
-def partition_cuts(shape: str, names: Sequence[str]) -> dict[str, list[str]]:
-    return _bridge(names) if shape == "Bridge" else _ring(names)
-
-
-def _bridge(names: Sequence[str]) -> dict[str, list[str]]:
-    """Return the links to cut for a bridge partition: two halves joined only by the middle
-    component.
-    """
-    middle = len(names) // 2
-    left, right = [*names[:middle]], [*names[middle + 1 :]]
-    return dict.fromkeys(left, right) | dict.fromkeys(right, left)
-
-
-def _ring(names: Sequence[str]) -> dict[str, list[str]]:
-    """Return the links to cut for a ring partition.
-
-    Each component can then reach only its nearest neighbours, so each sees a different majority.
-    """
-    count = len(names)
-    near = (count // 2 + 1) // 2
-    return {
-        name: [names[(place + step) % count] for step in range(near + 1, count - near)]
-        for place, name in enumerate(names)
-    }

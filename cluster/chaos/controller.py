@@ -17,7 +17,7 @@ from cluster.chaos.execution import Request
 from cluster.chaos.mesh.controller import MeshController
 from cluster.chaos.runner import Tell, admin_client
 from cluster.chaos.verdict import Row
-from cluster.client import ClientError
+from cluster.client import Client, ClientError
 from cluster.compose import ClusterSpec
 from cluster.compose.adding import EXPERIMENT_CONTROLLER as NAME
 from cluster.compose.adding import experiment_controller
@@ -40,7 +40,7 @@ class Controller:
     ) -> None:
         self._folder, self._say = folder, say
         self._allow_commands, self._is_my_turn = allow_commands, is_my_turn
-        self._problem, self._is_defined = "starting", False
+        self._problem = "starting"
         self._mesh = MeshController(folder, say)
 
     @property
@@ -59,32 +59,31 @@ class Controller:
 
     async def _run_experiments(self) -> None:
         while True:
+            # After an error, the servers or certificates may have changed.
+            client = admin_client(self._folder)
             try:
-                await self._step()
+                await experiment_objects.define(client, experiment.definition())
+                while True:
+                    await self._step(client)
+                    await asyncio.sleep(POLL_S)
             except (ApiError, ClientError) as error:
-                self._problem, self._is_defined = f"failed to list Experiments: {error}", False
+                self._problem = f"failed to list Experiments: {error}"
+            finally:
+                await client.close()
             await asyncio.sleep(POLL_S)
 
-    async def _step(self) -> None:
-        client = admin_client(self._folder)  # The servers and certificates may have changed.
-        try:
-            if not self._is_defined:
-                await experiment_objects.define(client, experiment.definition())
-            waiting = await experiment_objects.next_waiting(client)
-            self._problem, self._is_defined = "", True
-            if not self._is_my_turn():
-                return
-            await execution.recover(self._folder)
-            if waiting is not None:
-                with contextlib.suppress(runs.Busy), runs.turn(self._folder):
-                    # Another controller may have finished it before the turn was free.
-                    if obj := await experiment_objects.next_waiting(client):
-                        allowed = self._allow_commands
-                        await experiment_objects.run(
-                            client, obj, self._perform, allow_commands=allowed
-                        )
-        finally:
-            await client.close()
+    async def _step(self, client: Client) -> None:
+        waiting = await experiment_objects.next_waiting(client)
+        self._problem = ""
+        if not self._is_my_turn():
+            return
+        await execution.recover(self._folder)
+        if waiting is not None:
+            with contextlib.suppress(runs.Busy), runs.turn(self._folder):
+                # Another controller may have finished it before the turn was free.
+                if obj := await experiment_objects.next_waiting(client):
+                    allowed = self._allow_commands
+                    await experiment_objects.run(client, obj, self._perform, allow_commands=allowed)
 
     async def _perform(self, request: Request, record_event: Tell) -> Row:
         def tell(line: str) -> None:

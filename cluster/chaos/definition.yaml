@@ -116,7 +116,7 @@ spec:
                       type: object
                       required: [url]
                       properties:
-                        url: {type: string, format: uri, pattern: '^(?i:https?)://', description: The host may be a Service's NAME.NAMESPACE.svc.}
+                        url: {type: string, format: uri, pattern: '^(?i:https?)://', description: The host may be SERVICE.NAMESPACE.svc or POD.SERVICE.NAMESPACE.svc.}
                         method: {type: string, pattern: '^[A-Z]+$', default: GET}
                         headers: &texts {type: object, additionalProperties: {type: string}}
                         body: {type: string}
@@ -140,13 +140,28 @@ spec:
                       description: "FILE:FUNCTION, relative to the experiment's file. Holds unless the function raises, or returns a false value other than None."
                       type: string
                       pattern: '^.+:\w+$'
-                    every: {type: string, format: duration, default: 1s}
+                    env:
+                      description: "Variables for command and python. Here and in command, $(SERVICE.NAMESPACE.svc) and $(POD.SERVICE.NAMESPACE.svc) are replaced by the current address."
+                      type: object
+                      additionalProperties: {type: string}
+                    atEnd: {type: boolean, description: Run the check only after the other checks have recovered. It must succeed once within objectives.recovery.}
+                    successPercent: {type: number, minimum: 0, exclusiveMinimum: true, maximum: 100, description: The lowest allowed share of successful probes.}
+                    latency:
+                      description: Limits for percentiles of the probes' latency.
+                      type: object
+                      minProperties: 1
+                      properties:
+                        p50: &time {type: string, format: duration}
+                        p90: *time
+                        p95: *time
+                        p99: *time
+                        p999: *time
+                    every: {type: string, format: duration, default: 1s, description: The probe interval. It is lowered to a quarter of longestOutage if necessary.}
                     timeout: {type: string, format: duration, default: 5s}
                     longestOutage:
-                      description: The longest allowed time from a failed probe to the next successful one. By default no probe may fail.
+                      description: The longest allowed time in which probes fail or hang. Without this and successPercent, no probe may fail.
                       type: string
                       format: duration
-                      default: 0s
                     failureThreshold: {type: integer, minimum: 1, default: 1, description: Outages with fewer failed probes are tolerated.}
                     after: {type: string, format: duration, default: 0s, description: When probing starts.}
                     for: {type: string, format: duration, description: How long probing lasts. By default until the end.}
@@ -154,10 +169,14 @@ spec:
                   x-kubernetes-validations:
                   - rule: "self.every > duration('0s') && self.timeout > duration('0s') && (!has(self.__for__) || self.__for__ > duration('0s'))"
                     message: every, timeout and for must be positive
-                  - rule: "self.longestOutage >= duration('0s') && self.after >= duration('0s')"
+                  - rule: "(!has(self.longestOutage) || self.longestOutage >= duration('0s')) && self.after >= duration('0s')"
                     message: longestOutage and after must not be negative
                   - rule: "[has(self.http), has(self.prometheus), has(self.command), has(self.python)].filter(x, x).size() == 1"
                     message: give exactly one of http, prometheus, command and python
+                  - rule: "!has(self.env) || has(self.command) || has(self.python)"
+                    message: env belongs to command and python
+                  - rule: "!has(self.atEnd) || !self.atEnd || !(has(self.longestOutage) || has(self.successPercent) || has(self.latency) || has(self.__for__) || self.after > duration('0s') || self.failureThreshold > 1 || self.stopOnFailure)"
+                    message: a check with atEnd takes no longestOutage, successPercent, latency, after, for, failureThreshold or stopOnFailure
               stopAfterOutage:
                 description: End all faults if the load has had no response for this long.
                 type: string
@@ -206,6 +225,25 @@ spec:
                             phases: {type: array, minItems: 1, default: [Running], items: {type: string, enum: [Pending, Running, Succeeded, Failed, Unknown]}}
                             containers: *names
                             firstContainer: {type: boolean, description: "Without containers: only the first container, not all."}
+                            where:
+                              description: Only the pods that pass this probe when the fault starts, such as a database's current primary.
+                              type: object
+                              properties:
+                                exec: {type: array, minItems: 1, items: {type: string}, description: A command that must exit with 0 in the pod.}
+                                container: {type: string, description: For exec. The default is the first container.}
+                                http:
+                                  description: A GET request to the pod that must have a 2xx status.
+                                  type: object
+                                  required: [port]
+                                  properties:
+                                    port: {type: integer, minimum: 1, maximum: 65535}
+                                    path: {type: string, pattern: '^/\S*$', default: /}
+                                contains: {type: string, description: Text that the output or the response must contain.}
+                                matches: {type: boolean, default: true, description: False selects the pods that fail the probe.}
+                                timeout: {type: string, format: duration, default: 3s}
+                              x-kubernetes-validations:
+                              - rule: "has(self.exec) != has(self.http)"
+                                message: give exactly one of exec and http
                           x-kubernetes-validations:
                           - rule: "[self.__namespace__ != 'default', has(self.namespaces), has(self.allNamespaces), has(self.load)].filter(x, x).size() <= 1"
                             message: give only one of namespace, namespaces, allNamespaces and load
@@ -256,9 +294,9 @@ spec:
                     ports: {type: array, minItems: 1, maxItems: 100, items: {type: integer, minimum: 1, maximum: 65535}, description: "For links of pods: source or destination ports."}
                     protocol: {type: string, enum: [TCP, UDP, ICMP], description: For links of pods.}
                     shape:
-                      description: "For Partition: cuts among all that fit the target. Bridge: two halves, and one that reaches both. Ring: each reaches a different majority."
+                      description: "For Partition: cuts among all that fit the target. Halves: a minority and the rest. Bridge: two halves, and one that reaches both. Ring: each reaches a different majority."
                       type: string
-                      enum: [Bridge, Ring]
+                      enum: [Halves, Bridge, Ring]
                     oneWay:
                       description: "For Partition and Network: only connections that a component opens, or packets that a pod sends."
                       type: boolean
@@ -282,6 +320,7 @@ spec:
                             duplicate: *share
                             corrupt: *share
                             reorder: *share
+                        oncePerPacket: {type: boolean, description: "For pods: a packet between two targets is impaired only by its sender."}
                         bandwidth: {type: string, description: "Bytes per second, as a quantity: 100Ki"}
                       x-kubernetes-validations:
                       - rule: "self.delay > duration('0s') || self.jitter > duration('0s') || self.lossPercent > 0.0 || has(self.bandwidth) || (has(self.duplicatePercent) && self.duplicatePercent > 0.0) || (has(self.corruptPercent) && self.corruptPercent > 0.0)"
@@ -457,8 +496,10 @@ spec:
                     message: this action affects the whole pod, so it takes no containers
                   - rule: "!has(self.to) || !has(self.target) || (has(self.to.pods) || has(self.to.external)) == has(self.target.pods)"
                     message: target and to are both pods, or both components
-                  - rule: "!has(self.shape) || !has(self.target) || !has(self.target.pods)"
-                    message: shape is for components, not for pods
+                  - rule: "!has(self.shape) || !has(self.direction)"
+                    message: a shape cuts both directions, so it takes no direction
+                  - rule: "!has(self.network) || !has(self.network.oncePerPacket) || (has(self.to) && has(self.to.pods))"
+                    message: oncePerPacket needs to.pods
                   - rule: "!(has(self.direction) || has(self.ports) || has(self.protocol)) || (self.action in ['Partition', 'Network'] && has(self.target.pods))"
                     message: direction, ports and protocol belong to Partition and Network with target.pods
                   - rule: "!has(self.direction) || !self.oneWay"

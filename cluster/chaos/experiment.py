@@ -5,13 +5,14 @@ This module does no I/O.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from importlib import resources
 from typing import Any
 
-from cluster.chaos import fault_settings
+from cluster.chaos import fault_settings, fault_text
 from cluster.chaos.fault_settings import seconds
 from cluster.machinery import meta, selectors
 from cluster.machinery.customresources.documents import Documents
@@ -22,6 +23,8 @@ SEEDS = 1 << 31
 MOST_TIMES = 100_000
 INSTANT = frozenset({"DeletePod", "EvictPod", "KillContainer", "Restart"})
 """Actions that ignore `for`."""
+PROBES_PER_LIMIT, PERIOD_MIN_S = 4, 0.02
+PERCENTILES = {"p50": 50.0, "p90": 90.0, "p95": 95.0, "p99": 99.0, "p999": 99.9}
 
 
 @dataclass(frozen=True)
@@ -39,6 +42,8 @@ class PodSelector:
     phases: tuple[str, ...] = ("Running",)
     containers: tuple[str, ...] = ()
     first_container: bool = False
+    where: Object | None = None
+    """A probe that the pods must pass: see `pod_roles`."""
 
 
 @dataclass(frozen=True)
@@ -87,6 +92,32 @@ class Fault:
     """The fault's field path, for messages."""
     times: int | None = None
     group: str = ""
+    once_per_packet: bool = False
+    description: str = ""
+    """The settings as the user wrote them, for reports."""
+
+    @property
+    def is_renewed(self) -> bool:
+        """Whether the fault is injected again if the component that applies it restarts.
+
+        Some faults are over once their process has exited, and may even be the cause.
+        """
+        if self.target.of_pods:
+            return self.for_s > 0 and self.action != "PowerOff"
+        if self.action == "Disk":
+            return not any(self.settings[n] for n in ("full", "failing", "torn", "flipped_bits"))
+        return self.action not in ("Pause", "KillRayHead")
+
+    @property
+    def hazard(self) -> str:
+        """A warning about harm that the removal of this fault does, or an empty string."""
+        clocks = [n for n in self.settings.get("clock_ids", ()) if "MONOTONIC" in n or "BOOT" in n]
+        if not clocks or (ahead_s := self.settings["ahead_s"]) <= 0:
+            return ""
+        return (
+            f"removing the fault sets {clocks[0]} back, which never happens on a real host, and "
+            f"can stall the pods' timers for {ahead_s:,g} s; restart the pods afterwards"
+        )
 
     @property
     def of_links(self) -> bool:
@@ -114,6 +145,30 @@ class Check:
     stop_on_failure: bool = False
     directory: str | None = None
     """The directory of the experiment's file."""
+    env: Mapping[str, str] = field(default_factory=dict)
+    at_end: bool = False
+    success_percent: float | None = None
+    latency_s: Mapping[float, float] = field(default_factory=dict)
+    """The limit for each percentile."""
+    only_pods: bool = False
+    """Whether requests must go directly to the pods of the URL's Service."""
+    hosts: Mapping[str, tuple[str, int]] = field(default_factory=dict)
+    """The address for a host in the URL, and a port unless it is 0: see `names`."""
+
+    @property
+    def until_s(self) -> float:
+        return math.inf if self.for_s is None else self.after_s + self.for_s
+
+    @property
+    def limits_time(self) -> bool:
+        """Whether outages are judged by their duration alone, and not by their failed probes."""
+        return self.longest_outage_s > 0 and self.failure_threshold == 1
+
+    @property
+    def period_s(self) -> float:
+        """The probe interval, which must be short enough to compare an outage with its limit."""
+        needed_s = max(self.longest_outage_s / PROBES_PER_LIMIT, PERIOD_MIN_S)
+        return min(self.every_s, needed_s) if self.limits_time else self.every_s
 
     @property
     def runs_code(self) -> bool:
@@ -162,13 +217,14 @@ def read(given: Object, directory: str | None = None) -> Experiment:
     found = _documents().read(given)
     spec = found["spec"]
     goals = spec["objectives"]
+    faults = enumerate(zip(spec["faults"], given["spec"]["faults"], strict=True))
     experiment = Experiment(
         name=meta.name(found),
         description=spec.get("description", ""),
         duration_s=seconds(spec["duration"]),
         seed=spec.get("seed"),
         load=_load(spec["load"]),
-        faults=tuple(_fault(each, f"spec.faults[{n}]") for n, each in enumerate(spec["faults"])),
+        faults=tuple(_fault(each, written, f"spec.faults[{n}]") for n, (each, written) in faults),
         checks=tuple(_check(each, directory) for each in spec.get("checks") or ()),
         longest_outage_s=_optional(goals.get("longestOutage")),
         longest_write_outage_s=_optional(goals.get("longestWriteOutage")),
@@ -181,6 +237,12 @@ def read(given: Object, directory: str | None = None) -> Experiment:
     for fault in experiment.faults:
         if _times(fault, experiment.duration_s) > MOST_TIMES:
             raise ValueError(f"{fault.place}.every: a fault may start at most {MOST_TIMES} times")
+    for number, check in enumerate(experiment.checks):
+        if not all(0 < limit_s < check.timeout_s for limit_s in check.latency_s.values()):
+            text = f"each limit must be positive and below the timeout of {check.timeout_s:g}s"
+            raise ValueError(f"spec.checks[{number}].latency: {text}")
+        if any(not name or "=" in name for name in check.env):
+            raise ValueError(f"spec.checks[{number}].env: a name must not be empty or contain =")
     selectors = [fault.target.pods for fault in experiment.faults]
     if selectors and all(pods and pods.namespaces for pods in selectors):
         # Faults in some pods cannot be blamed for what happens in other users' namespaces.
@@ -216,7 +278,7 @@ def _load(found: Object) -> Load:
     return Load(requests_per_s=found["requestsPerSecond"], writes_per_s=writes_per_s, **counts)
 
 
-def _fault(found: Object, place: str) -> Fault:
+def _fault(found: Object, written: Object, place: str) -> Fault:
     target = found.get("target") or {}
     if "shape" in found and "count" not in target:
         target = {"percent": 100, **target}
@@ -237,6 +299,8 @@ def _fault(found: Object, place: str) -> Fault:
             place=place,
             times=found.get("times"),
             group=found.get("group", ""),
+            once_per_packet=found.get("network", {}).get("oncePerPacket", False),
+            description=fault_text.settings(written),
         )
     except ValueError as error:
         raise ValueError(f"{place}.{error}") from None
@@ -265,6 +329,7 @@ def _pods(found: Object, place: str) -> PodSelector:
         namespaces=tuple(namespaces),
         of_load=found.get("load", False),
         first_container=found.get("firstContainer", False),
+        where=found.get("where"),
         labels=found.get("selector", ""),
         fields=found.get("fieldSelector", ""),
         annotations=found.get("annotations", {}),
@@ -274,6 +339,9 @@ def _pods(found: Object, place: str) -> PodSelector:
 
 
 def _check(found: Object, directory: str | None) -> Check:
+    limit_s = _optional(found.get("longestOutage"))
+    if limit_s is None:
+        limit_s = math.inf if "successPercent" in found else 0.0
     return Check(
         name=found["name"],
         http=found.get("http"),
@@ -282,12 +350,16 @@ def _check(found: Object, directory: str | None) -> Check:
         python=found.get("python", ""),
         every_s=seconds(found["every"]),
         timeout_s=seconds(found["timeout"]),
-        longest_outage_s=seconds(found["longestOutage"]),
+        longest_outage_s=limit_s,
         failure_threshold=found["failureThreshold"],
         after_s=seconds(found["after"]),
         for_s=_optional(found.get("for")),
         stop_on_failure=found["stopOnFailure"],
         directory=directory,
+        env=found.get("env", {}),
+        at_end=found.get("atEnd", False),
+        success_percent=found.get("successPercent"),
+        latency_s={PERCENTILES[n]: seconds(text) for n, text in found.get("latency", {}).items()},
     )
 
 

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import asyncio
+import contextlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from actors.errors import ActorError
-from actors.injection import Evidence
+from actors.injection import Evidence, Injection
 from actors.seams import Randomness
-from cluster.chaos import targets
-from cluster.chaos.injector import Injector, NoTarget
+from cluster.chaos import partitions, pod_links, targets
+from cluster.chaos.injector import Held, Injector, NoTarget
+from cluster.chaos.placements import Placement
+from cluster.chaos.pod_groups import Member, PodGroup
+from cluster.chaos.pod_links import addresses, has_own_network
 from cluster.chaos.selection import Selection, external_addresses
-from cluster.client import Client
+from cluster.client import Client, ClientError
 from cluster.client.pods import evict
-from cluster.machinery import ip_families
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -22,7 +28,30 @@ OF_CONTAINERS = {
 }  # fmt: skip
 """The actions that a kubelet executes for each pod: see `cluster.kubelet.faults`."""
 OF_TRAFFIC = ("Partition", "Network", "DNS", "HTTP")
+FOLLOW_S = 0.3
+"""How often a lasting fault looks for replacements of its pods."""
+REQUESTS_AT_ONCE = 8
+_NOT_RUNNING = "is running; wait for one"
+"""Ends a kubelet's error if a container has exited but the pod's status does not show it yet."""
 Pods = Mapping[str, Object]
+
+
+@dataclass(frozen=True)
+class _Request:
+    """The part of a fault that one kubelet applies to some of the pods."""
+
+    node: str
+    fault: str
+    members: Sequence[Member]
+    settings: Object
+
+    @property
+    def key(self) -> str:
+        return repr((self.node, [member.uid for member in self.members], self.settings))
+
+    @property
+    def names(self) -> list[str]:
+        return [member.name for member in self.members]
 
 
 class PodActions:
@@ -36,29 +65,95 @@ class PodActions:
     ) -> None:
         self._injector, self._fault = injector, injector.fault
         self._client, self._selection, self._randomness = client, selection, randomness
+        self._occurrence = injector.occurrence
+        self._groups: list[PodGroup] = []
+        """The targets, and then the pods of `to`."""
+        self._external: list[str] = []
+        self._name_servers: set[str] = set()
+        self._held: dict[str, Held] = {}
 
     async def candidates(self) -> Pods:
-        found = await self._selection.pods(self._fault.target)
-        if self._fault.action not in OF_TRAFFIC:
-            return found
-        if found and not _with_own_network(found):
-            raise NoTarget("every matching pod uses the host's network or has no address yet")
-        return _with_own_network(found)
+        pods = await self._selection.pods(self._fault.target)
+        eligible = {name: pod for name, pod in pods.items() if self._is_eligible(pod)}
+        if pods and not eligible:
+            if self._fault.action in OF_TRAFFIC:
+                raise NoTarget("every matching pod uses the host's network or has no address yet")
+            raise NoTarget("no selected container of a matching pod is running")
+        return eligible
+
+    def _is_eligible(self, pod: Object) -> bool:
+        if self._fault.action in OF_TRAFFIC:
+            return has_own_network(pod)
+        needs_container = self._fault.action in OF_CONTAINERS
+        return not needs_container or targets.may_be_running(pod, self._containers(pod))
+
+    def _containers(self, pod: Object) -> list[str]:
+        selector = self._fault.target.pods
+        assert selector is not None
+        if selector.first_container and not selector.containers:
+            return [pod["spec"]["containers"][0]["name"]]
+        return [*selector.containers]
 
     async def apply(self, pods: Pods) -> None:
-        action = self._fault.action
-        if action in ("DeletePod", "EvictPod"):
+        fault = self._fault
+        if fault.action in ("DeletePod", "EvictPod"):
             for name, pod in {} if self._injector.dry_run else pods.items():
                 await self._remove(name, pod)
-                self._injector.hit(name)
-        elif action in OF_CONTAINERS or action == "HTTP":
-            for name, pod in pods.items():
-                await self._inject_into(name, pod)
-                self._injector.hit(name)
-        elif action == "DNS":
-            await self._inject_dns(pods)
-        else:
-            await self._inject_links(pods)
+                self._hit([Member(name, pod, name)])
+            return
+        await self._prepare(pods)
+        # A restart is the remedy for a hung pod, so its replacement is not frozen.
+        follows = fault.is_renewed and fault.action != "Pause" and not self._injector.dry_run
+        for group in self._groups if follows else ():
+            await group.exclude_existing()
+        await self._inject_all()
+        self._hit(self._groups[0].members)
+        if follows:
+            self._occurrence.keeper = self._follow_replacements
+
+    async def _prepare(self, pods: Pods) -> None:
+        fault, picture = self._fault, self._injector.components.picture()
+        for name, pod in pods.items():
+            if not (node := pod["spec"].get("nodeName")):
+                raise ActorError(f"pod {name} is not on a node yet")
+            if picture and node not in picture:
+                raise ActorError(
+                    f"pod {name} is on the simulated node {node}, where no process runs"
+                )
+        self._groups = [
+            PodGroup(
+                fault.target, pods, self._selection, self._is_eligible, may_grow=not fault.shape
+            )
+        ]
+        if fault.shape:
+            if len(pods) < (fewest := partitions.SIZE_MIN[fault.shape]):
+                raise NoTarget(
+                    f"the shape {fault.shape} needs {fewest} pods, but {len(pods)} match"
+                )
+            self._occurrence.cuts = partitions.cuts(fault.shape, [*pods])
+        if fault.action == "DNS":  # The DNS servers on one host share an address.
+            self._name_servers = {n for n, e in picture.items() if e["kind"] == "node" and e["pid"]}
+        if fault.to:
+            self._external = await external_addresses(fault.to.external)
+            peers = await self._choose_peers(pods) if fault.to.of_pods else {}
+            self._occurrence.peers = [*peers, *fault.to.external]
+            if peers:
+                self._groups.append(PodGroup(fault.to, peers, self._selection, has_own_network))
+
+    async def _choose_peers(self, pods: Pods) -> Pods:
+        assert self._fault.to is not None
+        matches = await self._selection.pods(self._fault.to)
+        peers = {name: pod for name, pod in matches.items() if has_own_network(pod)}
+        if len(pods) == 1:  # A pod has no link to itself, so it would be a useless choice.
+            own = addresses(pods.values())
+            peers = {name: pod for name, pod in peers.items() if addresses([pod]) != own} or peers
+        if not (chosen := targets.choose([*peers], self._fault.to, self._randomness)):
+            raise NoTarget("its `to` matches no pod with a network of its own")
+        return {name: peers[name] for name in sorted(chosen)}
+
+    def _hit(self, members: Sequence[Member]) -> None:
+        self._injector.hit(*(member.name for member in members))
+        self._occurrence.pods.update(meta.key(member.pod) for member in members)
 
     async def _remove(self, name: str, pod: Object) -> None:
         metadata = pod["metadata"]
@@ -83,68 +178,95 @@ class PodActions:
 
         return self._injector.observe(observer)
 
-    async def _inject_into(self, name: str, pod: Object) -> None:
-        selector, node = self._fault.target.pods, self._node(name, pod)
-        assert selector is not None
+    async def _inject_all(self) -> None:
+        """Send all requests concurrently, so that the fault begins everywhere at once."""
+        slots, errors = asyncio.Semaphore(REQUESTS_AT_ONCE), list[ActorError]()
+
+        async def send(request: _Request) -> None:
+            async with slots:
+                try:
+                    self._held[request.key] = await self._injector.inject(
+                        request.node, self._injection(request), request.names
+                    )
+                    self._hit(request.members)
+                except ActorError as error:
+                    errors.append(NoTarget(error) if _NOT_RUNNING in str(error) else error)
+
+        await asyncio.gather(*map(send, self._requests()))
+        if errors:
+            raise errors[0]
+
+    def _injection(self, request: _Request) -> Injection:
+        pods = [meta.key(member.pod) for member in request.members]
+        return self._injector.injection(
+            request.fault, request.members[0].slot, request.settings, pods
+        )
+
+    async def _follow_replacements(self, end_s: float) -> None:
+        now, current_s = self._occurrence.now, self._occurrence.now()
+        covered = self._endpoints()
+        while now() + FOLLOW_S < end_s:
+            await asyncio.sleep(FOLLOW_S)
+            with contextlib.suppress(ApiError, ClientError):  # Another fault may be the cause.
+                listed_s = now()
+                for group in self._groups:
+                    await group.refresh()
+                await self._reconcile(current_s if self._endpoints() - covered else end_s, end_s)
+                current_s, covered = listed_s, self._endpoints()
+
+    def _endpoints(self) -> set[tuple[str, ...]]:
+        return {(m.uid, *addresses([m.pod])) for group in self._groups for m in group.members}
+
+    async def _reconcile(self, due_s: float, end_s: float) -> None:
+        """Replace the outdated injections. A pod may have escaped them since `due_s`."""
+        requests = {request.key: request for request in self._requests()}
+
+        async def send(request: _Request) -> None:
+            placement = Placement(request.node, request.names, due_s, end_s, "a pod was replaced")
+            injection = self._injection(request)
+            self._held[request.key] = await self._injector.inject_late(injection, placement)
+            self._occurrence.pods.update(injection.about["pods"])
+
+        await asyncio.gather(*(send(r) for key, r in requests.items() if key not in self._held))
+        for key in self._held.keys() - requests.keys():
+            await self._injector.withdraw(self._held.pop(key))
+
+    def _requests(self) -> Iterator[_Request]:
+        action, members = self._fault.action, self._groups[0].members
+        if action in OF_TRAFFIC:
+            members = [member for member in members if has_own_network(member.pod)]
+        if self._fault.of_links:
+            yield from self._link_requests(members)
+        elif action != "DNS":
+            yield from map(self._pod_request, members)
+        elif members:
+            clients = {"clients": addresses(member.pod for member in members)}
+            for node in sorted(self._name_servers | _by_node(members).keys()):
+                yield _Request(node, "dns", members, clients)
+
+    def _pod_request(self, member: Member) -> _Request:
+        pod, action = member.pod, self._fault.action
         identity = {key: pod["metadata"][key] for key in ("namespace", "name", "uid")}
-        if self._fault.action == "HTTP":
-            addresses = _addresses([pod])
-            await self._injector.inject(node, "pod-http", name, pod=identity, addresses=addresses)
+        if action == "HTTP":
+            fault, settings = "pod-http", {"addresses": addresses([pod])}
         else:
-            fault, containers = OF_CONTAINERS[self._fault.action], [*selector.containers]
-            if selector.first_container and not containers:
-                containers = [pod["spec"]["containers"][0]["name"]]
-            await self._injector.inject(node, fault, name, pod=identity, containers=containers)
+            fault, settings = OF_CONTAINERS[action], {"containers": self._containers(pod)}
+        return _Request(pod["spec"]["nodeName"], fault, [member], {"pod": identity, **settings})
 
-    async def _inject_dns(self, pods: Pods) -> None:
-        """Inject a DNS fault into every node, because the DNS servers on one host share an
-        address.
-        """
-        own = {self._node(name, pod) for name, pod in pods.items()}
-        picture = self._injector.components.picture()
-        running = {n for n, entry in picture.items() if entry["kind"] == "node" and entry["pid"]}
-        for node in sorted(own | running):
-            await self._injector.inject(node, "dns", node, clients=_addresses(pods.values()))
-        self._injector.hit(*pods)
-
-    async def _inject_links(self, pods: Pods) -> None:
-        peers = await self._peers(pods)
-        by_node: dict[str, dict[str, Object]] = {}
-        for name, pod in pods.items():
-            by_node.setdefault(self._node(name, pod), {})[name] = pod
-        for node, there in by_node.items():
-            addresses = _addresses(there.values())
-            await self._injector.inject(node, "pod-links", node, pods=addresses, peers=peers)
-            self._injector.hit(*there)
-
-    async def _peers(self, pods: Pods) -> list[str]:
-        if (to := self._fault.to) is None:
-            return []
-        found = _with_own_network(await self._selection.pods(to)) if to.of_pods else {}
-        if len(pods) == 1:  # A pod has no link to itself, so it would be a useless choice.
-            own = _addresses(pods.values())
-            found = {name: pod for name, pod in found.items() if _addresses([pod]) != own} or found
-        chosen = targets.choose([*found], to, self._randomness)
-        if to.of_pods and not chosen:
-            raise NoTarget("its `to` matches no pod with a network of its own")
-        return [
-            *_addresses(found[n] for n in sorted(chosen)),
-            *await external_addresses(to.external),
-        ]
-
-    def _node(self, name: str, pod: Object) -> str:
-        node: str = pod["spec"].get("nodeName", "")
-        if not node:
-            raise ActorError(f"pod {name} is not on a node yet")
-        if (picture := self._injector.components.picture()) and node not in picture:
-            raise ActorError(f"pod {name} is on the simulated node {node}, where no process runs")
-        return node
+    def _link_requests(self, members: Sequence[Member]) -> Iterator[_Request]:
+        if self._fault.shape:
+            filters = pod_links.of_shape(members, self._occurrence.cuts)
+        else:
+            peers = addresses(member.pod for group in self._groups[1:] for member in group.members)
+            filters = pod_links.to_peers(self._fault, members, peers + self._external)
+        for filtered, settings in filters:
+            for node, there in _by_node(filtered).items():
+                pods = addresses(member.pod for member in there)
+                yield _Request(node, "pod-links", there, {"pods": pods, **settings})
 
 
-def _with_own_network(pods: Pods) -> dict[str, Object]:
-    return {n: p for n, p in pods.items() if not p["spec"].get("hostNetwork") and _addresses([p])}
-
-
-def _addresses(pods: Iterable[Object]) -> list[str]:
-    found = (ip_families.of_pod(pod, family) for pod in pods for family in ip_families.BOTH)
-    return [*filter(None, found)]
+def _by_node(members: Sequence[Member]) -> dict[str, list[Member]]:
+    by_node: dict[str, list[Member]] = {}
+    for member in members:
+        by_node.setdefault(member.pod["spec"]["nodeName"], []).append(member)
+    return by_node

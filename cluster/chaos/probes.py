@@ -18,27 +18,37 @@ from functools import partial
 from http.client import HTTPException
 from typing import Any, cast
 
+from cluster.chaos import python_check
 from cluster.chaos.experiment import Check
 from cluster.rootless import access
 
 SHOWN_CHARACTERS = 300
 BODY_BYTES_MAX = 1 << 20
 PYTHON = (sys.executable, "-P", "-m", "cluster.chaos.python_check")
+_Connections = Callable[[], urllib.request.BaseHandler]
+
+
+class Inconclusive(Exception):
+    """A probe could not be run, so it says nothing about the application."""
 
 
 async def probe(check: Check, folder: str = "") -> str:
     """Run one probe of a check. Return the cause of its failure, or "" if it succeeded.
 
     `folder` is the directory of the cluster whose pods and Services the check can address.
+    Raises Inconclusive.
     """
+    connections = partial(_ClusterConnections, folder, check.hosts)
     try:
         async with asyncio.timeout(check.timeout_s):
             if check.http is not None:
-                return await _in_thread(partial(_request, check.http, check.timeout_s, folder))
+                return await _in_thread(partial(_request, check.http, check.timeout_s, connections))
             if check.prometheus is not None:
-                return await _in_thread(partial(_query, check.prometheus, check.timeout_s, folder))
+                return await _in_thread(
+                    partial(_query, check.prometheus, check.timeout_s, connections)
+                )
             command = [*PYTHON, check.python] if check.python else [*check.command]
-            return await _command(command, check.directory)
+            return await _command(command, check.directory, check.env)
     except TimeoutError:
         return f"no response within {check.timeout_s:g} s"
 
@@ -77,27 +87,29 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
 class _ClusterConnections(urllib.request.HTTPHandler, urllib.request.HTTPSHandler):
     """Opens connections that reach pods even if the host has no route to them."""
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, hosts: Mapping[str, tuple[str, int]]) -> None:
         super().__init__()
-        self._folder = folder
+        self._folder, self._hosts = folder, hosts
+
+    def _connect(self, address: tuple[str, int], timeout_s: float, _source: object) -> Any:
+        host, port = self._hosts.get(address[0].lower(), address)
+        return access.connect(self._folder, (host, port or address[1]), timeout_s)
 
     def do_open(self, http_class: Any, req: Any, **options: Any) -> Any:
         def create(host: str, **settings: Any) -> Any:
             connection = http_class(host, **settings)
-            connection._create_connection = lambda address, timeout_s, _source: access.connect(
-                self._folder, address, timeout_s
-            )
+            connection._create_connection = self._connect
             return connection
 
         return super().do_open(cast(Any, create), req, **options)
 
 
 def _fetch(
-    request: urllib.request.Request, timeout_s: float, folder: str, *, follow: bool
+    request: urllib.request.Request, timeout_s: float, connections: _Connections, *, follow: bool
 ) -> tuple[int, str]:
     """Send an HTTP or HTTPS request, and return the status and the start of the body."""
     opener, deadline_s = urllib.request.OpenerDirector(), time.monotonic() + timeout_s
-    handlers = [_ClusterConnections(folder), urllib.request.UnknownHandler()]
+    handlers = [connections(), urllib.request.UnknownHandler()]
     for handler in [*handlers, *([_Redirects()] * follow)]:
         opener.add_handler(handler)
     body = bytearray()
@@ -111,23 +123,23 @@ def _fetch(
         return response.status, body.decode(errors="replace")
 
 
-def _request(http: Mapping[str, Any], timeout_s: float, folder: str) -> str:
+def _request(http: Mapping[str, Any], timeout_s: float, connections: _Connections) -> str:
     content = http["body"].encode() if "body" in http else None
     headers, method = http.get("headers", {}), http.get("method")
     request = urllib.request.Request(http["url"], content, headers, method=method)
     lowest, highest = http["status"], http.get("maxStatus", http["status"])
     follow = http.get("followRedirects", highest < 300 or lowest >= 400)
-    status, body = _fetch(request, timeout_s, folder, follow=follow)
+    status, body = _fetch(request, timeout_s, connections, follow=follow)
     if not lowest <= status <= highest:
         return f"the response has status {status}"
     expected = http.get("contains", "")
     return "" if expected in body else f"the response does not contain {expected!r}"
 
 
-def _query(prometheus: Mapping[str, Any], timeout_s: float, folder: str) -> str:
+def _query(prometheus: Mapping[str, Any], timeout_s: float, connections: _Connections) -> str:
     query = urllib.parse.urlencode({"query": prometheus["query"]})
     url = f"{prometheus['url'].rstrip('/')}/api/v1/query?{query}"
-    status, body = _fetch(urllib.request.Request(url), timeout_s, folder, follow=True)
+    status, body = _fetch(urllib.request.Request(url), timeout_s, connections, follow=True)
     if status != 200:
         return f"the response has status {status}: {body[:SHOWN_CHARACTERS]}"
     try:
@@ -136,16 +148,16 @@ def _query(prometheus: Mapping[str, Any], timeout_s: float, folder: str) -> str:
         return f"the response of {url} is not a Prometheus query result"
 
 
-async def _command(command: list[str], directory: str | None) -> str:
+async def _command(command: list[str], directory: str | None, env: Mapping[str, str]) -> str:
     if directory is not None and _only_in_working_directory(command, directory):
         directory = None
     try:
         process = await asyncio.create_subprocess_exec(
             *command, cwd=directory, start_new_session=True, stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE, env={**os.environ, **env},
         )  # fmt: skip
     except OSError as error:
-        return f"cannot run {command[0]}: {error.strerror}"
+        raise Inconclusive(f"cannot run {command[0]}: {error.strerror}") from None
     try:
         output, errors = await asyncio.gather(_tail(process.stdout), _tail(process.stderr))
         code = await process.wait()
@@ -154,6 +166,8 @@ async def _command(command: list[str], directory: str | None) -> str:
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
         raise
+    if code == python_check.NOT_LOADED and tuple(command[:-1]) == PYTHON:
+        raise Inconclusive(errors)
     return f"exit code {code}: {errors or output}".removesuffix(": ") if code else ""
 
 

@@ -11,14 +11,20 @@ import os
 import runpy
 import sys
 
+NOT_LOADED = 125
+"""The exit code if the function cannot be found, which is not a failure of the application."""
+
 
 def problem(place: str) -> str | None:
     """Run the check and describe its failure, or return None if it passes."""
     file, _, name = place.rpartition(":")
     sys.path.insert(0, os.path.dirname(file))
-    function = runpy.run_path(file).get(name)
-    if function is None:
-        return f"{file} has no function {name}"
+    try:
+        if (function := runpy.run_path(file).get(name)) is None:
+            raise ImportError(f"{file} has no function {name}")
+    except (FileNotFoundError, ImportError, SyntaxError) as error:
+        print(error, file=sys.stderr)
+        sys.exit(NOT_LOADED)
     result = function()
     if inspect.iscoroutine(result):
         result = asyncio.run(result)

@@ -7,13 +7,14 @@ import contextlib
 import heapq
 import time
 from collections.abc import Callable
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks, alongside, end, wait_for
-from cluster.chaos import checks, cleanup, evidence, pods, progress, targets, verdict
+from cluster.chaos import checks, cleanup, coverage, pods, progress, summaries, targets, verdict
 from cluster.chaos.actions import Actions
 from cluster.chaos.checks import CheckMonitor
 from cluster.chaos.components import RunningComponents
@@ -21,6 +22,7 @@ from cluster.chaos.control_plane_load import USER_AGENT, ControlPlaneLoad
 from cluster.chaos.events import EventLog
 from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, moments
+from cluster.chaos.names import Names
 from cluster.chaos.recovery import Recovery
 from cluster.chaos.runs import Run
 from cluster.chaos.verdict import Observations, Row
@@ -106,11 +108,7 @@ class Runner:
                 | {"forSeconds": min(fault["forSeconds"], round(now_s - fault["atSeconds"], 1))}
                 for fault in faults
             ],
-            # Whether a check recovers is not known before the end.
-            "checks": [
-                each.history.summary() | {"heldAtEnd": True, "broken": each.history.exceeded}
-                for each in self.monitors
-            ],
+            "checks": [monitor.history.summary(now_s) for monitor in self.monitors],
             "leaders": self._seen.leaders,
             "events": self._events.rows,
         }
@@ -136,6 +134,9 @@ class Runner:
         seen.ended_s = max(seen.ended_s, seen.begun_s)
         seen.faults = [occurrence.summary() for occurrence in self.occurrences]
         seen.checks = [monitor.history.summary() for monitor in self.monitors]
+        for row, monitor in zip(seen.checks, self.monitors, strict=True):
+            if not (seen.interrupted or seen.stopped):
+                row["doubts"] += islice(coverage.unprobed(monitor.history, seen.faults), 1)
         return verdict.judge(self._experiment, seen) | {
             "begunUnixSeconds": round(time.time() - self.now(), 3),
             "events": self._events.rows if self._events else [],
@@ -197,11 +198,12 @@ class Runner:
 
     async def _verify_checks(self, namespace: str) -> None:
         for check in self._experiment.checks:
-            try:
-                resolved = await checks.with_service_address(check, self._admin)
-            except ApiError as error:
-                raise NotStarted(f"check {check.name} has no Service: {error}") from None
-            self.monitors.append(CheckMonitor(resolved, folder=self._folder))
+            await (names := Names(check, self._admin)).refresh()
+            self._tasks.run("names", names.keep_fresh(), check.name)
+            self.monitors.append(CheckMonitor(check, folder=self._folder, names=names))
+            if check.period_s < check.every_s:
+                reason = f"so that an outage can be compared with {check.longest_outage_s:g} s"
+                self._tell(f"check {check.name} is probed every {check.period_s:g} s, {reason}")
         limits_s = [VERIFY_S] * len(self.monitors)
         if count := self._experiment.load.pods:
             limits_s.append(pods.START_S)
@@ -223,6 +225,8 @@ class Runner:
         for fault in self._experiment.faults:
             preview = await self._actions.preview(fault)
             what = f"{fault.place} ({fault.action})"
+            if fault.hazard:
+                self._tell(f"warning: {what}: {fault.hazard}")
             if preview["unmatched"]:
                 self._tell(f"warning: {what}: for now, {preview['problem']}")
             elif preview["problem"]:
@@ -280,7 +284,7 @@ class Runner:
         for moment_s, number in heapq.merge(*times):
             await asyncio.sleep(moment_s - self.now())
             occurrence_id = f"{self._id}/{len(self.occurrences)}"
-            self.occurrences.append(Occurrence(faults[number], occurrence_id, self.now()))
+            self.occurrences.append(Occurrence(faults[number], occurrence_id, self.now(), self.now))
             self._faults.run("fault", self._inject(self.occurrences[-1]), faults[number].action)
 
     async def _inject(self, occurrence: Occurrence) -> None:
@@ -295,12 +299,11 @@ class Runner:
             self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
             await occurrence.follow(end_s - time.monotonic())
         except asyncio.CancelledError:
-            occurrence.lasted_s = min(fault.for_s, self.now() - occurrence.at_s)
+            occurrence.cut_short()
             occurrence.problem = occurrence.problem or ("" if occurrence.targets else "stopped")
             raise
         if occurrence.targets:
-            effects = evidence.describe(occurrence.summary()) or "no effect was observed"
-            self._say(f"{fault.action} has ended; {effects}")
+            self._say(f"{fault.action} has ended; {summaries.fault_result(occurrence.summary())}")
 
     async def _end_faults(self) -> None:
         await self._faults.stop()
@@ -343,7 +346,9 @@ class Runner:
         with contextlib.suppress(TimeoutError, StoreError):
             await wait_for(workloads.complete(), SETTLE_S)
         await wait_until(lambda: not any(unsettled()))
-        await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in self.monitors))
+        for at_end in (False, True):
+            monitors = (each for each in self.monitors if each.history.check.at_end == at_end)
+            await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in monitors))
         if self._load:
             with contextlib.suppress(TimeoutError):
                 await wait_for(self._load.catch_up(), SETTLE_S)
@@ -376,6 +381,7 @@ class Runner:
 
     async def _clean_up(self) -> None:
         self.phase = "cleaning up"
+        await self._tasks.stop()
         if self._faults.running:  # The run is being abandoned.
             await self._end_faults()
         self._seen.leftovers += await cleanup.delete_objects(self._run, self._admin)

@@ -8,7 +8,7 @@ import socket
 from collections.abc import Iterable, Mapping
 
 from actors.errors import ActorError
-from cluster.chaos import targets
+from cluster.chaos import pod_roles, targets
 from cluster.chaos.components import Components
 from cluster.chaos.experiment import Target
 from cluster.client import Client
@@ -21,7 +21,7 @@ LOAD_LABELS = "app=load"
 class Selection:
     """Resolves fault targets against the live cluster.
 
-    Its methods raise ApiError or ClientError.
+    Its methods raise ApiError, ClientError or NoTarget.
     """
 
     def __init__(self, components: Components, client: Client) -> None:
@@ -35,19 +35,36 @@ class Selection:
         """
         selector = target.pods
         assert selector is not None
-        namespaces, labels = selector.namespaces or ("",), selector.labels
+        labels = selector.labels
         if selector.of_load:
-            namespaces = (self.load_namespace,) if self.load_namespace else ()
             labels = ",".join(filter(None, (labels, LOAD_LABELS)))
         found: list[Object] = []
-        for namespace in namespaces:
+        for namespace in self._namespaces(target):
             page = await self._client.list(
                 "pods", namespace, label_selector=labels, field_selector=selector.fields
             )
             found += page["items"]
         is_by_node = target.zone or selector.node_labels
         nodes = await self._zones_of_nodes(selector.node_labels) if is_by_node else None
-        return targets.fitting_pods(target, found, nodes)
+        pods = targets.fitting_pods(target, found, nodes)
+        return (
+            await pod_roles.select(self._client, pods, selector.where) if selector.where else pods
+        )
+
+    def _namespaces(self, target: Target) -> tuple[str, ...]:
+        assert target.pods is not None
+        if target.pods.of_load:
+            return (self.load_namespace,) if self.load_namespace else ()
+        return target.pods.namespaces or ("",)
+
+    async def neighbours(self, target: Target) -> list[Object]:
+        """Return all pods in the target's namespaces."""
+        pages = [await self._client.list("pods", each) for each in self._namespaces(target)]
+        return [pod for page in pages for pod in page["items"]]
+
+    async def namesake(self, pod: Object) -> Object | None:
+        """Return the pod that has this pod's name now."""
+        return await self._client.find("pods", meta.name(pod), meta.namespace(pod))
 
     async def components(self, target: Target) -> list[str]:
         picture = self._components.picture()

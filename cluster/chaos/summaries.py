@@ -17,16 +17,46 @@ def check_result(check: Row) -> str:
     """Summarize a check's result in a few words. Results from older releases lack some keys."""
     if not check.get("heldBefore", True):
         return "did not hold before the faults"
-    if not check.get("heldAtEnd", True):
-        return "did not recover"
-    return "failed" if check["broken"] else "held"
+    if check.get("heldAtEnd") is False:
+        return "does not hold at the end"
+    if check["broken"]:
+        return "failed"
+    if check.get("doubts"):
+        return "undecided"
+    if check.get("failing"):
+        return "failing"
+    return "held" if check["answers"] else "not probed"
+
+
+def longest_outage(check: Row) -> str:
+    """Format the bounds of a check's longest outage, unless the check never recovered."""
+    if not check["answers"] or check.get("atEnd") or check.get("heldAtEnd") is False:
+        return ""
+    least_s = check["longestOutageSeconds"]
+    most_s = check.get("longestOutageAtMostSeconds", least_s)
+    if check.get("failing"):
+        return f"over {least_s:g} s"
+    return f"{least_s:g} to {most_s:g} s" if least_s else f"at most {most_s:g} s"
+
+
+def fault_scope(fault: Row, most: int) -> str:
+    """Name a fault's targets, and the other side of a partition."""
+    sides: dict[tuple[str, ...], list[str]] = {}
+    for name, others in sorted(fault.get("cuts", {}).items()):
+        sides.setdefault(tuple(sorted(others)), []).append(name)
+    pairs = [(names, [*others]) for others, names in sides.items()][
+        : 1 if len(sides) == 2 else most
+    ]
+    word = " from " if fault["action"] == "Partition" else " to "
+    return "; ".join(
+        word.join(evidence.listed(names, most) for names in pair if names)
+        for pair in pairs or [(fault["targets"], fault.get("peers", []))]
+    )
 
 
 def fault_result(fault: Row) -> str:
     """Describe a fault's observed effects, or the reason why there were none."""
-    parts = [evidence.describe(fault), fault["problem"]]
-    if fault.get("unaffected"):
-        parts.append(f"no effect was observed on {evidence.listed(fault['unaffected'])}")
+    parts = [evidence.describe(fault), fault["problem"], *evidence.shortcomings(fault)]
     return "; ".join(filter(None, parts))
 
 
@@ -43,11 +73,13 @@ def rows(result: Row) -> Iterator[tuple[str, str]]:
         text = check_result(check)
         if check["answers"]:
             text += f"; {check['failures']} of {check['answers']} probes failed"
-        if check["failures"]:
-            text += f"; longest outage {check['longestOutageSeconds']} s"
+        if outage := longest_outage(check):
+            text += f"; longest outage {outage}"
+        for row in check.get("objectives", ()):
+            text += f"; {row['name']} {row['measured']:g} {row['unit']}"
         yield "check", f"{check['name']}: {text}"
     for fault in result["faults"][:FAULTS_SHOWN]:
-        what = f"{fault['action']} {evidence.listed(fault['targets'], 3)}".rstrip()
+        what = f"{fault['action']} {fault_scope(fault, 3)}".rstrip()
         yield "fault", f"{what} at {fault['atSeconds']:.1f} s ({fault_result(fault)})"
     if (more := len(result["faults"]) - FAULTS_SHOWN) > 0:
         yield "", f"and {more} more faults"
@@ -90,6 +122,8 @@ def junit(results: Sequence[Row]) -> bytes:
             case = ElementTree.SubElement(suite, "testcase", classname=name, name=_text(title))
             if outcome:
                 ElementTree.SubElement(case, outcome, message=_text(message)).text = _text(message)
+        if warnings := result.get("warnings"):
+            ElementTree.SubElement(suite, "system-err").text = _text("\n".join(warnings))
     for element in [root, *root]:
         for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
             element.set(count, str(len(element.findall(f".//{tag}"))))
@@ -106,8 +140,11 @@ def _cases(result: Row) -> Iterator[tuple[str, str, str]]:
     outcome = {FAILED: "failure", UNDECIDED: "error"}.get(result["verdict"], "")
     yield "verdict", outcome, "\n".join(result["reasons"])
     for check in result["checks"]:
-        outcome = "failure" if check["broken"] else "" if check["answers"] else "error"
-        yield f"check {check['name']}", outcome, f"{check_result(check)}: {check['lastProblem']}"
+        outcome = "error" if check.get("doubts") or not check["answers"] else ""
+        if check["broken"]:
+            outcome = "failure" if result["verdict"] == FAILED else "error"
+        details = "; ".join(filter(None, (check["lastProblem"], *check.get("doubts", ()))))
+        yield f"check {check['name']}", outcome, f"{check_result(check)}: {details}"
     for row in result["objectives"]:
         outcome = {True: "", False: "failure", None: "error"}[row["met"]]
         message = (

@@ -93,6 +93,19 @@ def fitting_pods(
     return dict(sorted(found.items()))
 
 
+def may_be_running(pod: Object, containers: Sequence[str]) -> bool:
+    """Return whether one of these containers, or of all regular ones, is running.
+
+    An unknown name also counts, so that the kubelet reports the mistake.
+    """
+    status = pod.get("status") or {}
+    statuses = [*status.get("containerStatuses", ())]
+    names = containers or [each["name"] for each in statuses]
+    statuses += status.get("initContainerStatuses", ())
+    stopped = {each["name"] for each in statuses if "running" not in each.get("state", {})}
+    return bool(statuses) and not stopped.issuperset(names)
+
+
 def told(hit: Sequence[str], problem: str) -> str:
     """Format the targets that a fault affected, with the error if it missed any."""
     if not hit:

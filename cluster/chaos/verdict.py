@@ -5,12 +5,13 @@ This module does no I/O.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Any
 
-from cluster.chaos import evidence
+from cluster.chaos import coverage, evidence
 from cluster.chaos.checker import wrong_answers
 from cluster.chaos.experiment import Experiment
 from cluster.chaos.history import WRITES, Call, WatchRecord, Write
@@ -78,18 +79,20 @@ def judge(experiment: Experiment, seen: Observations) -> Row:
     if not experiment.load.clients:  # Without requests, the whole run would count as an outage.
         figures |= dict.fromkeys(("longestOutageSeconds", "longestWriteOutageSeconds"))
     objectives = [*_objectives(experiment, seen, figures)]
+    side_effects = sorted(coverage.side_effects(seen.faults))
     if seen.not_started:
         decision = decide([], [f"no fault was injected: {each}" for each in seen.not_started])
     else:
-        broken = [*_broken_checks(seen), *_broken(experiment, seen, figures), *wrong[:SHOWN]]
+        broken, excused = _attribute([*_application_failures(seen)], side_effects)
+        broken += [*_broken(experiment, seen, figures), *wrong[:SHOWN]]
         broken += [miss for row, miss in objectives if row["met"] is False]
         unmeasured = (
             f"objective {r['name']} was not measured" for r, _ in objectives if r["met"] is None
         )
-        decision = decide(broken, [*_undecided(experiment, seen), *unmeasured])
+        decision = decide(broken, [*excused, *_undecided(experiment, seen), *unmeasured])
     return {
         **decision,
-        "warnings": seen.leftovers,
+        "warnings": [*seen.leftovers, *(text for _, text in side_effects[:SHOWN])],
         "interrupted": seen.interrupted,
         "baseline": not experiment.faults,
         "hasLoad": bool(experiment.load.clients) and not seen.not_started,
@@ -123,28 +126,55 @@ def worst(verdicts: Iterable[str]) -> str:
     return max(verdicts, key=(PASSED, UNDECIDED, FAILED).index)
 
 
-def _broken_checks(seen: Observations) -> Iterable[str]:
+def _application_failures(seen: Observations) -> Iterable[tuple[float, str]]:
+    """Yield each failure of the application, after the time by which it had happened."""
     for check in seen.checks:
-        name, problem = check["name"], check["lastProblem"] or "no result"
-        if check["exceeded"]:
-            took_s, limit_s = check["longestOutageSeconds"], check["limitSeconds"]
-            yield f"check {name} failed for {took_s} s (limit: {limit_s:g} s): {problem}"
-        if not check["heldAtEnd"] and "check" not in seen.crashed:
-            yield f"check {name} does not hold at the end: {problem}"
+        what, problem = f"check {check['name']}", check["lastProblem"] or "no result"
+        is_down = check["heldAtEnd"] is False and "check" not in seen.crashed
+        violation = check["violation"]
+        at_s = violation["untilSeconds"] if violation else math.inf
+        # A check that never holds again, as after a loss of data, has no outage to measure.
+        is_permanent = is_down and len(check["outages"]) <= 1
+        if violation and not is_permanent:
+            if limit_s := check["limitSeconds"]:
+                extent = f"for at least {check['longestOutageSeconds']} s (limit: {limit_s:g} s)"
+            else:
+                extent = f"in {check['failures']} of {check['answers']} probes"
+            yield at_s, f"{what} failed {extent}: {violation['problem']}"
+        if is_down:
+            yield at_s, f"{what} does not hold at the end: {problem}"
+        for row in check["objectives"]:
+            if row["met"] is False:
+                amounts = (
+                    f"{row['measured']:g} {row['unit']} (limit: {row['limit']:g} {row['unit']})"
+                )
+                yield math.inf, f"{what} has a {row['name']} of {amounts}"
+    for text in (*filter(None, [seen.stopped]), *(seen.workloads or ())[:SHOWN]):
+        yield math.inf, text
+
+
+def _attribute(
+    failures: Sequence[tuple[float, str]], side_effects: Sequence[tuple[float, str]]
+) -> tuple[list[str], list[str]]:
+    """Separate the application's own failures from those that raykube may have caused."""
+    if not side_effects:
+        return [text for _, text in failures], []
+    since_s, cause = side_effects[0]
+    excused = [text for at_s, text in failures if at_s >= since_s]
+    if excused:
+        excused.append(f"the cause may be raykube's own mechanism in {cause}")
+    return [text for at_s, text in failures if at_s < since_s], excused
 
 
 def _broken(experiment: Experiment, seen: Observations, figures: Row) -> Iterable[str]:
     if figures["lostWrites"]:
         first = _lost(seen)[0].since(seen.begun_s)
         yield f"{figures['lostWrites']} acknowledged writes are lost, first {first}"
-    if seen.stopped:
-        yield seen.stopped
     is_late = seen.whole_after_s is None or seen.whole_after_s > experiment.recovery_s
     if is_late and not seen.stopped:
         yield f"the cluster did not recover within {experiment.recovery_s:g} s after the last fault"
     yield from seen.differences
     yield from _unexpected_restarts(seen)
-    yield from (seen.workloads or ())[:SHOWN]
 
 
 def objective(name: str, measured: float | None, limit: float, unit: str = "s") -> Row:
@@ -202,12 +232,14 @@ def _undecided(experiment: Experiment, seen: Observations) -> Iterable[str]:
     ):
         yield "no write was acknowledged"
     yield from [*filter(None, map(evidence.doubt, seen.faults))][:SHOWN]
+    yield from [*coverage.leaks(seen.faults, seen.checks)][:SHOWN]
     started = {fault["place"] for fault in seen.faults}
     for fault in experiment.faults:
         if fault.place not in started and not (seen.interrupted or seen.stopped):
             yield f"{fault.place} ({fault.action}) did not start before the run ended"
     for check in seen.checks:
-        if not check["heldBefore"] or not check["answers"]:
+        yield from (f"check {check['name']} {text}" for text in check["doubts"])
+        if not (check["doubts"] or (check["heldBefore"] and check["answers"])):
             yield f"check {check['name']} was not probed before and during the run"
 
 

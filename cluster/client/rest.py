@@ -270,10 +270,10 @@ class Client:
     async def stream(
         self, method: str, path: str, *, headers: Mapping[str, str] | None = None
     ) -> Stream:
-        """Open a streamed response, such as logs. Raises ApiError unless the status is 2xx."""
+        """Open a streamed response, such as logs. Raises ApiError for a status from 300."""
         request = self._request(method, path, headers or {})
         stream = await self._transport.stream(request, self.timeout_s)
-        if 200 <= stream.status < 300:
+        if stream.status < 300:
             return stream
         try:
             raise _error_of(stream.status, await stream.read())

@@ -17,6 +17,7 @@ from cluster.client.term import Term
 from cluster.client.timeouts import timeout
 from cluster.http.client import Response, encode_request
 from cluster.http.client_connection import Connection, ConnectionLost
+from cluster.streaming.link import Link
 
 T = TypeVar("T", "Response", "Stream")
 
@@ -75,6 +76,10 @@ class Stream:
     async def read(self) -> bytes:
         """Read the rest of the body."""
         return b"".join([data async for data in self.chunks()])
+
+    def upgraded(self) -> Link:
+        """Return the connection after a 101 response."""
+        return self._connection.upgraded()
 
     def close(self) -> None:
         if self._pool is not None:

@@ -1,4 +1,4 @@
-"""The server side of WebSocket (RFC 6455) on an upgraded connection."""
+"""WebSocket (RFC 6455) on an upgraded connection, and the server's side of its handshake."""
 
 from __future__ import annotations
 
@@ -70,9 +70,9 @@ class Piece:
 class WebSocket:
     """A WebSocket. Messages are passed on in fragments and never buffered whole."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: Link, *, is_client: bool = False) -> None:
         self._link = link
-        self._protocol = Connection(ConnectionType.SERVER)
+        self._protocol = Connection(ConnectionType.CLIENT if is_client else ConnectionType.SERVER)
         self._pending: list[Piece] = []
         self._at_start = True
         self._over = False

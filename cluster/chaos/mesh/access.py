@@ -55,17 +55,14 @@ def confined(experiment: Experiment, namespace: str) -> Experiment:
         _service(check, namespace)
     # A pod could redirect the probe to the host.
     checks = (
-        replace(check, http={**(check.http or {}), "followRedirects": False})
+        replace(check, http={**(check.http or {}), "followRedirects": False}, only_pods=True)
         for check in experiment.checks
     )
     return replace(experiment, checks=tuple(checks))
 
 
 async def verify_services(client: Client, experiment: Experiment, namespace: str) -> None:
-    """Raise NoService unless every check targets a Service port that is backed by pods.
-
-    A request to any other port could reach the host.
-    """
+    """Raise NoService unless every check targets a Service port that is backed by pods."""
     for check in experiment.checks:
         name, port = _service(check, namespace)
         spec = (await client.find("services", name, namespace) or {}).get("spec", {})

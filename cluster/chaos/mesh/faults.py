@@ -78,7 +78,11 @@ class Chaos:
             fault["network"] = self._bandwidth()
         else:
             fault["network"] = self._netem()
-        return [fault | peers for peers in self._peers()]
+        faults = [fault | peers for peers in self._peers()]
+        if "network" in fault and fault["direction"] == "Both" and "target" in self.spec:
+            # Chaos Mesh has one egress rule for a pod, even if both selectors match the pod.
+            faults[0]["network"] = fault["network"] | {"oncePerPacket": True}
+        return faults
 
     def _bandwidth(self) -> Object:
         self._required("bandwidth")

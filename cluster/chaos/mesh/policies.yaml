@@ -12,13 +12,12 @@ spec:
   variables:
   - name: isAdministrator
     expression: authorizer.group('chaos.raykube.dev').resource('experiments').check('create').allowed()
-  # An administrator who pauses or labels another user's object does not lend it any rights.
+  # An administrator who changes another user's object does not lend it any rights.
   - name: isAuthor
     expression: >-
       request.operation == 'CREATE'
       ? object.metadata.?annotations[?'chaos.raykube.dev/scope'].orValue('') != 'Namespace'
       : oldObject.metadata.?annotations[?'chaos.raykube.dev/scope'].orValue('') == 'Cluster'
-      || object.?spec != oldObject.?spec
   mutations:
   - patchType: JSONPatch
     jsonPatch:

@@ -150,13 +150,16 @@ def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -
     Raises CommandError if a fault cannot be injected.
     """
     previews = asyncio.run(execution.preview(cluster.folder, found))
-    rows = [("FAULT", "ACTION", "STARTS", "FOR", "TARGETS")]
+    rows = [("FAULT", "ACTION", "STARTS", "FOR", "TARGETS", "SETTINGS")]
     for fault, preview in zip(found.faults, previews, strict=True):
         times = len(experiments.moments(fault, found.duration_s))
         starts = f"{fault.after_s:g}s" + f", {times} times" * (times > 1)
         chosen = f"{preview['chosen']} of: {evidence.listed(preview['candidates'], 10)}"
         lasts = f"{fault.for_s:g}s" if fault.for_s else "-"
-        rows.append((fault.place, fault.action, starts, lasts, preview["problem"] or chosen))
+        chosen = preview["problem"] or chosen
+        rows.append((fault.place, fault.action, starts, lasts, chosen, fault.description))
+        if fault.hazard:
+            click.echo(f"warning: {fault.place}: {fault.hazard}", err=True)
     click.echo(json.dumps(previews, indent=2) if output == "json" else lines(rows))
     if count := sum(bool(preview["problem"]) for preview in previews):
         raise CommandError(

@@ -66,8 +66,8 @@ class LastingFault:
             await self.undo()
             raise
         self._begun_s = time.monotonic()
-        if follows_restarts:
-            self._following.append(tasks.run("pod fault", self._follow(), str(self._pod)))
+        following = self._follow() if follows_restarts else self._end_with_containers()
+        self._following.append(tasks.run("pod fault", following, str(self._pod)))
 
     async def undo(self) -> None:
         await end(*self._following)
@@ -104,8 +104,17 @@ class LastingFault:
                 raise ActorError(text) from error
 
     def _warner(self, container: Container) -> Callable[[str], None]:
-        fault, runner = self._injection.fault, self._pod.runner
-        return lambda text: runner.warn("FaultIncomplete", f"{fault}: {text}", container.name)
+        def warn(text: str) -> None:
+            self._injection.warn(text)
+            message = f"{self._injection.fault}: {text}"
+            self._pod.runner.warn("FaultIncomplete", message, container.name)
+
+        return warn
+
+    async def _end_with_containers(self) -> None:
+        while any(c.container_id in self._paths for c in self._pod.running()):  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+        self._injection.ended_s = asyncio.get_running_loop().time()
 
     async def _follow(self) -> None:
         while True:

@@ -13,7 +13,7 @@ import pytest
 from actors.errors import ActorError
 from actors.seams.randomness import seeded_randomness
 from cluster.apiserver.injection import rules
-from cluster.chaos import component_actions, report, targets, verdict
+from cluster.chaos import partitions, report, targets, verdict
 from cluster.chaos.actions import Actions
 from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, Target, moments, read
@@ -84,7 +84,7 @@ def test_omitted_fields_have_defaults() -> None:
         ({"target": PODS}, "this action is for components"),
         ({"action": "Partition", "to": PODS}, "both pods, or both components"),
         ({"action": "Partition", "target": PODS, "to": {"zone": "b"}}, "both pods"),
-        ({"action": "Partition", "target": PODS, "shape": "Ring"}, "shape is for components"),
+        ({"action": "Partition", "target": PODS, "shape": "Ring", "direction": "In"}, "both dir"),
         ({"action": "Network", "network": {"delay": "1s", "reorderPercent": 5}}, "use jitter"),
         ({"action": "Network", "target": PODS, "network": {"reorderPercent": 5}}, "needs a delay"),
         ({"action": "Network", "network": {}}, "give an effect"),
@@ -161,7 +161,7 @@ def test_a_partition_shape_uses_all_matches_unless_a_count_is_given() -> None:
 
 def test_only_the_bridge_reaches_both_halves() -> None:
     left, right = ["a", "b"], ["d", "e"]
-    assert component_actions.partition_cuts("Bridge", "abcde") == {
+    assert partitions.cuts("Bridge", "abcde") == {
         "a": right,
         "b": right,
         "d": left,
@@ -172,7 +172,7 @@ def test_only_the_bridge_reaches_both_halves() -> None:
 @pytest.mark.parametrize("count", range(4, 10))
 def test_in_a_ring_each_member_reaches_a_different_majority(count: int) -> None:
     names = "abcdefghi"[:count]
-    cuts = component_actions.partition_cuts("Ring", names)
+    cuts = partitions.cuts("Ring", names)
     reached = {frozenset(names) - {*others} for others in cuts.values()}
     assert len(reached) == count
     assert all(count / 2 < len(each) < count for each in reached)

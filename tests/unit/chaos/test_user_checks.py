@@ -12,9 +12,9 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from patience import seconds
 
-from cluster.chaos.checks import CheckHistory, CheckMonitor, not_holding
+from cluster.chaos.checks import CheckMonitor, not_holding
 from cluster.chaos.experiment import Check
-from cluster.chaos.probes import probe
+from cluster.chaos.probes import Inconclusive, probe
 
 QUERY = 'sum(rate(errors{job="a&b"}[1m])) < 1'
 
@@ -60,7 +60,6 @@ def test_a_query_check_passes_while_it_has_a_result(status: int, body: str, told
         ("def whole(): assert 1 + 1 == 2", ""),
         ("def whole(): assert [], 'no orders'", "exit code 1: AssertionError('no orders')"),
         ("async def whole(): return False", "exit code 1: whole returned False"),
-        ("def hole(): pass", "checks.py has no function whole"),
     ],
 )
 def test_a_function_check_passes_unless_it_raises_or_returns_false(
@@ -113,12 +112,11 @@ def test_paths_are_relative_to_the_experiments_file(tmp_path: Path) -> None:
     assert "lazy is a generator" in asyncio.run(probe(check))
 
 
-def test_an_outage_lasts_until_the_next_successful_probe() -> None:
-    history = CheckHistory(Check("shop", 10, 1, longest_outage_s=5))
-    history.record("refused", 10.0, 10.1)
-    assert not history.exceeded
-    history.record("", 20.0, 20.5)
-    assert (history.longest_outage_s, history.exceeded) == (10.5, True)
+@pytest.mark.parametrize("source", ["def hole(): pass", "import no_such_driver", "def whole(:"])
+def test_a_function_that_cannot_be_loaded_is_inconclusive(tmp_path: Path, source: str) -> None:
+    (tmp_path / "checks.py").write_text(source)
+    with pytest.raises(Inconclusive, match=r"has no function whole|no_such_driver|line 1"):
+        asyncio.run(probe(Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")))
 
 
 def test_a_failing_check_is_not_verified() -> None:
