@@ -162,9 +162,13 @@ class CheckHistory:
             self._uncertain = outage
 
     def was_probed(self, start_s: float, end_s: float) -> bool:
-        """Return whether a probe began in this period, or was in progress throughout."""
-        last = bisect.bisect_right(self._begun_s, end_s) - 1
-        return last >= 0 and (self._begun_s[last] >= start_s or self._ended_s[last] >= end_s)
+        """Return whether a probe certainly met the application in this period."""
+        last = bisect.bisect_right(self._begun_s, end_s - self.usual_s) - 1
+        if last < 0 or self._begun_s[last] >= start_s:
+            return last >= 0
+        return self._ended_s[last] - self.usual_s >= start_s + self._hang_s or (
+            self._ended_s[last] >= start_s and not self._succeeded[last]
+        )
 
     def summary(self, now_s: float | None = None) -> Row:
         """Return the check's entry in a result, or in a progress report at `now_s`."""
@@ -172,12 +176,13 @@ class CheckHistory:
         current = None if now_s is None else self._current(now_s)
         outages = [*self._outages, *([current] if current and self._is_listed(current) else [])]
         objectives = [*self._objectives()] if now_s is None and self.probes else []
+        at_least_s = max([self._at_least_s, *(outage.at_least_s for outage in outages)])
         is_broken = self.exceeded or self.held_at_end is False
         return {
             "name": check.name,
             "answers": self.probes,
             "failures": self.failures,
-            "longestOutageSeconds": round(max([self._at_least_s, *(o.at_least_s for o in outages)]), 2),
+            "longestOutageSeconds": round(at_least_s, 2),
             "longestOutageAtMostSeconds": round(self._at_most_s, 2),
             "limitSeconds": None if math.isinf(limit_s) or check.at_end else limit_s,
             "lastProblem": self.last_problem or (outages[-1].problem if outages else ""),

@@ -31,6 +31,8 @@ def unprobed(history: CheckHistory, faults: Sequence[Row]) -> Iterator[str]:
         is_in_window = check.after_s <= start_s and start_s + for_s <= check.until_s
         if fault["targets"] and is_in_window and not history.was_probed(start_s, start_s + for_s):
             advice = f"set its `every` to {min(for_s, check.period_s) / 2:.2g}s or less"
+            if history.usual_s > for_s / 2:
+                advice = f"let the fault last longer, because a probe takes {history.usual_s:.2g} s"
             yield f"was not probed during {evidence.title(fault)}; {advice}"
 
 

@@ -61,7 +61,12 @@ class Injector:
     ) -> Injection:
         """Build a request whose effects are attributed to `target`. `pods` are NAMESPACE/NAME."""
         self._subjects[name := f"{self._prefix}{next(self._numbers)}/"] = target
-        about = {"action": self.fault.action, "id": self.occurrence.id, "pods": [*pods]}
+        about = {
+            "action": self.fault.action,
+            "id": self.occurrence.id,
+            "target": target,
+            "pods": [*pods],
+        }
         settings = {**self.fault.settings, **more}
         return Injection(fault, settings, self.fault.for_s, name, self.dry_run, about)
 

@@ -154,7 +154,8 @@ async def _command(command: list[str], directory: str | None, env: Mapping[str, 
     try:
         process = await asyncio.create_subprocess_exec(
             *command, cwd=directory, start_new_session=True, stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE, env={**os.environ, **env},
+            stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
+            env={**os.environ, **env},
         )  # fmt: skip
     except OSError as error:
         raise Inconclusive(f"cannot run {command[0]}: {error.strerror}") from None

@@ -69,6 +69,8 @@ def rows(result: Row) -> Iterator[tuple[str, str]]:
     yield "verdict", result["verdict"] + (" (baseline, no faults)" * bool(result.get("baseline")))
     yield from (("", reason) for reason in result["reasons"])
     yield from (("warning", text) for text in result["warnings"])
+    for history in result.get("histories", ()):
+        yield "workload", f"{history['name']}: {history['summary']}"
     for check in result["checks"]:
         text = check_result(check)
         if check["answers"]:
@@ -137,8 +139,10 @@ def _cases(result: Row) -> Iterator[tuple[str, str, str]]:
 
     The tag is empty for a pass.
     """
-    outcome = {FAILED: "failure", UNDECIDED: "error"}.get(result["verdict"], "")
-    yield "verdict", outcome, "\n".join(result["reasons"])
+    tags = {FAILED: "failure", UNDECIDED: "error"}
+    yield "verdict", tags.get(result["verdict"], ""), "\n".join(result["reasons"])
+    for row in result.get("histories", ()):
+        yield f"workload {row['name']}", tags.get(row["verdict"], ""), "\n".join(row["reasons"])
     for check in result["checks"]:
         outcome = "error" if check.get("doubts") or not check["answers"] else ""
         if check["broken"]:

@@ -48,6 +48,8 @@ class Observations:
     faults: list[Row] = field(default_factory=list)
     leaders: list[Row] = field(default_factory=list)
     checks: list[Row] = field(default_factory=list)
+    histories: Sequence[Row] = ()
+    """The results of `spec.workloads`."""
     whole_after_s: float | None = None
     """The recovery time of the components after the last fault. None if they did not recover."""
     not_started: Sequence[str] = ()
@@ -102,6 +104,7 @@ def judge(experiment: Experiment, seen: Observations) -> Row:
         "faults": seen.faults,
         "leaders": seen.leaders,
         "checks": seen.checks,
+        "histories": [*seen.histories],
         "timeline": timeline(seen),
     }
 
@@ -128,6 +131,9 @@ def worst(verdicts: Iterable[str]) -> str:
 
 def _application_failures(seen: Observations) -> Iterable[tuple[float, str]]:
     """Yield each failure of the application, after the time by which it had happened."""
+    for history in (each for each in seen.histories if each["verdict"] == FAILED):
+        at_s = min((anomaly["atSeconds"] for anomaly in history["anomalies"]), default=math.inf)
+        yield from ((at_s, f"workload {history['name']}: {text}") for text in history["reasons"])
     for check in seen.checks:
         what, problem = f"check {check['name']}", check["lastProblem"] or "no result"
         is_down = check["heldAtEnd"] is False and "check" not in seen.crashed
@@ -233,6 +239,8 @@ def _undecided(experiment: Experiment, seen: Observations) -> Iterable[str]:
         yield "no write was acknowledged"
     yield from [*filter(None, map(evidence.doubt, seen.faults))][:SHOWN]
     yield from [*coverage.leaks(seen.faults, seen.checks)][:SHOWN]
+    for history in (each for each in seen.histories if each["verdict"] == UNDECIDED):
+        yield from (f"workload {history['name']}: {text}" for text in history["reasons"])
     started = {fault["place"] for fault in seen.faults}
     for fault in experiment.faults:
         if fault.place not in started and not (seen.interrupted or seen.stopped):
