@@ -7,9 +7,9 @@ import sys
 from typing import Any, Literal
 
 from actors.version import VERSION
-from cluster.cli.directory import clusters
 from cluster.harness.cluster import Cluster
 from cluster.harness.commands import NO_CLUSTER, STOPPED, CommandFailed, Commands
+from cluster.lifecycle.directory import clusters
 from cluster.machinery.status import ApiError
 
 __all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]

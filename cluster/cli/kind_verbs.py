@@ -39,7 +39,7 @@ class PointingGroup(click.Group):
 
 
 def _module(name: str) -> Any:
-    return importlib.import_module(f"cluster.cli.{name}")
+    return importlib.import_module(f"cluster.{name}")
 
 
 @click.group(hidden=True)
@@ -59,7 +59,7 @@ def delete() -> None:
 @click.pass_context
 def delete_cluster(context: click.Context, name: str, quiet: bool) -> None:
     """Delete a cluster with all its data. As in kind, a missing cluster is not an error."""
-    if _module("directory.clusters").folder(name).exists():
+    if _module("lifecycle.directory.clusters").folder(name).exists():
         context.invoke(_sibling(context, "down"), name=name, quiet=quiet)
     elif not quiet:
         click.echo(f"There is no cluster named {name}.", err=True)
@@ -86,7 +86,7 @@ def get() -> None:
 @get.command("clusters")
 def get_clusters() -> None:
     """Print the name of each cluster."""
-    for name in _module("directory.clusters").names():
+    for name in _module("lifecycle.directory.clusters").names():
         click.echo(name)
 
 
@@ -94,7 +94,7 @@ def get_clusters() -> None:
 @of_copy
 def get_nodes(name: str) -> None:
     """Print the name of each real node."""
-    folder = _module("directory.clusters").load_copy(name).folder
+    folder = _module("lifecycle.directory.clusters").load_copy(name).folder
     for component, entry in importlib.import_module("actors.discovery").read(folder).items():
         if entry["kind"] == "node":
             click.echo(component)
@@ -110,7 +110,7 @@ def load() -> None:
 @click.argument("images", nargs=-1, required=True)
 def load_docker_image(name: str, images: tuple[str, ...]) -> None:
     """Load IMAGES from this host's Docker."""
-    _module("images.image_store").load(name, [f"docker:{image}" for image in images], "")
+    _module("cli.images.image_store").load(name, [f"docker:{image}" for image in images], "")
 
 
 @load.command("image-archive")
@@ -118,7 +118,9 @@ def load_docker_image(name: str, images: tuple[str, ...]) -> None:
 @click.argument("archives", nargs=-1, required=True, type=click.Path(exists=True))
 def load_image_archive(name: str, archives: tuple[str, ...]) -> None:
     """Load the images in ARCHIVES, which `docker save` has written."""
-    _module("images.image_store").load(name, [os.path.abspath(archive) for archive in archives], "")
+    _module("cli.images.image_store").load(
+        name, [os.path.abspath(archive) for archive in archives], ""
+    )
 
 
 @click.group(epilog=EXIT_CODES)
@@ -135,7 +137,7 @@ def export_logs(name: str, directory: str | None) -> None:
     The default is a new temporary directory. Its path is printed. Secrets, keys and the values of
     environment variables are left out.
     """
-    _module("inspection.export_logs").run(name, directory)
+    _module("cli.inspection.export_logs").run(name, directory)
 
 
 @export.command("kubeconfig", epilog=EXIT_CODES)
@@ -143,4 +145,4 @@ def export_logs(name: str, directory: str | None) -> None:
 @click.option("--kubeconfig", "path", default="", metavar="FILE", help="Default: kubectl's file.")
 def export_kubeconfig(name: str, path: str) -> None:
     """Merge the cluster's context into a kubeconfig file, and make it the current context."""
-    _module("inspection.show_kubeconfig").export(name, path)
+    _module("cli.inspection.show_kubeconfig").export(name, path)

@@ -4,6 +4,6 @@ The node autoscaler of release 0.1 calls this function by name in a new process.
 keeps running after the new code is installed, until `raykube upgrade` restarts it.
 """
 
-from cluster.cli.lifecycle.host_cleanup import remove_cluster as elsewhere
+from cluster.lifecycle.hosts.host_cleanup import remove_cluster as elsewhere
 
 __all__ = ["elsewhere"]

@@ -14,7 +14,7 @@ import click
 from actors import collector
 from actors.hosts import helper_programs
 from actors.version import VERSION
-from cluster.cli import kind_verbs, timeouts
+from cluster.cli import kind_verbs
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK, CommandError
 from cluster.cli.experiments.chaos import chaos
@@ -45,6 +45,7 @@ from cluster.cli.options import (
     of_ending,
 )
 from cluster.cli.store.commands import store
+from cluster.lifecycle import timeouts
 
 PROXY_MODES = sorted(
     each.stem for each in (Path(__file__).parents[1] / "proxy/modes").glob("[a-z]*.py")
@@ -55,7 +56,7 @@ _OF_THE_KERNEL = ", ".join(mode for mode in PROXY_MODES if mode != "userspace")
 
 def _run(module: str, **options: Any) -> None:
     with collector.paused():  # Imports create many objects and almost no garbage.
-        command = importlib.import_module(f"cluster.cli.{module}")
+        command = importlib.import_module(f"cluster.{module}")
     command.run(**options)
 
 
@@ -256,7 +257,7 @@ def start(**options: Any) -> None:
 @QUIET
 def stop(**options: Any) -> None:
     """Stop a cluster and keep its data, for `raykube start`."""
-    _run("lifecycle.stop", **options)
+    _run("cli.lifecycle.stop", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -275,14 +276,14 @@ def upgrade(**options: Any) -> None:
 @NAME
 def unit(**options: Any) -> None:
     """Print a systemd unit that starts a cluster at boot."""
-    _run("lifecycle.systemd_unit", **options)
+    _run("cli.lifecycle.systemd_unit", **options)
 
 
 @cli.command()
 @OUTPUT
 def clusters(**options: Any) -> None:
     """List the current user's clusters and whether they are running."""
-    _run("inspection.list_clusters", **options)
+    _run("cli.inspection.list_clusters", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -292,7 +293,7 @@ def clusters(**options: Any) -> None:
 @QUIET
 def down(**options: Any) -> None:
     """Stop a cluster and remove its processes, files and kubeconfig entries."""
-    _run("lifecycle.down", **options)
+    _run("cli.lifecycle.down", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -303,14 +304,14 @@ def status(**options: Any) -> None:
 
     The exit code is 5 if the store is down, a disk is full or the supervisor does not respond.
     """
-    _run("inspection.status", **options)
+    _run("cli.inspection.status", **options)
 
 
 @cli.command()
 @of_copy
 def kubeconfig(**options: Any) -> None:
     """Print the administrator's kubeconfig."""
-    _run("inspection.show_kubeconfig", **options)
+    _run("cli.inspection.show_kubeconfig", **options)
 
 
 @cli.command()
@@ -320,7 +321,7 @@ def kubeconfig(**options: Any) -> None:
 @click.option("--tail", type=click.IntRange(0), default=200, show_default=True, metavar="LINES")
 def logs(**options: Any) -> None:
     """Print a component's log, e.g. `raykube logs store-0`."""
-    _run("inspection.logs", **options)
+    _run("cli.inspection.logs", **options)
 
 
 @cli.command()
@@ -333,7 +334,7 @@ def logs(**options: Any) -> None:
               help="For a node, also kill its pods, as a power failure would.")  # fmt: skip
 def kill(**options: Any) -> None:
     """Send SIGKILL to a component, e.g. `raykube kill store-0`. The supervisor restarts it."""
-    _run("lifecycle.kill", **options)
+    _run("cli.lifecycle.kill", **options)
 
 
 @cli.command("replace-machine", epilog=EXIT_CODES)
@@ -346,7 +347,7 @@ def replace_machine(**options: Any) -> None:
     Store members copy their data from the other members. Nodes are not replaced, but their pods
     are.
     """
-    _run("multihost.replace_machine", **options)
+    _run("lifecycle.hosts.replace_machine", **options)
 
 
 @cli.command()
@@ -365,7 +366,7 @@ def doctor(**options: Any) -> None:
 
     The exit code is 1 if a finding is an error. Warnings name features that are unavailable.
     """
-    _run("inspection.doctor", **options)
+    _run("cli.inspection.doctor", **options)
 
 
 @cli.command("install-helpers", epilog=EXIT_CODES)
@@ -377,7 +378,7 @@ def install_helpers(**options: Any) -> None:
     The programs come from the signed packages of Debian or Ubuntu, and are kept in
     ~/.local/share/raykube. Other hosts of a Ray cluster receive them from this host.
     """
-    _run("creation.install_helpers", **options)
+    _run("cli.creation.install_helpers", **options)
 
 
 @cli.command()
@@ -400,7 +401,7 @@ def completion(shell: str) -> None:
 @NAME
 def take_over(name: str) -> None:
     """Start the supervisor on this host if its own host is lost. Standbys run this command."""
-    importlib.import_module("cluster.cli.lifecycle.supervisors").take_over(name)
+    importlib.import_module("cluster.lifecycle.supervisors").take_over(name)
 
 
 cli.add_command(certificates)
@@ -452,7 +453,7 @@ def stress(**options: Any) -> None:
     The profile `faults` allows 10 s, 30 s, and 1 % of failed requests. If an objective was not
     measured, the verdict is Undecided.
     """
-    _run("experiments.stress", **options)
+    _run("cli.experiments.stress", **options)
 
 
 def main() -> None:

@@ -15,7 +15,7 @@ import click
 def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
     """Re-execute a non-root user's command in the cluster's namespaces, if any. See `rootless`."""
     if os.geteuid() != 0 and not context.resilient_parsing:
-        from cluster.cli import reexec
+        from cluster.lifecycle.hosts import reexec
 
         reexec.enter(name)
     return name
@@ -40,7 +40,7 @@ def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     def decorate(command: Callable[..., None]) -> Callable[..., None]:
         @functools.wraps(command)
         def on_its_host(ray_address: str, **options: Any) -> None:
-            from cluster.cli.multihost import host_selection
+            from cluster.lifecycle.hosts import host_selection
 
             name, paths = options["name"], _paths(options)
             if (

@@ -12,22 +12,15 @@ from urllib.request import getproxies_environment
 
 from actors.errors import ActorError
 from cluster import compose
-from cluster.cli import reexec
-from cluster.cli.creation import (
-    cloud,
-    host_ports,
-    pod_networks,
-    ranges,
-    settings_files,
-)
+from cluster.cli.creation import cloud, settings_files
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.directory import client_files, clusters, kubeconfig, state
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.lifecycle import start, startup
-from cluster.cli.lifecycle.startup import Deadline
-from cluster.cli.multihost import host_selection
 from cluster.cli.options import AUTO
 from cluster.cli.progress import Progress
+from cluster.lifecycle import start, startup
+from cluster.lifecycle.directory import client_files, clusters, kubeconfig, state
+from cluster.lifecycle.hosts import host_ports, host_selection, pod_networks, ranges, reexec
+from cluster.lifecycle.startup import Deadline
 from cluster.rootless import namespaces
 from cluster.rootless.capabilities import OWN, TRANSLATED
 from cluster.rootless.namespaces import Namespaces, NoNamespaces
@@ -98,7 +91,7 @@ def _start_again(options: UpOptions) -> None:
 def _unregister_metrics(
     cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress
 ) -> None:
-    from cluster.cli.nodes.simulated_nodes import with_api
+    from cluster.lifecycle.nodes.simulated_nodes import with_api
     from cluster.metrics import registration
 
     if not deadline.wait_s:
@@ -113,7 +106,7 @@ def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:
         *options.mounts, *options.published_ports, *options.node_labels, *options.node_taints
     ]  # fmt: skip
     if per_node:
-        from cluster.cli.nodes import real_nodes
+        from cluster.lifecycle.nodes import real_nodes
 
         real_nodes.check_targets(per_node, nodes)
     if (options.node_labels or options.node_taints) and (
@@ -144,7 +137,7 @@ def _configure(
     This waits for the cluster to become ready, even with `--wait 0`.
     """
     if options.node_labels or options.node_taints or options.local_registry:
-        from cluster.cli.nodes import real_nodes
+        from cluster.lifecycle.nodes import real_nodes
 
         if not deadline.wait_s:
             startup.wait_ready(cluster, deadline, progress)
@@ -161,7 +154,7 @@ def _configure(
 
 def _announce_registry(cluster: compose.ClusterSpec) -> None:
     """Write the ConfigMap that lets tools such as Tilt discover the local registry (KEP-1755)."""
-    from cluster.cli.nodes.simulated_nodes import with_api
+    from cluster.lifecycle.nodes.simulated_nodes import with_api
 
     name, namespace = "local-registry-hosting", "kube-public"
     config_map = {
@@ -308,8 +301,8 @@ def _groups(given: Sequence[str]) -> list[str]:
 
 
 def _simulate(cluster: compose.ClusterSpec, count: int, progress: Progress) -> None:
-    from cluster.cli.nodes import simulated_nodes
     from cluster.kubelet.simulated.nodes import Model
+    from cluster.lifecycle.nodes import simulated_nodes
 
     model = Model(tainted=simulated_nodes.is_tainted(cluster))
     simulated_nodes.add(cluster, count, model, "sim", simulated_nodes.WAIT_S, progress)

@@ -29,13 +29,13 @@ from cluster.chaos.mesh import controller as mesh_controller
 from cluster.chaos.runner import Runner
 from cluster.chaos.runs import REPORT, RESULT
 from cluster.chaos.verdict import PASSED, Row
-from cluster.cli.directory import clusters, state
 from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
 from cluster.cli.experiments import experiment_files as files
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.client import ClientError
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.directory import clusters, state
 from cluster.machinery import config_files
 from cluster.machinery.status import ApiError
 

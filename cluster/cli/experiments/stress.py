@@ -22,14 +22,14 @@ from actors import collector
 from cluster.chaos import report as reports
 from cluster.chaos import runs, summaries
 from cluster.chaos.verdict import PASSED, Row
-from cluster.cli.directory import clusters
 from cluster.cli.errors import FAILED, USAGE, CommandError
 from cluster.cli.experiments import experiment_files, load_generators
-from cluster.cli.nodes import simulated_nodes
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
 from cluster.kubelet.simulated.nodes import Model
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.nodes import simulated_nodes
 from cluster.stress import profile as profiles
 from cluster.stress import runner, verdict
 from cluster.stress.burner import config as configs

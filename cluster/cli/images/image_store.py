@@ -10,7 +10,6 @@ from collections.abc import Sequence
 import click
 
 from cluster.cli import tables
-from cluster.cli.directory import clusters
 from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.images import image_sources
 from cluster.kubelet.host.node_object import architecture
@@ -19,6 +18,7 @@ from cluster.kubelet.images.documents import BadImage
 from cluster.kubelet.images.names import InvalidName, Reference, parse
 from cluster.kubelet.images.roots import InUse, Roots
 from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.lifecycle.directory import clusters
 
 
 def load(name: str, sources: Sequence[str], tag: str) -> None:

@@ -24,8 +24,6 @@ import click
 from actors import discovery
 from actors.seams import Seams, system_seams
 from cluster.chaos.verdict import Row
-from cluster.cli import reexec
-from cluster.cli.directory import clusters, state
 from cluster.cli.errors import NO_CLUSTER, CommandError
 from cluster.cli.experiments import experiment_files
 from cluster.cli.inspection import status
@@ -33,6 +31,8 @@ from cluster.compose import copies
 from cluster.dashboard import feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
+from cluster.lifecycle.directory import clusters, state
+from cluster.lifecycle.hosts import reexec
 from cluster.rootless import access, namespaces
 from cluster.rootless.networks import CrossingNetwork
 

@@ -17,12 +17,12 @@ import click
 from actors import control
 from actors.errors import ActorError
 from actors.hosts import ray_version
-from cluster.cli.creation import pod_networks
-from cluster.cli.directory import clusters, kubeconfig, state
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import status
-from cluster.cli.lifecycle import certificate_renewal, startup
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import certificate_renewal, startup
+from cluster.lifecycle.directory import clusters, kubeconfig, state
+from cluster.lifecycle.hosts import pod_networks
 from cluster.rootless import capabilities
 
 Level = Literal["ok", "warning", "error"]

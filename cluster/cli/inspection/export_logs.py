@@ -17,13 +17,13 @@ from actors import discovery
 from actors.hosts import ray_version
 from actors.tasks import wait_for
 from actors.version import VERSION
-from cluster.cli.directory import clusters
 from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.inspection import logs
-from cluster.cli.nodes.simulated_nodes import with_api
 from cluster.client import Client
 from cluster.compose import ClusterSpec
 from cluster.harness import diagnostics
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.nodes.simulated_nodes import with_api
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

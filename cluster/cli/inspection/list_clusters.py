@@ -6,9 +6,9 @@ import json
 
 import click
 
-from cluster.cli.directory import clusters, kubeconfig, state
 from cluster.cli.errors import CommandError
 from cluster.cli.tables import lines
+from cluster.lifecycle.directory import clusters, kubeconfig, state
 
 COLUMNS = ("NAME", "STATE", "NODES", "CONTEXT", "FOLDER")
 

@@ -12,11 +12,10 @@ import click
 from actors import discovery, ports
 from actors.errors import ActorError
 from actors.placement import Machine, find
-from cluster.cli import timeouts
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import startup
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import startup, timeouts
+from cluster.lifecycle.directory import clusters
 
 SILENCE_S = 60.0
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from cluster.cli.directory import clusters, kubeconfig
+from cluster.lifecycle.directory import clusters, kubeconfig
 
 
 def run(name: str) -> None:

@@ -10,11 +10,11 @@ import click
 
 from actors import control, discovery, files
 from actors.errors import ActorError, HostUnavailable
-from cluster.cli.directory import clusters, state
 from cluster.cli.errors import NOT_READY, STOPPED, CommandError
 from cluster.cli.inspection import status_warnings
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec, copies
+from cluster.lifecycle.directory import clusters, state
 
 COLUMNS = ("COMPONENT", "KIND", "READY", "PHASE", "RESTARTS", "PID", "ADDRESS", "DETAIL")
 STALE_S = 10.0

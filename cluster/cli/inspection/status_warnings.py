@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from actors.supervision import Phase
-from cluster.cli.directory import state
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.directory import state
 
 _FILE = "ray-head"
 

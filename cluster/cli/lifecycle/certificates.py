@@ -17,7 +17,7 @@ def certificates() -> None:
 @of_cluster
 def list_(name: str) -> None:
     """List the certificates in the cluster directory, ordered by expiry date."""
-    from cluster.cli.lifecycle import certificate_renewal
+    from cluster.lifecycle import certificate_renewal
 
     certificate_renewal.show(name)
 
@@ -30,6 +30,6 @@ def list_(name: str) -> None:
 @QUIET
 def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
     """Renew certificates and restart the components that use them, one at a time."""
-    from cluster.cli.lifecycle import certificate_renewal
+    from cluster.lifecycle import certificate_renewal
 
     certificate_renewal.renew(name, within_days, everything, quiet)

@@ -8,10 +8,11 @@ import tempfile
 from pathlib import Path
 
 from actors.hosts import ray_head
-from cluster.cli.directory import client_files, clusters, kubeconfig
-from cluster.cli.lifecycle import host_cleanup, shutdown
 from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import shutdown
+from cluster.lifecycle.directory import client_files, clusters, kubeconfig
+from cluster.lifecycle.hosts import host_cleanup
 
 
 def run(name: str, everything: bool, force: bool, quiet: bool) -> None:

@@ -9,8 +9,8 @@ import click
 
 from actors import control
 from actors.errors import ActorError
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
+from cluster.lifecycle.directory import clusters
 from cluster.rootless import power
 
 T = TypeVar("T")

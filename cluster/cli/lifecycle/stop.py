@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from cluster.cli.directory import clusters
-from cluster.cli.lifecycle import host_cleanup, shutdown
 from cluster.cli.progress import Progress
+from cluster.lifecycle import shutdown
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.hosts import host_cleanup
 
 
 def run(name: str, everything: bool, force: bool, quiet: bool) -> None:

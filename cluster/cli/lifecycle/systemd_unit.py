@@ -7,7 +7,7 @@ import sys
 
 import click
 
-from cluster.cli.directory import clusters
+from cluster.lifecycle.directory import clusters
 
 _UNIT = """\
 # As {who}: raykube unit --name {name} > {folder}/{unit}

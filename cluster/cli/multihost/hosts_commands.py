@@ -12,11 +12,11 @@ from pathlib import Path
 
 import click
 
-from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, CommandError
 from cluster.cli.tables import lines
 from cluster.harness.host_profiles import PROFILES
 from cluster.harness.hosts import Hosts, quick
+from cluster.lifecycle.directory import clusters
 
 FILE = ".hosts.json"
 NOT_SHARED = ("RAYKUBE_HOME", "RAYKUBE_NAME", "KUBECONFIG")

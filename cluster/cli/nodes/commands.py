@@ -16,7 +16,7 @@ _WAIT = click.option(
 
 
 def _run(verb: str, **options: Any) -> None:
-    getattr(importlib.import_module("cluster.cli.nodes.simulated_nodes"), verb)(**options)
+    getattr(importlib.import_module("cluster.lifecycle.nodes.simulated_nodes"), verb)(**options)
 
 
 @click.group(epilog=EXIT_CODES)
@@ -70,7 +70,7 @@ def simulate(**options: Any) -> None:
 @_WAIT
 def add(**options: Any) -> None:
     """Add COUNT nodes (default: 1) to a running cluster, and print their names."""
-    from cluster.cli.nodes import real_nodes
+    from cluster.lifecycle.nodes import real_nodes
 
     real_nodes.add(**options)
 
@@ -86,8 +86,8 @@ def remove(name: str, nodes: tuple[str, ...], everything: bool, force: bool, wai
     """Remove nodes from a running cluster. Real nodes are drained first; their volumes are kept."""
     if not nodes and not everything:
         raise click.UsageError("specify NODES or --all")
-    from cluster.cli.directory import clusters
-    from cluster.cli.nodes import real_nodes
+    from cluster.lifecycle.directory import clusters
+    from cluster.lifecycle.nodes import real_nodes
 
     real = [node for node in clusters.load(name).node_names if node in nodes]
     # Simulated nodes go first, because that step rejects unknown names before it changes anything.

@@ -17,7 +17,8 @@ _AUX = click.option("--aux", is_flag=True, help="Show the auxiliary store (see `
 
 
 def _run(module: str, verb: str, **options: Any) -> None:
-    getattr(importlib.import_module(f"cluster.cli.store.store_{module}"), verb)(**options)
+    package = "cli" if module == "members" else "lifecycle"
+    getattr(importlib.import_module(f"cluster.{package}.store.store_{module}"), verb)(**options)
 
 
 @click.group(epilog=EXIT_CODES)

@@ -8,11 +8,11 @@ from typing import Any
 
 import click
 
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
-from cluster.cli.store import store_client
 from cluster.cli.tables import lines
 from cluster.compose.store_access import AUX, MAIN, group_of
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.store import store_client
 from raftstore.client import StoreClient
 from raftstore.types import Member
 

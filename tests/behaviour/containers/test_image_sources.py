@@ -11,9 +11,9 @@ from click.testing import CliRunner
 from containerd import ANY, IMAGE, Containerd, needs_containerd
 from dockerd import Dockerd, needs_dockerd
 
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
+from cluster.lifecycle.directory import clusters
 
 FIXTURES = {"docker": "dockerd", "containerd": "containerd"}
 OTHER = "raykube.test/busybocks:1"

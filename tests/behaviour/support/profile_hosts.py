@@ -29,10 +29,10 @@ from ray_machines import Machine
 from registries import docker_registry
 
 from actors.hosts import ray_head, ray_lean
-from cluster.cli.directory import clusters
 from cluster.cli.multihost import hosts_commands
 from cluster.harness.host_profiles import EXTERNAL, EXTERNAL_NAMES, PROFILES
 from cluster.harness.hosts import SWITCH, Hosts
+from cluster.lifecycle.directory import clusters
 from cluster.pki import Authority
 
 TRUSTED = "etc/ssl/certs/ca-certificates.crt"

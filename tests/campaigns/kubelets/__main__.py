@@ -23,11 +23,11 @@ import uvloop
 from actors.seams import system_seams
 from campaigns.kubelets.campaign import Kills, Outcome, until
 from campaigns.kubelets.process import KubeletProcess
-from cluster.cli.directory import spec_file
 from cluster.client import Client, ClientConfig
 from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
 from cluster.kubelet.network.pod_networks import gateway
 from cluster.kubelet.runtimes.reap import reap
+from cluster.lifecycle.directory import spec_file
 from cluster.pki import Authority, KeyPair
 
 NODE = "killed-again"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.cli.directory import clusters
+from cluster.lifecycle.directory import clusters
 
 
 @pytest.fixture(autouse=True)

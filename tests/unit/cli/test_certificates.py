@@ -12,11 +12,11 @@ from cryptography import x509
 
 from actors.group import KEPT, write_files
 from cluster import pki
-from cluster.cli.directory import kubeconfig
-from cluster.cli.lifecycle import certificate_renewal, rolling_restart
-from cluster.cli.lifecycle.certificate_renewal import Certificate, using
 from cluster.cli.lifecycle.certificates import certificates
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import certificate_renewal, rolling_restart
+from cluster.lifecycle.certificate_renewal import Certificate, using
+from cluster.lifecycle.directory import kubeconfig
 
 
 @pytest.fixture

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.experiments import chaos_commands
 from cluster.cli.main import cli
+from cluster.lifecycle.directory import clusters
 
 
 def test_stop_says_when_no_experiment_is_running() -> None:

@@ -15,10 +15,10 @@ from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli import options
-from cluster.cli.directory import clusters, kubeconfig
 from cluster.cli.errors import EXISTS, INTERRUPTED, NO_CLUSTER, USAGE, CommandError
-from cluster.cli.lifecycle import startup
-from cluster.cli.lifecycle.startup import Deadline
+from cluster.lifecycle import startup
+from cluster.lifecycle.directory import clusters, kubeconfig
+from cluster.lifecycle.startup import Deadline
 from cluster.pki import Authority, KeyPair
 
 LAPTOP = Machine("127.0.0.2", "local", "0" * 8, {"CPU": 2.0})

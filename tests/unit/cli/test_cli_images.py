@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
+from cluster.lifecycle.directory import clusters
 
 
 @pytest.fixture

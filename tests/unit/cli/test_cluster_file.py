@@ -14,10 +14,10 @@ from cluster.cli import main
 from cluster.cli.creation import cluster_file, up
 from cluster.cli.creation.kind_file import CONTROL_PLANE
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, CommandError
-from cluster.cli.lifecycle import start
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
+from cluster.lifecycle import start
+from cluster.lifecycle.directory import clusters
 
 OURS = "apiVersion: raykube.dev/v1alpha1\nkind: Cluster\n"
 KINDS = "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n"

@@ -14,15 +14,14 @@ from actors.errors import HostUnavailable
 from actors.fencing import Term
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import timeouts
-from cluster.cli.directory import clusters, host_records, spec_file
 from cluster.cli.errors import NOT_READY, STOPPED, CommandError
 from cluster.cli.inspection import status
-from cluster.cli.lifecycle import startup, supervisors
-from cluster.cli.multihost import forwarding, host_selection
-from cluster.cli.multihost.host_selection import HostRequirement
 from cluster.compose import backups, copies, per_host
 from cluster.compose.standby import MISSING_S, needs_successor
+from cluster.lifecycle import startup, supervisors, timeouts
+from cluster.lifecycle.directory import clusters, host_records, spec_file
+from cluster.lifecycle.hosts import forwarding, host_selection
+from cluster.lifecycle.hosts.host_selection import HostRequirement
 
 A, B, C = (Machine(f"10.0.0.{n}", "", str(n), {}) for n in (1, 2, 3))
 

@@ -8,11 +8,11 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import logs, status_warnings
-from cluster.cli.multihost import forwarding, host_selection, shared_hosts
-from cluster.cli.store import store_relocation
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.hosts import forwarding, host_selection, shared_hosts
+from cluster.lifecycle.store import store_relocation
 
 A, B, C = (Machine(f"10.0.0.{n}", "", str(n), {}) for n in (1, 2, 3))
 

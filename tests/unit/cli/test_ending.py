@@ -10,9 +10,9 @@ import pytest
 from actors.hosts import ray as ray_host
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.directory import clusters, host_records
 from cluster.cli.errors import CommandError
 from cluster.cli.lifecycle import down
+from cluster.lifecycle.directory import clusters, host_records
 
 ONE, TWO = Machine("10.1.0.1", "a", "1", {}), Machine("10.1.0.2", "b", "2", {})
 

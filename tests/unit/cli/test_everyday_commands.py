@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cluster.cli import kind_verbs
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import export_logs
 from cluster.cli.main import cli
+from cluster.lifecycle.directory import clusters
 
 
 @pytest.fixture(autouse=True)

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.cli.creation import pod_networks
-from cluster.cli.creation.pod_networks import Fallbacks
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network.node_network import NodeNetwork
+from cluster.lifecycle.hosts import pod_networks
+from cluster.lifecycle.hosts.pod_networks import Fallbacks
 from cluster.proxy import modes
 from cluster.proxy.modes import iptables, nftables
 from cluster.rootless.capabilities import Capabilities

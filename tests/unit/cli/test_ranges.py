@@ -6,10 +6,10 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.creation import ranges
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability
+from cluster.lifecycle.hosts import ranges
 from cluster.netfilter import host_routes
 
 PODS, SERVICES = "10.244.0.0/16,fd00:10:244::/112", "10.96.0.0/16,fd00:10:96::/112"

@@ -9,10 +9,10 @@ import pytest
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli.errors import CommandError
-from cluster.cli.nodes import real_nodes
 from cluster.compose import ClusterSpec, published_ports
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
 from cluster.kubelet.host.node_paths import NodePaths
+from cluster.lifecycle.nodes import real_nodes
 
 CLUSTER = ClusterSpec("one", "/var/lib/one", 16, members=1, nodes=4, pod_networks=True)
 HOSTS = [Machine(f"192.0.2.{number}", "", str(number), {}) for number in (1, 2, 3)]

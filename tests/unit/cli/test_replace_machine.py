@@ -9,8 +9,8 @@ import pytest
 
 from actors import discovery
 from actors.component import ActorSpec
-from cluster.cli.multihost.replace_machine import LostComponents
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.hosts.replace_machine import LostComponents
 
 KINDS = {"store-0": "store", "store-1": "store", "api-server-0": "api-server",
          "scheduler-0": "scheduler", "node-0": "node", "node-1": "node"}  # fmt: skip

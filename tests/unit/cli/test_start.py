@@ -14,11 +14,12 @@ import pytest
 from actors import control, discovery, files, ports
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.directory import client_files, clusters, host_records, key_files, state
 from cluster.cli.errors import STOPPED, USAGE, CommandError
 from cluster.cli.inspection import status
-from cluster.cli.lifecycle import start, systemd_unit
-from cluster.cli.multihost import shared_home
+from cluster.cli.lifecycle import systemd_unit
+from cluster.lifecycle import start
+from cluster.lifecycle.directory import client_files, clusters, host_records, key_files, state
+from cluster.lifecycle.hosts import shared_home
 
 ONE, TWO = Machine("10.1.0.1", "", "1", {}), Machine("10.1.0.2", "", "2", {})
 

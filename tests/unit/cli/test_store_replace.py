@@ -12,8 +12,8 @@ import pytest
 
 from cluster.cli.errors import CommandError
 from cluster.cli.progress import Progress
-from cluster.cli.store.store_replace import Replacement
 from cluster.compose.store_access import MemberAddresses
+from cluster.lifecycle.store.store_replace import Replacement
 from raftstore.client import StoreClient
 from raftstore.types import ALL_FROM
 

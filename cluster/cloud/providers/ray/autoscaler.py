@@ -27,7 +27,7 @@ from cluster.machinery.status import ApiError
 
 ADDED = "raykube.dev/added"
 """The label of nodes that the autoscaler added and may remove."""
-_REMOVE = "cluster.cli.lifecycle.host_cleanup:remove_cluster"
+_REMOVE = "cluster.lifecycle.hosts.host_cleanup:remove_cluster"
 """The function that removes a node's state from its host."""
 
 

@@ -15,12 +15,11 @@ from pathlib import Path
 
 from actors import control, files, ports
 from actors.placement import Machine, find
-from cluster.cli.directory import host_records
 from cluster.cli.errors import EXISTS, CommandError
-from cluster.cli.lifecycle import host_cleanup
-from cluster.cli.multihost import shared_hosts
 from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec, copies, store_access
+from cluster.lifecycle.directory import host_records
+from cluster.lifecycle.hosts import host_cleanup, shared_hosts
 
 
 def hosts_for_start(

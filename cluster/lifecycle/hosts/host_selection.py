@@ -13,12 +13,11 @@ from actors import control, ports, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.placement import Machine
-from cluster.cli import timeouts
-from cluster.cli.directory import clusters, host_records, state
 from cluster.cli.errors import EXISTS, NO_CLUSTER, CommandError
-from cluster.cli.lifecycle import supervisors
-from cluster.cli.multihost import forwarding
 from cluster.compose import HOME, copies
+from cluster.lifecycle import supervisors, timeouts
+from cluster.lifecycle.directory import clusters, host_records, state
+from cluster.lifecycle.hosts import forwarding
 
 FIND_S = 100.0
 SUPERVISOR_S = 15.0

@@ -16,18 +16,17 @@ from actors import added, control, discovery, files
 from actors.errors import ActorError
 from actors.placement import Machine, find
 from cluster import compose
-from cluster.cli.creation import ranges
-from cluster.cli.directory import clusters, host_records, key_files, state
 from cluster.cli.errors import NOT_READY, STOPPED, USAGE, CommandError
-from cluster.cli.lifecycle import host_cleanup, rolling_restart, startup, upgrade
-from cluster.cli.lifecycle.startup import Deadline
-from cluster.cli.multihost import shared_hosts
-from cluster.cli.nodes.simulated_nodes import POLL_S, with_api
 from cluster.cli.progress import Progress
 from cluster.client import Client, pods
 from cluster.compose import MAX_NODES, ClusterSpec
 from cluster.compose.node_options import Label, Taint
 from cluster.kubelet.host import node_object
+from cluster.lifecycle import rolling_restart, startup, upgrade
+from cluster.lifecycle.directory import clusters, host_records, key_files, state
+from cluster.lifecycle.hosts import host_cleanup, ranges, shared_hosts
+from cluster.lifecycle.nodes.simulated_nodes import POLL_S, with_api
+from cluster.lifecycle.startup import Deadline
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

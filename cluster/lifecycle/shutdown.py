@@ -13,13 +13,12 @@ from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
-from cluster.cli import timeouts
-from cluster.cli.directory import host_records, state
-from cluster.cli.directory.host_records import HostRecord
 from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import host_cleanup, startup
-from cluster.cli.multihost import shared_home
 from cluster.compose import ClusterSpec, copies
+from cluster.lifecycle import startup, timeouts
+from cluster.lifecycle.directory import host_records, state
+from cluster.lifecycle.directory.host_records import HostRecord
+from cluster.lifecycle.hosts import host_cleanup, shared_home
 
 STOP_S, FORCED_STOP_S = 180.0, 30.0
 """How long the supervisor may take to stop all actors. The remaining ones are killed."""

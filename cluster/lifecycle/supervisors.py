@@ -16,11 +16,11 @@ from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine, find
 from actors.repairs import Repair
 from cluster import compose
-from cluster.cli import timeouts
-from cluster.cli.directory import added_actors, clusters, host_records
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec, copies, per_host
 from cluster.compose.layout import Layout
+from cluster.lifecycle import timeouts
+from cluster.lifecycle.directory import added_actors, clusters, host_records
 
 if TYPE_CHECKING:
     from actors.hosts.ray import Plan

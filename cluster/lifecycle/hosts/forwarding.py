@@ -14,8 +14,8 @@ from typing import Any
 
 from actors.errors import ActorError
 from actors.placement import Machine
-from cluster.cli import timeouts
 from cluster.cli.errors import CommandError
+from cluster.lifecycle import timeouts
 
 FORWARDED = "RAYKUBE_FORWARDED"
 """In the environment of a forwarded command, which must not be forwarded again."""

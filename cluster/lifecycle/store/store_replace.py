@@ -21,12 +21,12 @@ import click
 from actors import added, control, discovery, files
 from actors.errors import ActorError
 from cluster import compose
-from cluster.cli.directory import clusters
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.progress import Progress
-from cluster.cli.store import store_client, store_relocation
 from cluster.compose import store_access
 from cluster.compose.store_access import MemberAddresses
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.store import store_client, store_relocation
 from raftstore.client import StoreClient
 from raftstore.errors import (
     LearnerNotReady,

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from actors import files, ports
-from cluster.cli.creation import ranges
-from cluster.cli.directory import spec_file
 from cluster.cli.errors import EXISTS, NO_CLUSTER, USAGE, CommandError
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
+from cluster.lifecycle.directory import spec_file
+from cluster.lifecycle.hosts import ranges
 from cluster.netfilter import host_routes
 from cluster.rootless import namespaces
 

@@ -14,11 +14,11 @@ from actors.errors import ActorError
 from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.directory import clusters, host_records, key_files, state
 from cluster.cli.errors import STOPPED, CommandError
-from cluster.cli.lifecycle import rolling_restart, start, startup, supervisors
-from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.progress import Progress
+from cluster.lifecycle import rolling_restart, start, startup, supervisors
+from cluster.lifecycle.directory import clusters, host_records, key_files, state
+from cluster.lifecycle.startup import Deadline
 
 
 def run(name: str, wait: float, quiet: bool) -> None:

@@ -14,16 +14,14 @@ from urllib.request import getproxies_environment
 from actors import added, files
 from actors.errors import ActorError
 from actors.hosts import ray_head
-from cluster.cli import reexec
-from cluster.cli.creation import host_ports, pod_networks
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.directory import client_files, clusters, kubeconfig, spec_file, state
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.lifecycle import startup
-from cluster.cli.lifecycle.startup import Deadline
-from cluster.cli.multihost import host_selection
 from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import startup
+from cluster.lifecycle.directory import client_files, clusters, kubeconfig, spec_file, state
+from cluster.lifecycle.hosts import host_ports, host_selection, pod_networks, reexec
+from cluster.lifecycle.startup import Deadline
 from cluster.rootless import namespaces
 
 FIXED = (

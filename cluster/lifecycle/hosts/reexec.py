@@ -10,10 +10,10 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cluster.cli.directory import clusters, kubeconfig
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.compose import ClusterSpec, api_address
 from cluster.compose.node_options import LOCALHOST
+from cluster.lifecycle.directory import clusters, kubeconfig
 from cluster.rootless import namespaces
 from cluster.rootless.namespaces import INSIDE, Namespaces
 from cluster.rootless.uplink import Uplink

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from actors import files
 from cluster import compose
-from cluster.cli.directory import kubeconfig
 from cluster.compose.store_access import AUX, GROUPS
+from cluster.lifecycle.directory import kubeconfig
 
 
 def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:

@@ -9,9 +9,9 @@ from typing import Any
 from actors import control, discovery
 from actors.errors import ActorError
 from cluster.cli.errors import NOT_READY, CommandError
-from cluster.cli.lifecycle.startup import Deadline
 from cluster.compose import ClusterSpec, per_host, store_access
 from cluster.compose.planning import PUBLISHED_PORTS, REGISTRY
+from cluster.lifecycle.startup import Deadline
 
 ORDER = (
     *store_access.KINDS, "api-server", "controller-manager", "scheduler", "fleet", "node",

@@ -13,13 +13,13 @@ from actors import added, control, discovery
 from actors.errors import ActorError
 from actors.seams import system_seams
 from cluster import compose
-from cluster.cli.directory import clusters
 from cluster.cli.errors import NOT_READY, USAGE, CommandError
-from cluster.cli.lifecycle.certificate_renewal import authority_of
 from cluster.cli.progress import Progress
 from cluster.client import Client, ClientConfig, ClientError
 from cluster.kubelet.simulated import fleet, parsing, registration
 from cluster.kubelet.simulated.nodes import Model
+from cluster.lifecycle.certificate_renewal import authority_of
+from cluster.lifecycle.directory import clusters
 from cluster.machinery import config_files, meta, quantity
 from cluster.machinery.status import ApiError
 

@@ -16,9 +16,12 @@ from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.cli import reexec
-from cluster.cli.creation import pod_networks
-from cluster.cli.directory import (
+from cluster.cli.errors import EXISTS, NOT_READY, CommandError
+from cluster.cli.inspection import status_warnings
+from cluster.cli.progress import Progress
+from cluster.kubelet.cgroups import detection
+from cluster.lifecycle import supervisors
+from cluster.lifecycle.directory import (
     added_actors,
     client_files,
     clusters,
@@ -26,12 +29,7 @@ from cluster.cli.directory import (
     key_files,
     kubeconfig,
 )
-from cluster.cli.errors import EXISTS, NOT_READY, CommandError
-from cluster.cli.inspection import status_warnings
-from cluster.cli.lifecycle import supervisors
-from cluster.cli.multihost import shared_home, shared_hosts
-from cluster.cli.progress import Progress
-from cluster.kubelet.cgroups import detection
+from cluster.lifecycle.hosts import pod_networks, reexec, shared_home, shared_hosts
 from cluster.rootless import namespaces
 
 _LONGER = "try again with a longer --wait, or with --retain to see what runs"
@@ -140,7 +138,7 @@ def _launch(
     added_actors.renew(cluster, plan)
     host_records.remember(cluster.folder, plan, used, own)
     if restore:
-        from cluster.cli.store import store_backup
+        from cluster.lifecycle.store import store_backup
 
         store_backup.restore_cluster(cluster, plan, own, restore)
     ray_host.launch(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
@@ -182,7 +180,7 @@ def _keys_of(restore: str | None) -> bytes:
     """Return the Secret encryption keys saved next to a backup, if any."""
     if not restore:
         return b""
-    from cluster.cli.store import store_backup
+    from cluster.lifecycle.store import store_backup
 
     path = Path(store_backup.keys_of(restore))
     return path.read_bytes() if path.exists() else b""

@@ -15,11 +15,11 @@ import click
 from actors.placement import Machine
 from actors.seams import system_seams
 from cluster import compose
-from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, USAGE, CommandError
 from cluster.compose import backups
 from cluster.compose.readdressing import RangeTooSmall, Readdressing
 from cluster.compose.store_access import MAIN
+from cluster.lifecycle.directory import clusters
 from raftstore.backup.records import InvalidBackup
 from raftstore.backup.restoring import Edit, FolderInUse, Restored, restore
 from raftstore.errors import StoreError

@@ -9,10 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from actors.placement import Machine
-from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import host_cleanup
 from cluster.compose import HOME, ClusterSpec, layout, usual_ports
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.hosts import host_cleanup
 from cluster.netfilter import host_routes
 
 

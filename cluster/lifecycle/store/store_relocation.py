@@ -12,11 +12,11 @@ from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.cli.directory import client_files, clusters, host_records, key_files
 from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import startup, supervisors
-from cluster.cli.multihost import shared_hosts
 from cluster.compose import ClusterSpec, store_access
+from cluster.lifecycle import startup, supervisors
+from cluster.lifecycle.directory import client_files, clusters, host_records, key_files
+from cluster.lifecycle.hosts import shared_hosts
 
 
 def is_away(cluster: ClusterSpec, member: str) -> bool:

@@ -18,12 +18,12 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from actors.group import KEPT
-from cluster.cli.directory import clusters, kubeconfig
 from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import rolling_restart
-from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import rolling_restart
+from cluster.lifecycle.directory import clusters, kubeconfig
+from cluster.lifecycle.startup import Deadline
 from cluster.pki import Authority, KeyPair
 
 ADMIN = "kubeconfig"

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from actors import control, files, ports, replica
 from actors.hosts import ray_head
-from cluster.cli.directory import clusters
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.directory import clusters
 
 
 class State(StrEnum):

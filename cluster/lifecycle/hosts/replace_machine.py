@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from actors import added, control, discovery, files
 from actors.component import ActorSpec
 from actors.supervision import Phase
-from cluster.cli.directory import client_files, clusters, host_records
 from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import start, startup
-from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.progress import Progress
-from cluster.cli.store import store_relocation, store_replace
 from cluster.compose import ClusterSpec, per_host, store_access
+from cluster.lifecycle import start, startup
+from cluster.lifecycle.directory import client_files, clusters, host_records
+from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle.store import store_relocation, store_replace
 
 REPLACED_S = 60.0
 """Timeout for replacing an actor, including the time that the running actor needs to stop."""

@@ -1,0 +1,171 @@
+"""Spawns, probes and kills Ray actors for the supervisor."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Mapping
+from typing import Any
+
+import ray
+from ray.exceptions import RayError
+
+from actors.component import ActorSpec, Health
+from actors.errors import ActorError, HostUnavailable, MachineAway
+from actors.hosts import ray_cluster, ray_process
+from actors.hosts.cpu_wait import CpuWait
+from actors.hosts.local_probes import ProbeClient
+from actors.hosts.ray_calls import call_actor
+from actors.hosts.ray_connection import machines
+from actors.hosts.ray_process import Place
+from actors.hosts.ray_shell import ActorShell
+from actors.injection import Evidence, Injection, inject
+from actors.placement import Machine, find
+from actors.repairs import AWAY
+from actors.tasks import Tasks
+
+log = logging.getLogger(__name__)
+
+_KILL_TIMEOUT_S = 20.0
+_LOOK_S = 2.0
+"""How often to check that the host of a starting actor is still in the Ray cluster."""
+_PERHAPS_STARVED = 0.75
+"""The share of a remote actor's silence that is assumed to be a wait for a CPU."""
+
+
+class RayActor:
+    """The supervisor's handle to one `ActorShell`. It converts Ray's errors to ActorError."""
+
+    def __init__(self, handle: Any, place: Place) -> None:
+        self._handle = handle
+        self._place = place
+        self.pid = place.pid
+        self._waits = CpuWait(self.pid) if place.is_here else None
+        self._asked_s = time.monotonic()
+        self._probes = ProbeClient(self.pid) if place.is_here else None
+
+    async def start(self) -> Mapping[str, Any]:
+        facts: Mapping[str, Any] = await call_actor(self._handle.start)
+        return facts
+
+    async def ended(self) -> str:
+        try:
+            await call_actor(self._handle.ended)
+        except ActorError as error:
+            return str(error)
+        finally:
+            self._pause_probes()
+        return "stopped"
+
+    async def health(self) -> Health:
+        if self._probes is not None and (found := await self._probes.health()) is not None:
+            return found
+        health: Health = await call_actor(self._handle.health)
+        return health
+
+    def _pause_probes(self) -> None:
+        if self._probes is not None:
+            self._probes.pause()
+
+    def starved_s(self) -> float:
+        """Return how long the actor has waited for a CPU since the last call.
+
+        For an actor on another host, the result is an estimate.
+        """
+        if self._waits is not None:
+            return self._waits.since_last_s()
+        now_s, asked_s = time.monotonic(), self._asked_s
+        self._asked_s = now_s
+        return (now_s - asked_s) * _PERHAPS_STARVED
+
+    async def stop(self) -> None:
+        self._pause_probes()
+        try:
+            async with asyncio.timeout(25):
+                await call_actor(self._handle.stop)
+        except TimeoutError:
+            log.warning("process %d did not stop in time: killing it", self.pid)
+        finally:
+            await self.kill()
+
+    async def kill(self) -> None:
+        """Kill the actor's process with SIGKILL, and then remove the actor from Ray.
+
+        If Ray's head is down, only a local process is killed, because calls to other hosts would
+        block.
+        """
+        if self._place.is_here:
+            ray_process.end_here(self._place)
+        if not await ray_cluster.has_head():
+            log.warning("cannot remove process %d from Ray: the head does not respond", self.pid)
+            return
+        if not self._place.is_here:
+            await self._kill_elsewhere()
+        with contextlib.suppress(RayError, ValueError):
+            ray.kill(self._handle, no_restart=True)
+
+    async def inject(self, injection: Injection) -> dict[str, Evidence]:
+        self._pause_probes()
+        call = self._handle.__ray_call__
+        evidence: dict[str, Evidence] = await call_actor(call, inject.inject_from_thread, injection)
+        return evidence
+
+    async def _kill_elsewhere(self) -> None:
+        """Kill a remote process from a Ray task on its host, because a paused process ignores
+        Ray.
+        """
+        with contextlib.suppress(RayError, HostUnavailable, TimeoutError):
+            async with asyncio.timeout(_KILL_TIMEOUT_S):
+                there = await asyncio.to_thread(ray_cluster.on, self._place.pin)
+                end = ray.remote(ray_process.end_here).options(num_cpus=0, max_retries=0, **there)
+                await end.remote(self._place)
+
+
+class RayHost:
+    """Spawns detached named actors in one Ray namespace."""
+
+    def __init__(self, namespace: str) -> None:
+        self._namespace = namespace
+        self._shell = ray.remote(ActorShell)
+        self._tasks = Tasks()
+
+    async def spawn(self, spec: ActorSpec) -> RayActor:
+        """Create the actor.
+
+        Raises MachineAway if its host is missing, because Ray would otherwise wait for the host
+        silently.
+        """
+        await _look_for(spec.host)
+        there = await asyncio.to_thread(ray_cluster.on, spec.host)
+        handle = self._shell.options(
+            name=spec.name,
+            namespace=self._namespace,
+            lifetime="detached",
+            get_if_exists=True,
+            num_cpus=0,
+            max_restarts=0,
+            max_task_retries=0,
+            **there,
+        ).remote(spec)
+        place = handle.__ray_call__  # This also works for actors of older releases.
+        call = call_actor(place, ray_process.own_place)
+        placing = self._tasks.run("place", call, spec.name, expected=ActorError)
+        try:
+            while not (await asyncio.wait({placing}, timeout=_LOOK_S))[0]:
+                await _look_for(spec.host)
+            return RayActor(handle, await placing)
+        except MachineAway:
+            ray.kill(handle, no_restart=True)
+            raise
+        finally:
+            placing.cancel()
+
+
+async def _look_for(pin: str) -> None:
+    """Raise HostUnavailable if Ray's head is down, or MachineAway if the host is missing."""
+    if not await ray_cluster.has_head():
+        raise HostUnavailable("Ray's head does not respond")
+    if pin and find(Machine.pinned(pin), await asyncio.to_thread(machines)) is None:
+        raise MachineAway(f"{pin.partition('=')[2]} {AWAY}")

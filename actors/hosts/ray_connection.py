@@ -1,0 +1,88 @@
+"""Connects a driver to a Ray cluster, and lists its hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import signal
+import threading
+import warnings
+from collections.abc import Sequence
+
+import ray
+from ray.exceptions import RayError
+
+from actors.errors import HostUnavailable, JoinRefused
+from actors.hosts import ray_cluster
+from actors.placement import Machine
+
+
+def namespace(cluster: str) -> str:
+    return f"raykube-{cluster}"
+
+
+def connect(address: str, cluster: str, node_address: str | None = None) -> None:
+    """Connect to the Ray cluster at `address` as a driver. `auto` selects the local Ray cluster."""
+    terminated = signal.getsignal(signal.SIGTERM)
+    logging.getLogger("ray._private.worker").addFilter(_is_relevant)
+    try:
+        ray_cluster.check(address)
+        ray_cluster.mute_raylets()
+        # Workers import from the driver's directory first. Ray's warnings address its own users.
+        with contextlib.chdir("/"), warnings.catch_warnings(action="ignore"):
+            ray.init(
+                address=address,
+                namespace=namespace(cluster),
+                log_to_driver=False,
+                configure_logging=False,
+                logging_level=logging.ERROR,
+                _node_ip_address=node_address,
+            )
+    except (ConnectionError, RuntimeError, RayError, ValueError) as error:
+        if refusal := ray_cluster.refusal(address, error):
+            raise JoinRefused(refusal) from error
+        raise HostUnavailable(
+            f"cannot join the Ray cluster at {address}: {summary(error)}\n"
+            "  start one with `ray start --head`, or leave out --ray-address"
+        ) from error
+    if threading.current_thread() is threading.main_thread():
+        signal.signal(signal.SIGTERM, terminated)  # Ray's handler would print a stack trace.
+
+
+def _is_relevant(record: logging.LogRecord) -> bool:
+    """Filter out Ray's warning that it could not install a SIGTERM handler.
+
+    Commands connect to Ray from a thread in order to enforce a timeout, and do not need the
+    handler.
+    """
+    return not str(record.msg).startswith("SIGTERM handler is not set")
+
+
+def disconnect() -> None:
+    ray.shutdown()
+
+
+def machines() -> list[Machine]:
+    """Return the live hosts of the connected Ray cluster."""
+    return [
+        Machine(
+            node["NodeManagerAddress"],
+            node["Labels"].get("host", ""),
+            node["Labels"]["ray.io/node-id"],
+            dict(node["Resources"]),
+            dict(node["Labels"]),
+        )
+        for node in ray.nodes()
+        if node["Alive"]
+    ]
+
+
+def own_machine(found: Sequence[Machine]) -> Machine:
+    """Return the host that this process runs on."""
+    node_id = ray.get_runtime_context().get_node_id()
+    return next(machine for machine in found if machine.node_id == node_id)
+
+
+def summary(error: Exception) -> str:
+    lines = [line.strip() for line in str(error).splitlines() if line.strip()]
+    return f"{type(error).__name__}: {lines[-1] if lines else ''}"

@@ -1,0 +1,114 @@
+"""Starts, finds and kills a cluster's supervisor in Ray."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Sequence
+from typing import Any
+
+import ray
+from ray.exceptions import RayError
+
+from actors.errors import HostUnavailable
+from actors.hosts import ray_cluster
+from actors.hosts.ray_calls import call_actor
+from actors.hosts.ray_connection import machines, namespace, summary
+from actors.hosts.ray_supervisor import SUPERVISOR, Plan, SupervisorShell
+from actors.placement import Machine
+
+
+def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
+    """Create the supervisor actor on `host`, and wait until it is running.
+
+    The supervisor then creates the cluster's other actors.
+    """
+    handle = (
+        ray.remote(SupervisorShell)
+        .options(
+            name=SUPERVISOR,
+            namespace=namespace(plan.name),
+            lifetime="detached",
+            num_cpus=0,
+            max_restarts=-1,
+            max_task_retries=0,
+            **ray_cluster.on(host),
+        )
+        .remote(plan)
+    )
+    try:
+        ray.get(handle.ready.remote(), timeout=timeout_s)
+    except (RayError, TimeoutError) as error:
+        raise HostUnavailable(f"the supervisor did not start: {summary(error)}") from error
+
+
+def end_supervisor(cluster: str, timeout_s: float) -> None:
+    """Kill the supervisor so that Ray does not restart it, and wait until its name is free."""
+    with contextlib.suppress(ValueError):
+        ray.kill(ray.get_actor(SUPERVISOR, namespace=namespace(cluster)), no_restart=True)
+    deadline_s = time.monotonic() + timeout_s
+    while is_running(cluster) and time.monotonic() < deadline_s:
+        time.sleep(0.05)
+
+
+def relieve(plan: Plan, host: str, timeout_s: float) -> None:
+    """Replace the supervisor with a new one that uses this plan and the installed code.
+
+    The other actors keep running.
+    """
+    deadline_s = time.monotonic() + timeout_s
+    end_supervisor(plan.name, timeout_s)
+    launch(plan, host, deadline_s - time.monotonic())
+
+
+def end_namespace(cluster: str) -> None:
+    """Kill all of a cluster's actors directly, for use when the supervisor cannot stop them."""
+    for entry in ray.util.list_named_actors(all_namespaces=True):
+        if entry["namespace"] == namespace(cluster):
+            with contextlib.suppress(RayError, ValueError):  # The actor may have exited meanwhile.
+                handle = ray.get_actor(entry["name"], namespace=entry["namespace"])
+                ray.kill(handle, no_restart=True)
+
+
+async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:
+    """Send a control request to the supervisor from one of the cluster's actors.
+
+    Raises ActorError.
+    """
+    try:
+        handle = await asyncio.to_thread(ray.get_actor, SUPERVISOR, namespace(cluster))
+    except ValueError as error:
+        raise HostUnavailable(f"cluster {cluster} has no supervisor: {error}") from error
+    return await call_actor(handle.ask, request)
+
+
+def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | None:
+    """Return the host and directory of a cluster's supervisor, or None if Ray has no such actor.
+
+    Raises HostUnavailable if the supervisor does not respond.
+    """
+    try:
+        handle = ray.get_actor(SUPERVISOR, namespace=namespace(cluster))
+    except ValueError:
+        return None
+    try:
+        place, folder = ray.get(handle.place.remote(), timeout=timeout_s)
+    except (RayError, TimeoutError) as error:
+        text = f"the supervisor of cluster {cluster} does not respond: {summary(error)}"
+        raise HostUnavailable(text) from error
+    return next(each for each in machines() if each.node_id == place.node_id), folder
+
+
+def has_actors(cluster: str, prefix: str) -> bool:
+    """Return whether the cluster has an actor whose name starts with `prefix`."""
+    return any(
+        entry["namespace"] == namespace(cluster) and entry["name"].startswith(prefix)
+        for entry in ray.util.list_named_actors(all_namespaces=True)
+    )
+
+
+def is_running(cluster: str) -> bool:
+    """Return whether a cluster of this name has a supervisor in the connected Ray cluster."""
+    names: Sequence[dict[str, str]] = ray.util.list_named_actors(all_namespaces=True)
+    return {"namespace": namespace(cluster), "name": SUPERVISOR} in names

@@ -1,0 +1,236 @@
+"""The Ray actor that runs the supervisor and serves its control requests."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import time
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import ray
+from ray.exceptions import RayError
+
+from actors import added, component, control, discovery, files, overrides, replica
+from actors.component import ActorSpec
+from actors.errors import ActorError, HostUnavailable
+from actors.fencing import Fence, Term, Verdict
+from actors.hosts import priority, ray_head, ray_process, ray_takeover
+from actors.hosts.helper_programs import prepare_process
+from actors.hosts.ray_actors import RayHost
+from actors.hosts.ray_calls import ask
+from actors.hosts.ray_connection import namespace
+from actors.hosts.ray_process import Place
+from actors.injection import Injection
+from actors.log_file import log_to_file
+from actors.placement import Machine
+from actors.process_metrics import Usage
+from actors.repairs import Repair, Repairs
+from actors.seams import system_seams
+from actors.supervisor import Supervisor, with_settings
+from actors.tasks import Tasks
+
+log = logging.getLogger(__name__)
+
+SUPERVISOR = "supervisor"
+_CHANGES = ("configure", "add", "replace", "remove")
+"""The requests that change a cluster's set of actors or their settings."""
+_FENCED_S = 20.0
+_SUPERVISOR_DELAY_S = 0.2
+"""How long a Ray call to the supervisor of a private head can wait. Commands use its socket."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The supervisor's constructor arguments, which Ray passes again when it restarts the actor."""
+
+    name: str
+    folder: str
+    actors: tuple[ActorSpec, ...]
+    repairs: tuple[Repair, ...] = ()
+    term: Term | None = None
+    """None with a private Ray head, where no other supervisor can exist."""
+    exchange_term: str = ""
+    """A `module:function` that takes the directory and the term: see `Fence`."""
+
+
+class SupervisorShell:
+    """The Ray actor that runs the supervisor.
+
+    After a restart, it finds the other actors by name.
+    """
+
+    def __init__(self, plan: Plan) -> None:
+        ray_process.end_with_raylet()
+        prepare_process()
+        self._plan = plan
+        self._server: asyncio.Server | None = None
+        self._usage = Usage()
+        log_to_file(os.path.join(plan.folder, "logs", f"{SUPERVISOR}.log"))
+        priority.raise_own(SUPERVISOR)
+        ray_head.hold_files(plan.folder)
+        clock = system_seams().clock
+        self._repairs = Repairs(plan.repairs, clock)
+        self._tasks = Tasks()
+        self._fence: Fence | None = None
+        if plan.term is not None:
+            exchange = partial(component.call, plan.exchange_term, plan.folder, plan.term)
+            self._fence = Fence(plan.term, clock, ray_takeover.is_own_host_alive, exchange)
+        self._supervisor = Supervisor(
+            RayHost(namespace(plan.name)),
+            _overridden(plan),
+            clock,
+            publish=self._publish,
+            ended=self._repair,
+            unready=self._repair,
+            permitted=partial(self._fence.until, Verdict.ACT) if self._fence else None,
+        )
+        self._task = self._tasks.run(SUPERVISOR, self._run())
+
+    async def ready(self) -> int:
+        """Wait until the supervisor is running and return its PID. Re-raises a startup error."""
+        await asyncio.shield(self._task)
+        return os.getpid()
+
+    async def _run(self) -> None:
+        files.share_lock(Path(self._plan.folder, control.LOCK))  # until this process exits
+        self._server = await control.serve(self._plan.folder, self._serve)
+        if self._fence is not None:
+            self._fence.start()
+            self._tasks.run("step down", self._step_down(self._fence))
+        await self._supervisor.start()
+        if self._plan.term is None:
+            idle = partial(ray_process.when_idle, partial(time.sleep, _SUPERVISOR_DELAY_S))
+            asyncio.get_running_loop().call_later(2.0, idle)  # Do not delay the call of `ready`.
+
+    @property
+    def _may_act(self) -> bool:
+        return self._fence is None or self._fence.verdict is Verdict.ACT
+
+    async def _step_down(self, fence: Fence) -> None:
+        verdict = await fence.until(Verdict.EXIT, Verdict.RETIRE)
+        await self._repairs.stop()
+        if verdict is Verdict.EXIT:
+            log.warning("exiting: Ray has declared this host lost")
+            os._exit(1)
+        log.warning("stopping all components: a supervisor in another Ray cluster has taken over")
+        await self._serve({"verb": "stop"})
+
+    def _repair(self, spec: ActorSpec, error: str) -> None:
+        if self._may_act:
+            self._repairs.ended(spec, error)
+
+    def _status(self) -> dict[str, Any]:
+        """Return the state of all actors, including the supervisor."""
+        term = self._plan.term or Term()
+        own = {
+            "kind": SUPERVISOR, "pid": os.getpid(), "phase": "running", "ready": self._may_act,
+            "host": term.host, "addresses": term.host.split("=")[1:],
+            "detail": "" if self._may_act else "waiting for Ray's head to confirm this host",
+            "facts": {"term": term.number, "disk_full": files.is_disk_full(self._plan.folder),
+                      **self._usage.sample()},
+        }  # fmt: skip
+        return {SUPERVISOR: own, **self._supervisor.picture()}
+
+    def _publish(self, _picture: dict[str, Any]) -> None:
+        """Write the state of all actors to `endpoints.json`, and only log any error.
+
+        Supervision must continue if the disk is full or `raykube down` has removed the directory.
+        """
+        try:
+            discovery.publish(self._plan.folder, self._status())
+        except OSError as error:
+            log.warning("failed to write %s: %s", discovery.FILE_NAME, error)
+
+    async def place(self) -> tuple[Place, str]:
+        """Return the supervisor's process identity and the path of the cluster directory on its
+        host.
+        """
+        return ray_process.own_place(self), self._plan.folder
+
+    async def ask(self, request: dict[str, Any]) -> Any:
+        """Serve a control request from another host of the Ray cluster."""
+        if request.get("verb") == "replica":
+            folder, names = self._plan.folder, request["names"]
+            has_changed = replica.version(folder, names) != request["known"]
+            return replica.read(folder, names) if has_changed else None, self._status()
+        return await self._serve(request)
+
+    async def _check_fence(self, verb: object) -> None:
+        if self._fence is not None and verb in _CHANGES:
+            try:
+                async with asyncio.timeout(_FENCED_S):
+                    await self._fence.until(Verdict.ACT)
+            except TimeoutError:
+                text = "Ray's head has not confirmed the supervisor's host: nothing was changed"
+                raise HostUnavailable(text) from None
+
+    async def _serve(self, request: dict[str, Any]) -> Any:
+        await self._check_fence(request.get("verb"))
+        match request.get("verb"):
+            case "status":
+                return self._status()
+            case "picture":
+                return self._supervisor.picture()
+            case "kill":
+                hold_s = float(request.get("hold_s", 0.0))
+                return await self._supervisor.kill(str(request["name"]), hold_s=hold_s)
+            case "release":
+                return await self._supervisor.release(str(request["name"]))
+            case "restart":
+                return await self._supervisor.restart(str(request["name"]))
+            case "inject":
+                injection = Injection(
+                    str(request["fault"]), dict(request["settings"]), float(request["for_s"]),
+                    str(request.get("id", "")), bool(request.get("dry_run")),
+                    dict(request.get("about", {})),
+                )  # fmt: skip
+                return await self._supervisor.inject(str(request["name"]), injection)
+            case "call":
+                machine = Machine.pinned(self._supervisor.host(str(request["name"])))
+                function, arguments = str(request["function"]), list(request["arguments"])
+                return await asyncio.to_thread(ask, machine, function, *arguments)
+            case "configure":
+                name, settings = str(request["name"]), dict(request["settings"])
+                overrides.add(self._plan.folder, name, settings)
+                await self._supervisor.configure(name, settings)
+                return None
+            case "add":
+                spec = added.from_dict(request["actor"])
+                if spec.name not in self._supervisor.picture():
+                    added.keep(self._plan.folder, spec)
+                    self._supervisor.add(spec)
+                return None
+            case "replace":
+                spec, settings = added.from_dict(request["actor"]), dict(request["settings"])
+                added.keep(self._plan.folder, spec)
+                overrides.add(self._plan.folder, spec.name, settings)
+                return await self._supervisor.replace(with_settings(spec, settings))
+            case "remove":
+                await self._supervisor.remove(str(request["name"]))
+                return added.drop(self._plan.folder, str(request["name"]))
+            case "stop":
+                await self._repairs.stop()
+                await self._supervisor.stop()
+                asyncio.get_running_loop().call_later(0.1, _end_this_actor)
+                return None
+            case verb:
+                raise ActorError(f"unknown request {verb!r}")
+
+
+def _overridden(plan: Plan) -> tuple[ActorSpec, ...]:
+    """Return the specs of the planned actors and of those added later, with their current
+    settings.
+    """
+    changed = overrides.read(plan.folder)
+    actors = (*plan.actors, *added.read(plan.folder))
+    return tuple(with_settings(spec, changed.get(spec.name, {})) for spec in actors)
+
+
+def _end_this_actor() -> None:
+    with contextlib.suppress(RayError, ValueError):
+        ray.kill(ray.get_runtime_context().current_actor, no_restart=True)

@@ -1,0 +1,1 @@
+"""Checks, selects, replaces and cleans up the hosts of a cluster."""

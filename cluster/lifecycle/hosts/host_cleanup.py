@@ -1,0 +1,83 @@
+"""Stops a cluster's pods on a host, and removes the cluster directory from other hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from cluster.kubelet.runtimes import reap
+from cluster.rootless import namespaces, node
+
+GRACE_S = 10.0
+"""The grace period of pods when their cluster stops."""
+_ACTOR_TITLES = (b"ray::ActorShell", b"ray::SupervisorShell")
+
+
+def end_pods(folder: str, nodes: Iterable[str]) -> None:
+    """Kill the pods of local nodes and remove their resources from this host. Raises OSError."""
+    for name in nodes:
+        _end(os.path.join(folder, "nodes", name), reap.reap)
+
+
+def halt_pods(folder: str, nodes: Iterable[str]) -> None:
+    """Stop the pods as a host shutdown would, keeping their data. Raises OSError."""
+    data_dirs = [os.path.join(folder, "nodes", name) for name in nodes]
+    apart = [each for each in data_dirs if namespaces.read(Path(each))]
+    shared = [each for each in data_dirs if each not in apart]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda data_dir: _end(data_dir, reap.halt, GRACE_S), apart))
+    reap.terminate(shared, GRACE_S)
+    for data_dir in shared:
+        _end(data_dir, reap.halt, 0)
+
+
+def _end(data_dir: str, end: Callable[..., Any], *arguments: float) -> None:
+    try:
+        if os.path.exists(data_dir):
+            node.call_inside(data_dir, f"{end.__module__}:{end.__name__}", data_dir, *arguments)
+            node.stop_namespaces(data_dir)
+    except OSError as error:
+        raise OSError(f"pods of {os.path.basename(data_dir)} may still run: {error}") from error
+
+
+def kill_actors(folder: str) -> None:
+    """Kill the cluster's actors on this host directly, which works even if Ray's head is down.
+
+    An actor is recognized as a Ray worker that has one of the cluster's log files open.
+    """
+    logs = os.path.realpath(os.path.join(folder, "logs"))
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if not (process / "cmdline").read_bytes().startswith(_ACTOR_TITLES):
+                continue
+            if any(os.path.dirname(_target(fd)) == logs for fd in (process / "fd").iterdir()):
+                os.kill(int(process.name), signal.SIGKILL)
+
+
+def _target(link: Path) -> str:
+    try:
+        return os.readlink(link)
+    except FileNotFoundError:  # The process has closed the file.
+        return ""
+
+
+def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
+    """Remove a cluster's pods and files from a host other than the one where `raykube up` ran.
+
+    If `nodes` is None, remove the leftovers of an older cluster with the same name, whose deletion
+    this host may have missed.
+    """
+    if nodes is None:
+        nodes = [path.name for path in Path(folder, "nodes").glob("*")]
+    end_pods(folder, nodes)
+    if not Path(folder, "cluster.json").exists():  # The hosts do not share home directories.
+        namespaces.remove_container_files(folder)
+        shutil.rmtree(folder, ignore_errors=True)
+        with contextlib.suppress(OSError):  # It contains other clusters or does not exist.
+            os.rmdir(os.path.dirname(folder))

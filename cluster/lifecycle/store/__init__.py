@@ -1,0 +1,1 @@
+"""Backs up and restores a cluster's store, and replaces its members."""
