@@ -1,19 +1,17 @@
 """Checks each key's linearizability by search, independently of revisions.
 
-The algorithm is from Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), with the
-memoization of Lowe, "Testing for Linearizability" (2017): a configuration, which is the set of
-linearized operations and the key's value, is explored only once. Linearizability is local, so each
-key is searched separately.
+Linearizability is local, so each key is searched separately.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Literal, NamedTuple
+from typing import Literal
 
 from raftstore.types import Delete, Op, Put, PutResult, Range, RangeResult, Result, Txn, TxnResult
 from raftstore.verify.history import Call
 from raftstore.verify.model import affects
+from raftstore.verify.search import Operation, is_linearizable
 
 MAX_CONFIGURATIONS = 50_000
 """The limit per key. A larger search is left to the check by revision."""
@@ -21,18 +19,6 @@ MAX_CONFIGURATIONS = 50_000
 Value = bytes | None
 Step = tuple[Literal["see", "write", "exists"], Value]
 """Read this value, write it (None deletes), or observe whether the key exists."""
-
-
-class Operation(NamedTuple):
-    """The effect of one call on one key.
-
-    Exactly one of `alternatives` took effect. If the call got no response, it may also have had no
-    effect.
-    """
-
-    invoked_s: float
-    returned_s: float
-    alternatives: Sequence[Sequence[Step]]
 
 
 def check(calls: Sequence[Call], keys: Sequence[bytes]) -> list[str]:
@@ -49,52 +35,13 @@ def search(operations: Sequence[Operation], limit: int = MAX_CONFIGURATIONS) -> 
     """Return whether a linearization exists, or None if the search exceeds `limit`
     configurations.
     """
-    infinity = float("inf")
-    done = sorted((o for o in operations if o.returned_s < infinity), key=lambda o: o.invoked_s)
-    pending = sorted((o for o in operations if o.returned_s == infinity), key=lambda o: o.invoked_s)
-    everything = (1 << len(done)) - 1
-    start: tuple[int, Value] = (0, None)
-    seen, stack = {start}, [start]
-    while stack:
-        linearized, value = stack.pop()
-        if linearized & everything == everything:
-            return True
-        if len(seen) > limit:
-            return None
-        for number, operation in _possible(done, pending, linearized):
-            for steps in operation.alternatives:
-                reached = linearized | 1 << number, _after(steps, value)
-                if reached[1] is not _IMPOSSIBLE and reached not in seen:
-                    seen.add(reached)
-                    stack.append(reached)
-    return False
+    return is_linearizable(operations, _next_values, limit)
 
 
-def _possible(
-    done: Sequence[Operation], pending: Sequence[Operation], linearized: int
-) -> Iterator[tuple[int, Operation]]:
-    """Yield the operations that can be linearized next.
-
-    These are the operations that began before any remaining operation returned. The operation that
-    returned first is yielded last, so that the search tries it first.
-    """
-    first = (~linearized & (linearized + 1)).bit_length() - 1
-    earliest_s = float("inf")
-    found: list[tuple[int, Operation]] = []
-    for number in range(first, len(done)):
-        operation = done[number]
-        if operation.invoked_s > earliest_s:
-            break
-        if not linearized >> number & 1:
-            found.append((number, operation))
-            earliest_s = min(earliest_s, operation.returned_s)
-    for number, operation in enumerate(pending, len(done)):
-        if operation.invoked_s > earliest_s:
-            break
-        if not linearized >> number & 1:
-            yield number, operation
-    found.sort(key=lambda item: -item[1].returned_s)
-    yield from (item for item in found if item[1].invoked_s <= earliest_s)
+def _next_values(alternatives: Sequence[Sequence[Step]], value: Value) -> list[Value]:
+    """Apply the effect of one call on one key: exactly one of `alternatives` took effect."""
+    values = (_after(steps, value) for steps in alternatives)
+    return [each for each in values if each is not _IMPOSSIBLE]
 
 
 _IMPOSSIBLE = b"\0impossible"

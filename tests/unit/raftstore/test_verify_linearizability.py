@@ -114,7 +114,7 @@ def _fits(order: Sequence[Operation]) -> bool:
     for position, operation in enumerate(order):
         if any(later.returned_s < operation.invoked_s for later in order[position + 1 :]):
             return False
-        ((kind, argument),) = operation.alternatives[0]
+        ((kind, argument),) = operation.effect[0]
         if kind == "write":
             value = argument
         elif (kind == "see" and value != argument) or (
