@@ -64,7 +64,19 @@ async def end_faults(run: Run, components: RunningComponents, client: Client) ->
 
 
 async def delete_objects(run: Run, client: Client) -> list[str]:
-    """Delete the run's namespace, wait until it is gone, and return a message for each failure."""
+    """Delete the run's objects, wait until they are gone, and return a message for each failure."""
+
+    async def delete_clients() -> None:
+        selector = f"{LABEL}={run.about['id']}"
+        for resource in ("pods", "secrets"):
+            for namespace in run.recorded("CreateClients"):
+                own = (await client.list(resource, namespace, label_selector=selector))["items"]
+                for metadata in (each["metadata"] for each in own):
+                    if "deletionTimestamp" not in metadata:
+                        name, uid = metadata["name"], metadata["uid"]
+                        await client.delete(resource, name, namespace, uid=uid)
+                if own:
+                    raise ActorError(f"{resource} in {namespace} are still terminating")
 
     async def delete() -> None:
         own = await client.list("namespaces", label_selector=f"{LABEL}={run.about['id']}")
@@ -74,9 +86,10 @@ async def delete_objects(run: Run, client: Client) -> list[str]:
                 await client.delete("namespaces", meta.name(namespace), uid=uid)
             raise ActorError(f"{meta.name(namespace)} is still terminating")
 
-    if not run.recorded("CreateNamespace"):
-        return []
-    return [*filter(None, [await _retried("delete the run's namespace", delete)])]
+    problems = [await _retried("delete the workloads' clients", delete_clients)]
+    if run.recorded("CreateNamespace"):
+        problems.append(await _retried("delete the run's namespace", delete))
+    return [*filter(None, problems)]
 
 
 async def _retried(what: str, step: Callable[[], Awaitable[object]]) -> str:

@@ -98,7 +98,8 @@ class ComponentActions:
             if fault.action == "Restart":
                 await self._components.restart(name)
             else:
-                await self._components.kill(name, fault.for_s, power_off=fault.action != "Kill")
+                unsynced = fault.settings.get("unsynced", "")
+                await self._components.kill(name, fault.for_s, power_off=unsynced)
             self._observe_processes([name], before)
 
     def _observe_processes(

@@ -34,8 +34,12 @@ class Components(Protocol):
 
     def picture(self) -> Picture: ...
 
-    async def kill(self, name: str, for_s: float, *, power_off: bool) -> None:
-        """Kill a component and keep it down. With `power_off`, kill a node's pods too."""
+    async def kill(self, name: str, for_s: float, *, power_off: str) -> None:
+        """Kill a component and keep it down.
+
+        Unless `power_off` is empty, kill a node's pods too, and Discard, Tear or Keep their
+        unsynced writes.
+        """
         ...
 
     async def restart(self, name: str) -> None:
@@ -68,9 +72,9 @@ class RunningComponents:
         found = discovery.read(self._folder) if control.is_served(self._folder) else {}
         return {n: e for n, e in found.items() if e["kind"] not in NO_TARGETS}
 
-    async def kill(self, name: str, for_s: float, *, power_off: bool) -> None:
+    async def kill(self, name: str, for_s: float, *, power_off: str) -> None:
         if power_off:
-            await _in_thread(partial(power.cut, self._folder, name, for_s))
+            await _in_thread(partial(power.cut, self._folder, name, for_s, power_off))
         else:
             await self._ask({"verb": "kill", "name": name, "hold_s": for_s})
 

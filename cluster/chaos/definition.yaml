@@ -177,6 +177,69 @@ spec:
                     message: env belongs to command and python
                   - rule: "!has(self.atEnd) || !self.atEnd || !(has(self.longestOutage) || has(self.successPercent) || has(self.latency) || has(self.__for__) || self.after > duration('0s') || self.failureThreshold > 1 || self.stopOnFailure)"
                     message: a check with atEnd takes no longestOutage, successPercent, latency, after, for, failureThreshold or stopOnFailure
+              workloads:
+                description: Concurrent clients of your application, in pods. Their history is checked for anomalies.
+                type: array
+                maxItems: 10
+                x-kubernetes-list-type: map
+                x-kubernetes-list-map-keys: [name]
+                items:
+                  type: object
+                  required: [name, kind, client, endpoints]
+                  properties:
+                    name: {type: string, maxLength: 40, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$', description: The pods are named NAME-client-0 and so on.}
+                    kind: {type: string, enum: [set, register, lock, list-append]}
+                    namespace: {type: string, minLength: 1, default: default, description: The namespace of the client pods.}
+                    client:
+                      type: object
+                      properties:
+                        driver: {type: string, enum: [redis, postgres, etcd]}
+                        python: {type: string, pattern: '^.+\.py:\w+$', description: "FILE:CLASS, relative to the experiment's file."}
+                        command: {type: array, minItems: 1, items: {type: string}, description: A program that speaks JSON lines.}
+                        options: {type: object, x-kubernetes-preserve-unknown-fields: true, description: Keyword arguments of the client.}
+                        files: {type: array, items: {type: string, minLength: 1}, description: Files to copy into the clients' working directory.}
+                        image: {type: string, minLength: 1, description: "An image with python3 and the client's libraries. By default, the host's files."}
+                        env: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}, description: As in a container.}
+                        labels: *texts
+                        nodeSelector: *texts
+                      x-kubernetes-validations:
+                      - rule: "[has(self.driver), has(self.python), has(self.command)].filter(x, x).size() == 1"
+                        message: give exactly one of driver, python and command
+                    endpoints: {type: array, minItems: 1, maxItems: 200, items: {type: string, minLength: 1}, description: Clients are assigned to the endpoints in turn.}
+                    clients: {type: integer, minimum: 1, maximum: 200, default: 6}
+                    pods: {type: integer, minimum: 1, maximum: 20, default: 1, description: Clients are assigned to the pods in turn.}
+                    operationsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 30, description: The highest mean rate of all clients together.}
+                    timeout: {type: string, format: duration, default: 2s, description: An operation that takes longer has an unknown outcome.}
+                    successPercent: {type: number, minimum: 0, maximum: 100, description: "The share of operations that must succeed. By default, errors are tolerated."}
+                    keys: {type: integer, minimum: 1, maximum: 10000, description: "For register and list-append: the keys in use at a time. The default is 3."}
+                    hold: {type: string, format: duration, description: "For lock: how long a client holds the lock. The default is 500ms."}
+                    settle: {type: string, format: duration, description: "For set: how long an element must stay missing to count as lost. The default is 5s."}
+                    consistency:
+                      description: "For list-append: the guarantee to check. The default is serializable."
+                      type: string
+                      enum: [read-uncommitted, read-committed, snapshot-isolation, strong-session-snapshot-isolation, strong-snapshot-isolation, serializable, strong-session-serializable, strict-serializable]
+                    checker:
+                      description: A checker that exceeds this budget makes the run Undecided.
+                      type: object
+                      default: {}
+                      properties:
+                        timeout: {type: string, format: duration, default: 2m}
+                        memory: {type: string, default: 1Gi}
+                  x-kubernetes-validations:
+                  - rule: self.clients >= self.pods && self.clients >= self.endpoints.size()
+                    message: each pod and each endpoint needs a client. Raise clients (6 by default)
+                  - rule: "self.timeout > duration('0s') && self.timeout <= duration('25s')"
+                    message: timeout must be positive, and at most 25s
+                  - rule: "self.checker.timeout > duration('0s')"
+                    message: checker.timeout must be positive
+                  - rule: "!has(self.hold) || (self.kind == 'lock' && self.hold > duration('0s') && self.hold <= duration('1m'))"
+                    message: hold belongs to the kind lock, and must be positive and at most 1m
+                  - rule: "!has(self.settle) || (self.kind == 'set' && self.settle >= duration('0s'))"
+                    message: settle belongs to the kind set, and must not be negative
+                  - rule: "!has(self.keys) || self.kind in ['register', 'list-append']"
+                    message: keys belongs to the kinds register and list-append
+                  - rule: "!has(self.consistency) || self.kind == 'list-append'"
+                    message: consistency belongs to the kind list-append
               stopAfterOutage:
                 description: End all faults if the load has had no response for this long.
                 type: string
@@ -393,6 +456,11 @@ spec:
                         percent: {type: number, minimum: 0, maximum: 100, default: 100, description: Of the queries.}
                         delay: {type: string, format: duration, default: 0s, description: For Delay.}
                       x-kubernetes-validations: *effective
+                    powerOff:
+                      type: object
+                      required: [unsynced]
+                      properties:
+                        unsynced: {type: string, enum: [Discard, Tear, Keep], description: "What happens to the pods' writes that were not synced. Without powerOff, Discard. Tear keeps random sectors."}
                     io:
                       description: Faults of file operations on a volume of a pod.
                       type: object
@@ -404,6 +472,7 @@ spec:
                         percent: &positive {type: number, minimum: 0, exclusiveMinimum: true, maximum: 100, default: 100}
                         delay: {type: string, format: duration, default: 0s}
                         errno: {type: integer, minimum: 0, maximum: 133, default: 0}
+                        freeSpace: {x-kubernetes-int-or-string: true, description: "The volume is full after its files have grown by this quantity, such as 0 or 10Mi."}
                         attributes: {type: object, minProperties: 1, x-kubernetes-preserve-unknown-fields: true, description: "File attributes to report instead, such as perm or size."}
                         mistake:
                           description: Wrong bytes in the data that is read or written.
@@ -413,8 +482,10 @@ spec:
                             maxOccurrences: {type: integer, minimum: 1, default: 1}
                             maxLength: {type: integer, minimum: 1, default: 1}
                       x-kubernetes-validations:
-                      - rule: "self.delay > duration('0s') || self.errno > 0 || has(self.attributes) || has(self.mistake)"
-                        message: give an effect, one of delay, errno, attributes and mistake
+                      - rule: "self.delay > duration('0s') || self.errno > 0 || has(self.attributes) || has(self.mistake) || has(self.freeSpace)"
+                        message: give an effect, one of delay, errno, freeSpace, attributes and mistake
+                      - rule: "!has(self.freeSpace) || (self.methods.size() == 0 && self.percent == 100.0)"
+                        message: freeSpace takes no methods or percent
                     http:
                       description: Faults of plain HTTP traffic to and from a pod.
                       type: object
@@ -478,6 +549,8 @@ spec:
                     message: dns belongs to the action DNS
                   - rule: "(self.action == 'API') == has(self.api)"
                     message: api belongs to the action API
+                  - rule: "!has(self.powerOff) || self.action == 'PowerOff'"
+                    message: powerOff belongs to the action PowerOff
                   - rule: "(self.action == 'IO') == has(self.io)"
                     message: io belongs to the action IO
                   - rule: "(self.action == 'HTTP') == has(self.http)"
@@ -490,7 +563,7 @@ spec:
                     message: oomScoreAdj belongs to the action Memory with target.pods
                   - rule: "!has(self.target) || has(self.target.pods) || !(self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP'])"
                     message: this action needs target.pods
-                  - rule: "!has(self.target) || !has(self.target.pods) || self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP', 'Partition', 'Network', 'Pause', 'CPU', 'Memory', 'Clock', 'DNS']"
+                  - rule: "!has(self.target) || !has(self.target.pods) || self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP', 'Partition', 'Network', 'Pause', 'CPU', 'Memory', 'Clock', 'DNS', 'PowerOff']"
                     message: this action is for components. For pods there are DeletePod, KillContainer, FailPod and IO, among others
                   - rule: "!has(self.target) || !has(self.target.pods) || !has(self.target.pods.containers) || self.action in ['KillContainer', 'FailPod', 'IO', 'Pause', 'CPU', 'Memory', 'Clock']"
                     message: this action affects the whole pod, so it takes no containers

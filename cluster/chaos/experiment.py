@@ -13,6 +13,8 @@ from importlib import resources
 from typing import Any
 
 from cluster.chaos import fault_settings, fault_text
+from cluster.chaos.consistency import spec as workloads
+from cluster.chaos.consistency.spec import Workload
 from cluster.chaos.fault_settings import seconds
 from cluster.machinery import meta, selectors
 from cluster.machinery.customresources.documents import Documents
@@ -201,6 +203,7 @@ class Experiment:
     recovery_s: float
     stop_after_outage_s: float | None
     until_stopped: bool = False
+    workloads: tuple[Workload, ...] = ()
     judged_namespaces: frozenset[str] | None = None
     """The namespaces whose workloads are checked, besides that of the load. None for all."""
 
@@ -233,6 +236,7 @@ def read(given: Object, directory: str | None = None) -> Experiment:
         recovery_s=seconds(goals["recovery"]),
         stop_after_outage_s=_optional(spec.get("stopAfterOutage")),
         until_stopped=spec["untilStopped"],
+        workloads=tuple(workloads.read(each, directory) for each in spec.get("workloads", ())),
     )
     for fault in experiment.faults:
         if _times(fault, experiment.duration_s) > MOST_TIMES:
@@ -254,6 +258,7 @@ def not_simulated(experiment: Experiment) -> list[str]:
     """Return the paths of the checks and objectives that a simulation cannot evaluate."""
     given = {
         "spec.checks": experiment.checks or None,
+        "spec.workloads": experiment.workloads or None,
         "spec.objectives.longestOutage": experiment.longest_outage_s,
         "spec.objectives.longestWriteOutage": experiment.longest_write_outage_s,
         "spec.objectives.longestPodStart": experiment.longest_pod_start_s,

@@ -27,25 +27,29 @@ def settings(fault: Object, *, of_pods: bool) -> Object:
             disk = fault["disk"]
             state = {name: disk[name] for name in ("full", "failing", "torn")}
             return {"delay_s": seconds(disk["delay"]), "flipped_bits": disk["flippedBits"], **state}
+        case "PowerOff":
+            return {"unsynced": fault.get("powerOff", {}).get("unsynced", "Discard")}
         case "Clock":
             return _clock(fault["clock"], of_pods)
         case "CPU":
             load = {"load": fault.get("loadPercent", 100) / 100} if of_pods else {}
             return {"processes": fault.get("processes", 2), **load}
         case "Memory":
-            return _pod_memory(fault) if of_pods else {"bytes": _size(fault["memory"], "memory")}
+            return (
+                _pod_memory(fault) if of_pods else {"bytes": size_bytes(fault["memory"], "memory")}
+            )
         case "DeletePod" if "gracePeriodSeconds" in fault:
             return {"grace_period_s": fault["gracePeriodSeconds"]}
     block = fault["action"].lower()
     return _BLOCKS[block](fault[block]) if block in _BLOCKS else {}
 
 
-def _size(text: str, field: str) -> int:
+def size_bytes(text: str, field: str, *, may_be_zero: bool = False) -> int:
     try:
         size = quantity.value(text)
     except ValueError:
-        size = 0
-    if size <= 0:
+        size = -1
+    if size < 0 or not (size or may_be_zero):
         raise ValueError(f"{field}: expected a positive quantity such as 256Mi, found {text!r}")
     return size
 
@@ -61,7 +65,7 @@ def _network(network: Object) -> Object:
         "delay_s": seconds(network["delay"]),
         "jitter_s": seconds(network["jitter"]),
         "loss": network["lossPercent"] / 100,
-        "bytes_per_s": 0 if bandwidth == "0" else _size(bandwidth, "network.bandwidth"),
+        "bytes_per_s": 0 if bandwidth == "0" else size_bytes(bandwidth, "network.bandwidth"),
     }
     for name in ("reorder", "duplicate", "corrupt"):
         if f"{name}Percent" in network:
@@ -89,7 +93,7 @@ def _pod_memory(fault: Object) -> Object:
             raise ValueError(f"memory: expected a percentage up to 100%, found {text!r}")
         amount = {"bytes": 0, "share": float(number) / 100}
     else:
-        amount = {"bytes": _size(text, "memory"), "share": 0.0}
+        amount = {"bytes": size_bytes(text, "memory"), "share": 0.0}
     processes, adjustment = fault.get("processes", 1), fault.get("oomScoreAdj", 0)
     return amount | {"processes": processes, "oom_score_adj": adjustment}
 
@@ -120,6 +124,8 @@ def _io(io: Object) -> Object:
             "max_length": mistake["maxLength"],
         }
     same = {name: io.get(name) for name in ("path", "methods", "errno", "attributes")}
+    if (free := io.get("freeSpace")) is not None:
+        same["free_bytes"] = size_bytes(str(free), "io.freeSpace", may_be_zero=True)
     return _share_and_delay(io) | same | {"volume_path": io["volumePath"], "mistake": mistake}
 
 

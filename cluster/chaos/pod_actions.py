@@ -25,6 +25,7 @@ from cluster.machinery.status import ApiError
 OF_CONTAINERS = {
     "KillContainer": "container-kill", "FailPod": "pod-failure", "Pause": "pod-pause",
     "CPU": "pod-cpu", "Memory": "pod-memory", "Clock": "pod-clock", "IO": "pod-io",
+    "PowerOff": "pod-power-off",
 }  # fmt: skip
 """The actions that a kubelet executes for each pod: see `cluster.kubelet.faults`."""
 OF_TRAFFIC = ("Partition", "Network", "DNS", "HTTP")

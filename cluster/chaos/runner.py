@@ -14,10 +14,22 @@ from typing import Any
 from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks, alongside, end, wait_for
-from cluster.chaos import checks, cleanup, coverage, pods, progress, summaries, targets, verdict
+from cluster.chaos import (
+    checks,
+    cleanup,
+    coverage,
+    disk_preparation,
+    pods,
+    progress,
+    summaries,
+    targets,
+    verdict,
+)
 from cluster.chaos.actions import Actions
 from cluster.chaos.checks import CheckMonitor
 from cluster.chaos.components import RunningComponents
+from cluster.chaos.consistency.client_pod import WorkloadError
+from cluster.chaos.consistency.workload_run import WorkloadRun
 from cluster.chaos.control_plane_load import USER_AGENT, ControlPlaneLoad
 from cluster.chaos.events import EventLog
 from cluster.chaos.evidence import Occurrence
@@ -76,6 +88,8 @@ class Runner:
         self._pods: pods.Pods | None = None
         self._events: EventLog | None = None
         self._timeline = progress.LoadTimeline()
+        self._clients = [WorkloadRun(each, self._admin, self.now) for each in experiment.workloads]
+        self._unprepared: list[disk_preparation.Unprepared] = []
         self.monitors: list[CheckMonitor] = []
         self.occurrences: list[Occurrence] = []
         self.phase = "preparing"
@@ -124,7 +138,7 @@ class Runner:
             stack.push_async_callback(self._clean_up)
             try:
                 workloads = await self._prepare_unless_stopped(stack)
-            except NotStarted as error:
+            except (NotStarted, WorkloadError) as error:
                 seen.not_started = [*error.args]
             except (ApiError, ClientError, StoreError) as error:
                 seen.not_started = [f"the cluster does not work: {error}"]
@@ -166,6 +180,9 @@ class Runner:
             namespace = await cleanup.create_namespace(self._admin, self._run)
         self._actions.selection.load_namespace = namespace
         await self._verify_checks(namespace)
+        for clients in self._clients:
+            self._run.record("CreateClients", clients.workload.namespace)
+            await clients.prepare(self._id, self._seed, {cleanup.LABEL: self._id})
         await self._verify_faults()
         await self._store.start(self._admin.seams)
         stack.push_async_callback(self._store.stop)
@@ -185,6 +202,8 @@ class Runner:
         stack.push_async_callback(self._tasks.stop)
         if self._load:
             await self._load.start(self._tasks)
+        for clients in self._clients:
+            await clients.start()
         return workloads
 
     async def _verify_cluster(self) -> None:
@@ -233,6 +252,10 @@ class Runner:
                 refused.append(f"{what} cannot be injected: {preview['problem']}")
         if refused:
             raise NotStarted(*refused)
+        cluster = self._components, self._admin
+        self._unprepared = await disk_preparation.find(self._experiment, *cluster)
+        for each in self._unprepared:
+            self._tell(f"warning: {each.fault.place} ({each.fault.action}): {each.warning}")
 
     # ---- faults
 
@@ -291,6 +314,9 @@ class Runner:
         fault, begun_s = occurrence.fault, time.monotonic()
         try:
             await self._actions.do(occurrence)
+            for each in self._unprepared:  # A kubelet that has lost its power cannot warn.
+                if each.fault is fault and each.node in occurrence.targets:
+                    occurrence.incomplete.append(f"{each.node}: {each.warning}")
             if occurrence.targets and fault.action not in ("Drain", "Restart"):
                 occurrence.at_s = self.now()  # The target may have been awaited, or been slow.
             # A drain has already spent its time on evictions.
@@ -349,6 +375,11 @@ class Runner:
         for at_end in (False, True):
             monitors = (each for each in self.monitors if each.history.check.at_end == at_end)
             await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in monitors))
+        faults = [occurrence.summary() for occurrence in self.occurrences if occurrence.targets]
+        remaining_s = deadline_s - time.monotonic()
+        seen.histories = await asyncio.gather(
+            *(each.finish(remaining_s, self._run.directory, faults) for each in self._clients)
+        )
         if self._load:
             with contextlib.suppress(TimeoutError):
                 await wait_for(self._load.catch_up(), SETTLE_S)

@@ -8,6 +8,7 @@ from typing import Any
 from actors.injection import Evidence
 from actors.seams import Randomness
 from actors.supervisor import NO_RESPONSE
+from cluster.chaos.consistency.spec import LABEL as CLIENT_LABEL
 from cluster.chaos.experiment import Target
 from cluster.machinery.meta import Object
 
@@ -84,6 +85,7 @@ def fitting_pods(
         if (
             (pod.get("status") or {}).get("phase") in selector.phases
             and not metadata.get("deletionTimestamp")
+            and (names or selector.labels or CLIENT_LABEL not in (metadata.get("labels") or {}))
             and (not names or name in names or full_name in names)
             and selector.annotations.items() <= (metadata.get("annotations") or {}).items()
             and (not selector.nodes or node in selector.nodes)

@@ -36,6 +36,9 @@ def chaos() -> None:
 @click.option("--baseline", is_flag=True, help="Run the load and the checks without the faults.")
 @click.option("--repeat", type=click.IntRange(1, 1000), default=1, metavar="N",
               help="Run N times, with consecutive seeds. All runs must pass.")  # fmt: skip
+@click.option("--prepare-volumes/--no-prepare-volumes", default=None,
+              help="Restart the containers whose volumes a disk fault would otherwise miss. "
+              "By default, ask on a terminal.")  # fmt: skip
 @REPORT
 @JUNIT
 @TEXT_OUTPUT

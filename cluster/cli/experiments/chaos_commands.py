@@ -31,6 +31,7 @@ from cluster.chaos.runs import REPORT, RESULT
 from cluster.chaos.verdict import PASSED, Row
 from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
 from cluster.cli.experiments import experiment_files as files
+from cluster.cli.experiments import volume_preparation
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.client import ClientError
@@ -47,6 +48,7 @@ STOP_TIMEOUT_S, ENABLE_TIMEOUT_S = 600.0, 120.0
 def run(
     name: str, experiment: str, duration: str | None, writes: float | None, seed: int | None,
     report: str | None, junit: str | None, output: str, dry_run: bool, baseline: bool, repeat: int,
+    prepare_volumes: bool | None,
 ) -> None:  # fmt: skip
     """Run an experiment `repeat` times and report the results.
 
@@ -57,6 +59,7 @@ def run(
     found = replace(found, faults=()) if baseline else found
     _warn_about_services(cluster, found)
     if dry_run:
+        volume_preparation.warn(cluster.folder, found)
         _preview(cluster, found, output)
         return
     first = next(
@@ -67,6 +70,7 @@ def run(
     command += ["--duration", duration] if duration else []
     results: list[Row] = []
     with _turn(cluster):
+        volume_preparation.offer(cluster.folder, found, prepare_volumes)
         for each in range(first, first + repeat):
             again = shlex.join([*command, "--seed", str(each)])
             request = execution.Request(found, each, file.read_bytes(), again)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from actors.injection import Fault, Injection, Undo
 from actors.tasks import Tasks
-from cluster.kubelet.faults import clock, stopping, stress, targets, volume_io
+from cluster.kubelet.faults import clock, disks, stopping, stress, targets, volume_io
 from cluster.kubelet.faults.helper_pool import HelperPool
 from cluster.kubelet.faults.lasting import LastingFault, Planner
 from cluster.kubelet.faults.pids import PidExhaustion
@@ -42,6 +42,15 @@ class PodFaults:
             "pod-memory": self._lasting(stress.plan_memory),
             "pod-clock": self._lasting(clock.plan),
             "pod-io": self._lasting(volume_io.plan),
+            "pod-power-off": Fault(
+                lambda i: disks.power_off(self._pod(i), i),
+                lambda i: disks.check_power_off(self._pod(i), i),
+            ),
+            # These two are not faults, but precede disk faults and take their settings.
+            "check-volumes": Fault(
+                lambda _: lambda: None, lambda i: disks.check_prepared(self._pod(i), i)
+            ),
+            "prepare-volumes": Fault(lambda i: disks.prepare(self._pod(i), i), self._check_pod),
             "pids": Fault(self._pids.begin, self._pids.check),
         }
 

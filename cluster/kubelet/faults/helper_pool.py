@@ -44,6 +44,12 @@ class Rule:
     warn: Callable[[str], None]
 
 
+def command(module: str, *arguments: str) -> list[str]:
+    """Return the command that runs a module of `helpers`."""
+    name = f"{helpers.__name__}.{module}"
+    return [sys.executable, "-P", "-c", _BOOT, IMPORT_ROOT, name, *arguments]
+
+
 def record_path(data_dir: str, pod_uid: str, name: str) -> str:
     """Return the path of a fault helper's state file, which also identifies the helper."""
     return os.path.join(data_dir, "pods", pod_uid, "faults", f"{name}.json")
@@ -67,8 +73,7 @@ class _Helper:
             with self._theirs:
                 module = bundle.read(*os.path.split(self.path))["helper"]
                 process = await asyncio.create_subprocess_exec(
-                    *(sys.executable, "-P", "-c", _BOOT, IMPORT_ROOT),
-                    *(f"{helpers.__name__}.{module}", self.path),
+                    *command(module, self.path),
                     stdin=self._theirs.fileno(),
                     stdout=asyncio.subprocess.DEVNULL,
                     start_new_session=True,

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes.util
 import errno
 import hashlib
-import importlib.util
 import os
 import re
+import threading
 
 from actors.errors import ActorError
 from actors.injection import Injection
-from cluster.kubelet.faults.helpers import io_rules
+from cluster.kubelet.faults.helpers import io_rules, open_files
 from cluster.kubelet.faults.lasting import Plan
 from cluster.kubelet.faults.settings import number
 from cluster.kubelet.faults.targets import TargetContainer
-from cluster.kubelet.runtimes import isolation
 from cluster.kubelet.runtimes.helpers import paths
 from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.kubelet.volumes import prepared
 from cluster.machinery.meta import Object
 
 _DELAY_MAX_S = 86400
@@ -26,31 +25,46 @@ _OCCURRENCES_MAX = 10_000
 
 
 async def plan(target: TargetContainer, injection: Injection) -> Plan | None:
-    volume_path = _normal(injection.settings.get("volume_path") or "")
+    volume_path = normal(injection.settings.get("volume_path") or "")
     settings = _settings(injection, volume_path)
-    if (mount := _mounts(target.spec).get(volume_path)) is None:
-        selected = [_mounts(target.pod.spec(each.name)) for each in target.pod.running()]
+    if (mount := mounts(target.spec).get(volume_path)) is None:
+        selected = [mounts(target.pod.spec(each.name)) for each in target.pod.running()]
         if not injection.settings.get("containers") and any(volume_path in m for m in selected):
             return None
-        known = ", ".join(_mounts(target.spec)) or "none"
+        known = ", ".join(mounts(target.spec)) or "none"
         raise ActorError(f"{volume_path} is not a volume's mountPath in {target}; it has: {known}")
     if mount.get("mountPropagation") == "Bidirectional":
         text = f"a fault on {volume_path} in {target} would propagate to the host"
         raise ActorError(f"{text}; choose a volume without `mountPropagation: Bidirectional`")
-    target.require_mount_namespace()
-    await asyncio.to_thread(_check_host, target.pod.node.name)
-    await asyncio.to_thread(_check_directory, target, volume_path)
+    node, runner = target.pod.node, target.pod.runner
     variant = "-" + hashlib.sha256(volume_path.encode()).hexdigest()[:8]
+    if directory := node.volumes.prepared_directory(runner.uid, mount["name"]):
+        if not await asyncio.to_thread(prepared.is_served, directory):
+            text = f"the file server of {volume_path} in {target} has exited"
+            raise ActorError(f"{text}; delete the pod, so that it is replaced")
+        settings["sub_path"] = await asyncio.to_thread(_sub_path, target.pid, volume_path)
+        return Plan("io_remote", settings, {"directory": directory}, variant)
+    target.require_mount_namespace()
+    if missing := await asyncio.to_thread(prepared.missing_requirement):
+        raise ActorError(f"I/O faults on node {node.name} need {missing}")
+    await asyncio.to_thread(_check_directory, target, volume_path)
     record = {"volume_path": volume_path, "subtype": f"raykube{variant}"}
     return Plan("io_mount", settings, record, variant)
 
 
-def _normal(path: str) -> str:
+def _sub_path(pid: int, volume_path: str) -> str:
+    """Return the directory of a prepared volume that a container has mounted; "" for all of it."""
+    with open(f"/proc/{pid}/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
+        rows = [[*map(open_files.unescape, line.split(" ")[3:5])] for line in file]
+    return next((root.rstrip("/") for root, point in reversed(rows) if point == volume_path), "")
+
+
+def normal(path: str) -> str:
     return os.path.normpath("/" + path.lstrip("/"))
 
 
-def _mounts(container: Object) -> dict[str, Object]:
-    return {_normal(mount["mountPath"]): mount for mount in container.get("volumeMounts") or ()}
+def mounts(container: Object) -> dict[str, Object]:
+    return {normal(mount["mountPath"]): mount for mount in container.get("volumeMounts") or ()}
 
 
 def _settings(injection: Injection, volume_path: str) -> Json:
@@ -62,13 +76,17 @@ def _settings(injection: Injection, volume_path: str) -> Json:
         "attributes": _attributes(given.get("attributes") or {}),
         "mistake": _mistake(given["mistake"], methods) if given.get("mistake") else None,
     }
-    if not any(effects.values()):
-        raise ActorError("the I/O fault has no effect; set a delay, errno, attributes or mistake")
+    if not any(effects.values()) and given.get("free_bytes") is None:
+        text = "set a delay, errno, freeSpace, attributes or mistake"
+        raise ActorError(f"the I/O fault has no effect; {text}")
     path, share = (
         _glob(given.get("path") or "", volume_path),
         number(injection, "share", 1e-6, 1, 1),
     )
-    return effects | {"path": path, "methods": methods, "share": share}
+    return effects | {
+        "path": path, "methods": methods, "share": share, "free_bytes": given.get("free_bytes"),
+        "volume_path": volume_path, "sub_path": "", "kubelet_thread": threading.get_native_id(),
+    }  # fmt: skip
 
 
 def _methods(names: list[str]) -> list[str]:
@@ -121,22 +139,6 @@ def _mistake(mistake: Json, methods: list[str]) -> Json:
             f"{_OCCURRENCES_MAX} occurrences and a length of at least 1"
         )
     return found
-
-
-def _check_host(node: str) -> None:
-    if importlib.util.find_spec("mfusepy") is None:
-        missing = "the Python package mfusepy: run `pip install 'raykube[io-faults]'`"
-    elif not ctypes.util.find_library("fuse3"):
-        missing = "libfuse 3: install it (Debian: libfuse3-3)"
-    elif isolation.kernel_version() < (5, 12):
-        missing = "Linux 5.12 or later: upgrade the kernel"
-    else:
-        try:
-            os.close(os.open("/dev/fuse", os.O_RDWR))
-            return
-        except OSError as error:
-            missing = f"/dev/fuse ({error.strerror}): load the module fuse and allow access to it"
-    raise ActorError(f"I/O faults on node {node} need {missing}")
 
 
 def _check_directory(target: TargetContainer, volume_path: str) -> None:

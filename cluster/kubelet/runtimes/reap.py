@@ -20,7 +20,7 @@ from cluster.kubelet.network import node_network, pod_networks
 from cluster.kubelet.runtimes import pod_directories, records, root_copies
 from cluster.kubelet.runtimes.helpers import external, linux
 from cluster.kubelet.runtimes.host_mounts import mounts
-from cluster.kubelet.volumes import local_store
+from cluster.kubelet.volumes import local_store, prepared
 
 _DEATH_TIMEOUT_S = 10.0
 _KILLERS = 16
@@ -124,6 +124,13 @@ def power_off(data_dir: str) -> int:
     node_network.forget_tables(data_dir)
     _thaw(data_dir)
     return _managed(data_dir, remove=False) + _kill_all(data_dir)
+
+
+def cut_power(data_dir: str, unsynced: str) -> None:
+    """Kill the node's processes, and Discard, Tear or Keep their writes to prepared volumes."""
+    power_off(data_dir)
+    if unsynced != "Keep":
+        prepared.discard_unsynced(data_dir, torn=unsynced == "Tear")
 
 
 def _thaw(data_dir: str) -> None:
@@ -239,6 +246,7 @@ def _wait_gone(processes: list[records.Process]) -> None:
 
 
 def _unmount_all(data_dir: str) -> int:
+    prepared.stop_all(data_dir)
     points = [point for point, _ in mounts() if (point + "/").startswith(data_dir + "/")]
     for point in reversed(points):
         linux.unmount(point, linux.MNT_DETACH)

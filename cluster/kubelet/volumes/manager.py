@@ -20,6 +20,7 @@ from cluster.kubelet.volumes import (
     mounting,
     ownership,
     payload,
+    prepared,
     projected_files,
     sub_paths,
 )
@@ -33,7 +34,7 @@ from cluster.kubelet.volumes.plugin import (
     RenewingPlugin,
     VolumeSpec,
 )
-from cluster.machinery import meta
+from cluster.machinery import disk_faults, meta
 
 _FILE_SIZE_BYTES_MAX = 1 << 20
 
@@ -64,6 +65,7 @@ class VolumeManager:
         self._plugins = {plugin.name: plugin for plugin in plugins}
         self._placements = Placements(data_dir)
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._prepared, self._preparing = set(prepared.directories(data_dir)), asyncio.Lock()
         self._verified: set[tuple[str, str]] = set()
         self._made: set[tuple[str, str]] = set()
         """The volumes that this kubelet has set up. Older ones are redone, in case of a reboot."""
@@ -76,6 +78,7 @@ class VolumeManager:
         for volume in pod["spec"].get("volumes") or ():
             try:
                 await self._set_up(pod, volume, objects)
+                await self._serve_if_prepared(pod["metadata"]["uid"], volume["name"])
             except (ConfigError, NotReady, ValueError, OSError) as error:
                 raise NotMounted(volume["name"], error) from error
 
@@ -92,6 +95,35 @@ class VolumeManager:
             plugin = self._plugins[placed.plugin]
             if isinstance(plugin, Remote):
                 await plugin.check(placed)
+
+    async def prepare(self, pod: Object, names: Sequence[str]) -> None:
+        """Prepare volumes for disk faults, in containers that start later. Raises OSError."""
+        uid = pod["metadata"]["uid"]
+        for name in names:
+            if (placed := self._placements.get(uid, name)) is None:
+                raise OSError(f"the volume {name} is written by the kubelet, and is not a disk")
+            await asyncio.to_thread(prepared.check, pod, placed.path)
+        for name in names:
+            await self._serve(self._standing(pod, name))
+        self._prepared.update(prepared.directory(self._data_dir, uid, name) for name in names)
+
+    def prepared_directory(self, uid: str, name: str) -> str:
+        """Return the directory of a volume that is prepared for disk faults, or ""."""
+        directory = prepared.directory(self._data_dir, uid, name) if self._prepared else ""
+        return directory if directory in self._prepared else ""
+
+    async def _serve_if_prepared(self, uid: str, name: str) -> None:
+        if self.prepared_directory(uid, name) and (placed := self._placements.get(uid, name)):
+            await self._serve(placed)
+
+    async def _serve(self, placed: MountedVolume) -> None:
+        directory = prepared.directory(self._data_dir, placed.pod_uid, placed.name)
+        async with self._preparing:
+            await asyncio.to_thread(prepared.serve, placed.path, directory)
+
+    def shared(self, uid: str) -> list[str]:
+        """Return the names of a pod's volumes whose storage is mounted more than once."""
+        return [each.name for each in self._placements.of_pod(uid) if self._placements.others(each)]
 
     def look_again(self, uid: str) -> bool:
         """Mark a pod's volumes for another check if they come from a claim or need republishing.
@@ -143,6 +175,8 @@ class VolumeManager:
             if not ready:
                 if plugin.owns(wanted) and not placed.read_only and not wanted.block:
                     await self._own(wanted.pod, placed.path)
+                if wanted.name in disk_faults.annotated_volumes(wanted.pod):
+                    await self.prepare(wanted.pod, [wanted.name])
                 self._placements.put(placed, ready=True)
             if self._client is not None and wanted.claim is not None:
                 await growth.follow(self._client, plugin, wanted, placed)
@@ -210,12 +244,14 @@ class VolumeManager:
         else:
             placed = self._standing(pod, name)
             root, read_only = placed.path, read_only or placed.read_only
+        directory = self.prepared_directory(pod["metadata"]["uid"], name)
+        root = prepared.mount_point(directory) if directory else os.path.realpath(root)
         wanted = mount.get("recursiveReadOnly") or ""
         recursive = "" if wanted == "Disabled" else wanted
         text = mount.get("subPath") or expand(mount.get("subPathExpr") or "", env)
         if not text:
             spread = mount.get("mountPropagation") or "None"
-            return Mount(os.path.realpath(root), target, read_only, spread, recursive=recursive)
+            return Mount(root, target, read_only, spread, recursive=recursive)
         place = os.path.join(self._sub_paths(pod["metadata"]["uid"]), container["name"], str(index))
         source = _part(root, text, name, place)
         if source != place and payload.kind_of(volumes[name]) in payload.WRITTEN:
@@ -262,6 +298,9 @@ class VolumeManager:
     async def tear_down(self, uid: str) -> None:
         """Unmount and remove all volumes of a pod. Raises OSError while any of it fails."""
         await asyncio.to_thread(mounting.unmount, self._sub_paths(uid))
+        if directories := prepared.directories(self._data_dir, uid):
+            await asyncio.to_thread(prepared.stop_all, self._data_dir, uid)
+            self._prepared.difference_update(directories)
         for placed in self._placements.of_pod(uid):
             plugin = self._plugins.get(placed.plugin)
             if plugin is None:

@@ -167,10 +167,10 @@ def _nginx(files: Layer) -> dict[str, Any]:
 IMAGES = {"redis:7-alpine": _redis, "postgres:15": _postgres, "nginx:stable": _nginx}
 
 
-def build(name: str, directory: Path) -> Path:
-    """Write one of `IMAGES` as an OCI layout, which `raykube image load` also accepts."""
+def build(name: str, directory: Path, images: dict[str, Any] = IMAGES) -> Path:
+    """Write one of `images` as an OCI layout, which `raykube image load` also accepts."""
     files, prefix = Layer(), "application/vnd.oci.image."
-    process = {"Entrypoint": ["docker-entrypoint.sh"], "Env": [PATH]} | IMAGES[name](files)
+    process = {"Entrypoint": ["docker-entrypoint.sh"], "Env": [PATH]} | images[name](files)
     layers = [*_base_layers(), files.packed()]
     (directory / "blobs" / "sha256").mkdir(parents=True)
 
@@ -192,7 +192,8 @@ def build(name: str, directory: Path) -> Path:
         "layers": [write_blob(each, "layer.v1.tar+gzip") for each in archives],
     }
     entry = write_blob(json.dumps(manifest).encode(), "manifest.v1+json")
-    entry["annotations"] = {"io.containerd.image.name": f"docker.io/library/{name}"}
+    full_name = name if "/" in name else f"docker.io/library/{name}"
+    entry["annotations"] = {"io.containerd.image.name": full_name}
     (directory / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [entry]}))
     (directory / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
     return directory

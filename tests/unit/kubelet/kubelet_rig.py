@@ -46,7 +46,7 @@ class Rig:
         obj = {
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": {"name": name, "namespace": "default"},
+            "metadata": {"name": name, "namespace": "default"} | spec.pop("metadata", {}),
             "spec": {"nodeName": "node-1", "containers": [container]} | brief | spec,
         }
         self.api.put("pods", obj)

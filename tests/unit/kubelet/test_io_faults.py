@@ -28,6 +28,8 @@ with open("c/f", "w") as old, tempfile.TemporaryFile(dir=".") as unnamed:
     old.write("old"); old.flush(); os.fsync(old.fileno()); old.truncate(2)
     unnamed.write(b"abc"); unnamed.seek(1); assert unnamed.read() == b"bc"
     open("c/new", "w").write("new"); os.replace("c/new", "c/f")
+    assert os.fstat(old.fileno()).st_size == 2 and sorted(os.listdir("c")) == ["b", "f"]
+    assert os.fstat(unnamed.fileno()).st_nlink == 0
 os.link("c/f", "hard"); os.chmod("hard", 0o640); os.utime("hard", (1, 2))
 subprocess.run(["touch", "-a", "hard"], check=True)
 found = os.stat("c/f")
@@ -37,7 +39,7 @@ open("other", "w").write("other")
 assert ctypes.CDLL(None).renameat2(-100, b"other", -100, b"hard", 2) == 0  # RENAME_EXCHANGE
 assert (open("other").read(), open("hard").read()) == ("new", "other")
 with sqlite3.connect("db") as db:
-    db.executescript("create table t(x); insert into t values (7)")
+    db.executescript("pragma journal_mode=wal; create table t(x); insert into t values (7)")
 assert sqlite3.connect("db").execute("select x from t").fetchall() == [(7,)]
 print("done")
 """
@@ -100,7 +102,7 @@ def test_a_delay_ends_with_the_fault_and_does_not_block_deletion(rig: Rig, runti
         fault = await inject(pod, path="/data/slow", methods=["write"], delay_s=1000)
         writing = asyncio.create_task(pod.shell("echo late >/data/slow; cat /data/slow"))
         await pod.observes(fault, "operations delayed")
-        assert await pod.shell("cat /data/slow") == ""
+        assert await pod.shell("stat -c %s /data/slow") == "0"
         await pod.heal(fault)
         assert await writing == "late"
         await pod.observes(await inject(pod, delay_s=1000), "operations delayed")

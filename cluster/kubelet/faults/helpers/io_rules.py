@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import random
 import re
 import stat
 import threading
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from cluster.kubelet.runtimes.helpers.bundle import Json
 
@@ -80,13 +81,21 @@ class _Rule:
         if "lookup" in self.methods:  # libfuse serves a lookup by getattr.
             self.methods.add("getattr")
         self.ended = threading.Event()
+        self.free_bytes: int | None = settings["free_bytes"]
+
+    def matches(self, method: str, path: str) -> bool:
+        """Test an operation on a path in the volume. An empty `method` stands for any method."""
+        inside = self.settings["sub_path"]
+        if (method and method not in self.methods) or not f"{path}/".startswith(f"{inside}/"):
+            return False
+        full = self.settings["volume_path"] + path.removeprefix(inside).removesuffix("/")
+        return bool(self.glob.fullmatch(full))
 
 
 class IoRules:
     """The active I/O fault rules for a volume. Paths are absolute, with the volume as the root."""
 
-    def __init__(self, volume_path: str) -> None:
-        self._volume_path = volume_path
+    def __init__(self) -> None:
         self._rules: dict[str, _Rule] = {}
         self._lock = threading.Lock()
         self._observed: dict[str, Counter[str]] = defaultdict(Counter)
@@ -101,22 +110,44 @@ class IoRules:
         for key in old.keys() - rules.keys():
             old[key].ended.set()
 
-    def take_observed(self) -> dict[str, Counter[str]]:
+    def take_observed(self, keys: Iterable[str] | None = None) -> dict[str, Counter[str]]:
+        """Return and reset the effects of the rules `keys`, by default of all rules."""
         with self._lock:
-            observed, self._observed = self._observed, defaultdict(Counter)
-        return observed
+            taken = self._observed.keys() & (self._observed if keys is None else keys)
+            return {key: self._observed.pop(key) for key in taken}
 
-    def before(self, method: str, path: str) -> None:
+    def before(self, method: str, path: str, thread: int) -> None:
         """Apply the matching fault rules before a file operation, by sleeping or raising
         OSError.
         """
         for rule in self._drawn(method, path):
+            if thread == rule.settings["kubelet_thread"]:  # It resolves subPaths in the volume.
+                continue
             if delay_s := rule.settings["delay_s"]:
                 self._count(rule, "operations delayed")
                 rule.ended.wait(delay_s)
             if (number := rule.settings["errno"]) and not rule.ended.is_set():
                 self._count(rule, "operations failed")
                 raise OSError(number, os.strerror(number))
+
+    def allocate(self, path: str, size_bytes: int) -> None:
+        """Take space from the rules that limit it, or return space. Raises OSError if full."""
+        with self._lock:
+            limits = [(r, r.free_bytes) for r in self._rules.values() if r.free_bytes is not None]
+            limits = [(rule, free) for rule, free in limits if rule.matches("", path)]
+            for rule, free in limits:
+                if size_bytes > free:
+                    self._observed[rule.key]["operations failed"] += 1
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            for rule, free in limits:
+                rule.free_bytes = free - size_bytes
+
+    def free_bytes(self) -> int | None:
+        limits = (rule.free_bytes for rule in self._rules.values())
+        return min((limit for limit in limits if limit is not None), default=None)
+
+    def changes_reads(self, path: str) -> bool:
+        return any(r.settings["mistake"] and r.matches("read", path) for r in self._rules.values())
 
     def data(self, method: str, path: str, data: bytes) -> bytes:
         for rule in self._drawn(method, path):
@@ -135,10 +166,8 @@ class IoRules:
         return status
 
     def _drawn(self, method: str, path: str) -> Iterator[_Rule]:
-        full = self._volume_path + path.removesuffix("/")
         for rule in self._rules.values():
-            matches = (not method or method in rule.methods) and rule.glob.fullmatch(full)
-            if matches and random.random() < rule.settings["share"]:
+            if rule.matches(method, path) and random.random() < rule.settings["share"]:
                 yield rule
 
     def _count(self, rule: _Rule, what: str) -> None:

@@ -24,7 +24,22 @@ from cluster.kubelet.faults.helpers.io_rules import IoRules
 from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX, Target
 from cluster.kubelet.runtimes.helpers import capabilities, linux
 
-_FILE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID", "MKNOD", "SETFCAP")
+_FILE_CAPABILITIES = (
+    "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETUID", "SETGID", "MKNOD", "SETFCAP",
+)  # fmt: skip
+
+
+def create_mounts(device: int, subtype: str) -> tuple[int, int]:
+    """Return two detached mounts: the working directory, and a FUSE file system to serve it."""
+    volume = linux.clone_mount(".")
+    linux.restrict(volume, linux.ATTR_NODEV)  # No device cgroup applies to the server.
+    flags = os.statvfs(".").f_flag & (linux.MS_RDONLY | linux.MS_NOEXEC)
+    options = (
+        f"fd={device} rootmode=40000 user_id={os.getuid()} group_id={os.getgid()} "
+        f"subtype={subtype} allow_other default_permissions"
+    )
+    flags |= linux.MS_NOSUID | linux.MS_NODEV
+    return volume, linux.new_mount("fuse", flags, options.split())
 
 
 def run(target: Target, volume: int, device: int, proc: int, helper: socket.socket) -> NoReturn:
@@ -39,8 +54,8 @@ def run(target: Target, volume: int, device: int, proc: int, helper: socket.sock
         os.dup2(1, 0)  # The kubelet treats EOF on its socket as the helper's exit.
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         logging.disable()  # The container must not be able to fill the kubelet's log.
-        _confine(volume, status)
-        rules = IoRules(target.record["volume_path"])
+        confine(volume, status)
+        rules = IoRules()
         threading.Thread(target=_follow, args=(helper, target.exited, rules), daemon=True).start()
         passthrough.serve(device, passthrough.Passthrough(rules, descriptors))
     except Exception as error:
@@ -49,7 +64,8 @@ def run(target: Target, volume: int, device: int, proc: int, helper: socket.sock
         os._exit(0)
 
 
-def _confine(volume: int, status: dict[str, list[str]]) -> None:
+def confine(volume: int, status: dict[str, list[str]]) -> None:
+    """Enter the volume, and take the identity in `status`, which is like /proc/PID/status."""
     os.fchdir(volume)
     os.chroot(".")
     os.umask(0)  # The kernel has applied the client's umask.
@@ -69,7 +85,7 @@ def _confine(volume: int, status: dict[str, list[str]]) -> None:
 def _follow(helper: socket.socket, container_exited: int, rules: IoRules) -> None:
     with contextlib.suppress(OSError):
         while message := helper.recv(MESSAGE_BYTES_MAX):
-            rules.replace(json.loads(message))
+            rules.replace(json.loads(message)["rules"])
             helper.send(json.dumps(rules.take_observed()).encode())
     rules.replace({})
     select.select([container_exited], [], [])

@@ -1,7 +1,10 @@
 """A FUSE file system that forwards every operation to the root directory, subject to `IoRules`.
 
-Nothing is cached: a write is in the real file before the client gets its response. The process
-must be confined to the volume, because paths come from the container.
+A write is in the real file before the client gets its response. Reads use the kernel's page cache,
+without which a shared `mmap` fails. Before each `read` call, the kernel validates that cache by a
+`getattr` with the file's handle, so the rules for reads are applied there.
+
+The process must be confined to the volume, because paths come from the container.
 """
 
 from __future__ import annotations
@@ -10,8 +13,10 @@ import contextlib
 import ctypes
 import ctypes.util
 import os
+import random
+import threading
 from collections.abc import Iterator
-from fcntl import F_GETLK, F_UNLCK
+from fcntl import F_GETFL, F_GETLK, F_UNLCK, fcntl
 from typing import Any
 
 os.environ["FUSE_LIBRARY_NAME"] = "fuse3"  # The bindings would prefer libfuse 2.
@@ -29,6 +34,10 @@ _libgcc = ctypes.CDLL("libgcc_s.so.1")
 _THREADS_MAX = 256
 _AT_FDCWD, _AT_SYMLINK_NOFOLLOW = -100, 0x100
 _STATVFS = "bsize frsize blocks bfree bavail files ffree favail flag namemax"
+_BLOCK_BYTES = 4096
+_RENAME_EXCHANGE, _FALLOC_PUNCH_HOLE = 2, 2
+_HIDDEN = "/.fuse_hidden"
+"""libfuse renames a file to this prefix if the file is deleted or replaced while it is open."""
 
 File = str | int
 """A path, or the descriptor of an open file."""
@@ -43,6 +52,14 @@ def _not_following(file: File) -> dict[str, Any]:
     return {"follow_symlinks": False} if isinstance(file, str) else {}
 
 
+def _space(size_bytes: int) -> int:
+    return -(-size_bytes // _BLOCK_BYTES) * _BLOCK_BYTES
+
+
+def calling_thread() -> int:
+    return int(mfusepy.fuse_get_context()[2])
+
+
 class Passthrough:
     """The FUSE operations that mfusepy calls. `info` is libfuse's `fuse_file_info`."""
 
@@ -52,26 +69,56 @@ class Passthrough:
         self._rules = rules
         self._locks = FileLocks(own_descriptors, lambda: bool(_libfuse.fuse_interrupted()))
         self._paths: dict[int, str] = {}
+        self._own_descriptors = own_descriptors
+        self._read_from: set[int] = set()
+        """The handles on which the client has called `read`."""
+        self._next_steps: dict[int, tuple[str, File]] = {}
+        """By thread: the call with which libfuse will complete the current operation."""
 
     def init_with_config(self, _connection: Any, config: Any) -> None:
         config.entry_timeout = config.attr_timeout = config.negative_timeout = 0
-        # Without `hard_remove`, libfuse replaces an open file in two steps, and could lose it.
-        config.direct_io = config.use_ino = config.hard_remove = config.nullpath_ok = 1
+        config.use_ino = config.nullpath_ok = 1
 
     def _begin(self, method: str, file: File) -> str:
         """Apply the fault rules, switch to the calling user's IDs, and return the file's path."""
         path = file if isinstance(file, str) else self._paths[file]
-        self._rules.before(method, path)
-        linux.set_file_owner(*mfusepy.fuse_get_context()[:2])
+        uid, gid, thread = mfusepy.fuse_get_context()[:3]
+        self._next_steps.pop(threading.get_ident(), None)
+        if method:
+            self._rules.before(method, path, thread)
+        linux.set_file_owner(uid, gid)
         return path
 
+    def _expect(self, method: str, file: File) -> None:
+        """Exempt the rest of the operation from the rules, so that it cannot fail halfway."""
+        self._next_steps[threading.get_ident()] = method, file
+
+    def _is_expected(self, method: str, file: File) -> bool:
+        return self._next_steps.get(threading.get_ident()) == (method, file)
+
+    def _resolve(self, file: File) -> File:
+        """Replace the hidden name of a deleted file by one of the file's descriptors."""
+        if isinstance(file, int) or _HIDDEN not in file:
+            return file
+        name = file[file.rindex("/") :]
+        return next((d for d, path in self._paths.copy().items() if path.endswith(name)), file)
+
     def getattr(self, path: str, info: Any) -> dict[str, int]:
-        file = path if info is None else info.fh
-        path = self._begin("getattr", file)
+        file = self._resolve(path if info is None else info.fh)
+        is_internal = self._is_expected("getattr", file) or _HIDDEN in str(file)
+        is_read = info is not None and not is_internal
+        path = self._begin("read" if is_read else "" if is_internal else "getattr", file)
         found = os.stat(file, **_not_following(file))
         status = {f"st_{n}": getattr(found, f"st_{n}") for n in (*NUMBERS, "mode", "blksize")}
         status |= {f"st_{name}": getattr(found, f"st_{name}_ns") for name in TIMES}
-        return self._rules.status(path, status)
+        if not is_read:
+            if isinstance(file, int) and _HIDDEN in path:
+                status["st_nlink"] += 1  # libfuse subtracts the hidden name.
+            return self._rules.status(path, status)
+        self._read_from.add(info.fh)
+        if self._rules.changes_reads(path):  # A new time makes the kernel drop its cache.
+            status["st_mtime"] += random.randrange(1, 10**9)
+        return status
 
     def readlink(self, path: str) -> str:
         return os.readlink(self._begin("readlink", path))
@@ -80,10 +127,29 @@ class Passthrough:
         os.mknod(self._begin("mknod", path), mode, device)
 
     def mkdir(self, path: str, mode: int) -> None:
-        os.mkdir(self._begin("mkdir", path), mode)
+        self._rules.allocate(self._begin("mkdir", path), _BLOCK_BYTES)
+        os.mkdir(path, mode)
 
     def unlink(self, path: str) -> None:
-        os.unlink(self._begin("unlink", path))
+        if _HIDDEN not in path or os.path.lexists(path):
+            with self._deleting(self._begin("unlink", path)):
+                os.unlink(path)
+
+    @contextlib.contextmanager
+    def _deleting(self, path: str) -> Iterator[None]:
+        status = os.lstat(path) if os.path.lexists(path) else None
+        yield
+        if status is not None and status.st_nlink == 1:
+            self._deleted(path, status)
+
+    def _deleted(self, path: str, status: os.stat_result) -> None:
+        self._rules.allocate(path, -_space(status.st_size))
+
+    def _resize(self, path: str, file: File, size_bytes: int, *, may_shrink: bool = False) -> None:
+        """Account for a file's new size. Raises OSError if a fault has filled the volume."""
+        if self._rules.free_bytes() is not None:
+            growth = _space(size_bytes) - _space(os.stat(file).st_size)
+            self._rules.allocate(path, growth if may_shrink else max(0, growth))
 
     def rmdir(self, path: str) -> None:
         os.rmdir(self._begin("rmdir", path))
@@ -95,33 +161,53 @@ class Passthrough:
         os.link(existing, self._begin("link", path), follow_symlinks=False)
 
     def rename(self, old: str, new: str, flags: int) -> None:
-        self._begin("rename", old)
-        _check(_libc.renameat2(_AT_FDCWD, os.fsencode(old), _AT_FDCWD, os.fsencode(new), flags))
+        if _HIDDEN in new and old in self._paths.copy().values():
+            self.unlink(old)  # The hidden name stays virtual, so that the client cannot see it.
+            self._expect("rename", old)
+        else:
+            self._begin("" if self._is_expected("rename", new) else "rename", old)
+            names = _AT_FDCWD, os.fsencode(old), _AT_FDCWD, os.fsencode(new)
+            with contextlib.nullcontext() if flags & _RENAME_EXCHANGE else self._deleting(new):
+                _check(_libc.renameat2(*names, flags))
         for descriptor, path in self._paths.copy().items():
             if f"{path}/".startswith(f"{old}/"):
                 self._paths[descriptor] = new + path.removeprefix(old)
 
+    @contextlib.contextmanager
+    def _setattr(self, file: File) -> Iterator[File]:
+        self._begin("setattr", file := self._resolve(file))
+        yield file
+        self._expect("getattr", file)
+
     def chmod(self, file: File, mode: int) -> None:
-        self._begin("setattr", file)
-        os.chmod(file, mode)
+        with self._setattr(file) as real:
+            os.chmod(real, mode)
 
     def chown(self, file: File, uid: int, gid: int) -> None:
-        self._begin("setattr", file)
-        os.chown(file, uid, gid, **_not_following(file))
+        with self._setattr(file) as real:
+            os.chown(real, uid, gid, **_not_following(real))
 
     def truncate(self, file: File, length: int) -> None:
-        self._begin("setattr", file)
-        os.truncate(file, length)
+        with self._setattr(file) as real:
+            self._resize(self._begin("", real), real, length, may_shrink=True)
+            os.truncate(real, length)
 
     def utimens(self, file: File, times: Any) -> None:
-        self._begin("setattr", file)
-        if isinstance(file, int):
-            _check(_libc.futimens(file, times))
-        else:
-            _check(_libc.utimensat(_AT_FDCWD, os.fsencode(file), times, _AT_SYMLINK_NOFOLLOW))
+        with self._setattr(file) as real:
+            if isinstance(real, int):
+                _check(_libc.futimens(real, times))
+            else:
+                _check(_libc.utimensat(_AT_FDCWD, os.fsencode(real), times, _AT_SYMLINK_NOFOLLOW))
 
     def _open(self, method: str, path: str, flags: int, mode: int = 0) -> int:
-        descriptor = os.open(self._begin(method, path), flags & ~os.O_DIRECT | os.O_NOFOLLOW, mode)
+        self._begin(method, file := self._resolve(path))
+        if flags & os.O_TRUNC and method == "open":
+            self._resize(path, file, 0, may_shrink=True)
+        flags &= ~(os.O_DIRECT | os.O_SYNC)  # The kernel follows a synchronous write by fsync.
+        if isinstance(file, int):
+            descriptor = os.open(str(file), flags, dir_fd=self._own_descriptors)
+        else:
+            descriptor = os.open(path, flags | os.O_NOFOLLOW, mode)
         self._paths[descriptor] = path
         return descriptor
 
@@ -130,17 +216,32 @@ class Passthrough:
 
     def create(self, path: str, mode: int, info: Any) -> None:
         info.fh = self._open("create", path, info.flags | os.O_CREAT, mode)
+        self._expect("getattr", info.fh)
 
     def read(self, _path: None, size: int, offset: int, info: Any) -> bytes:
-        path = self._begin("read", info.fh)
+        path = self._begin("" if info.fh in self._read_from else "read", info.fh)
         return self._rules.data("read", path, os.pread(info.fh, size, offset))
 
     def write(self, _path: None, data: bytes, offset: int, info: Any) -> int:
         path = self._begin("write", info.fh)
-        return os.pwrite(info.fh, self._rules.data("write", path, data), offset)
+        self._resize(path, info.fh, offset + len(data))
+        data = self._rules.data("write", path, data)
+        if not (info.writepage and fcntl(info.fh, F_GETFL) & os.O_APPEND):
+            return self._write(info.fh, data, offset)
+        # A page of a mapping must not be appended.
+        descriptor = os.open(str(info.fh), os.O_WRONLY, dir_fd=self._own_descriptors)
+        try:
+            return self._write(descriptor, data, offset)
+        finally:
+            os.close(descriptor)
+
+    def _write(self, descriptor: int, data: bytes, offset: int) -> int:
+        return os.pwrite(descriptor, data, offset)
 
     def fallocate(self, _path: None, mode: int, offset: int, size: int, info: Any) -> None:
-        self._begin("write", info.fh)
+        path = self._begin("write", info.fh)
+        if not mode & _FALLOC_PUNCH_HOLE:
+            self._resize(path, info.fh, offset + size)
         _check(_libc.fallocate(info.fh, mode, ctypes.c_int64(offset), ctypes.c_int64(size)))
 
     def flush(self, _path: None, info: Any) -> None:
@@ -153,6 +254,7 @@ class Passthrough:
 
     def release(self, _path: None, info: Any) -> None:
         self._locks.release(info.fh)
+        self._read_from.discard(info.fh)
         self.releasedir(None, info.fh)
 
     def lock(self, _path: None, info: Any, command: int, lock: Any) -> None:
@@ -188,7 +290,10 @@ class Passthrough:
     def statfs(self, path: str) -> dict[str, int]:
         self._begin("statfs", path)
         found = os.statvfs("/")
-        return {f"f_{name}": getattr(found, f"f_{name}") for name in _STATVFS.split()}
+        status = {f"f_{name}": getattr(found, f"f_{name}") for name in _STATVFS.split()}
+        if (free := self._rules.free_bytes()) is not None:
+            status["f_bfree"] = status["f_bavail"] = min(found.f_bavail, free // found.f_frsize)
+        return status
 
     def setxattr(self, path: str, name: str, value: bytes, flags: int) -> None:
         os.setxattr(self._begin("setxattr", path), name, value, flags, follow_symlinks=False)
@@ -196,7 +301,8 @@ class Passthrough:
     def getxattr(self, path: str, name: str) -> bytes:
         if name != "security.capability":  # The kernel reads this one for itself, before writes.
             self._begin("getxattr", path)
-        return os.getxattr(path, name, follow_symlinks=False)
+        file = self._resolve(path)
+        return os.getxattr(file, name, **_not_following(file))
 
     def listxattr(self, path: str) -> list[str]:
         return os.listxattr(self._begin("listxattr", path), follow_symlinks=False)

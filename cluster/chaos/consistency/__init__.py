@@ -1,0 +1,1 @@
+"""Runs an experiment's workloads: concurrent clients in pods, whose history is checked."""

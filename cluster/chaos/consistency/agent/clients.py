@@ -1,0 +1,133 @@
+"""Loads a workload's client class, and runs the clients of one pod."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import itertools
+import os
+import random
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from .generators import GENERATORS
+from .journal import Journal
+from .program_client import ProgramClient
+from .sessions import Completion, Session
+
+PROBE_TIMEOUT_S = 10.0
+"""The minimum for probes, which may create a table or read a large set."""
+OPERATIONS_MAX = 1_000_000
+_VALUES_IN_FLIGHT_MAX = 10_000
+
+
+def load_client(settings: dict[str, Any]) -> Any:
+    """Return the function that creates a client from an endpoint and the options."""
+    if settings["command"]:
+        return partial(ProgramClient, settings["command"], settings["timeout_s"] + PROBE_TIMEOUT_S)
+    if name := settings["driver"]:
+        try:
+            client = importlib.import_module(f".{name}_client", __package__).Client
+        except ImportError as error:
+            remedy = "run `pip install 'raykube[databases]'` on each host, or set client.image"
+            raise ImportError(f"{error}; {remedy}") from None
+    else:
+        file, _, name = settings["python"].rpartition(":")
+        sys.path.insert(0, os.getcwd())
+        client = getattr(importlib.import_module(Path(file).stem), name)
+    for method in GENERATORS[settings["kind"]].methods:
+        function = getattr(client, method, None)
+        if function is None or inspect.iscoroutinefunction(function):
+            text = f"a {settings['kind']} workload needs the synchronous method `{method}`"
+            raise TypeError(f"{text}, which the client {name} does not have")
+    return client
+
+
+class Clients:
+    """The clients of pod number `pod`. They resume if the container restarts during the run."""
+
+    def __init__(self, settings: dict[str, Any], pod: int, directory: Path) -> None:
+        self._settings, self._create = settings, load_client(settings)
+        self._numbers = range(pod, settings["clients"], settings["pods"])
+        self.journal = Journal(str(directory / "journal"))
+        # Each value takes several bytes of the journal, so a restart cannot repeat a value.
+        used = self.journal.initial_bytes and self.journal.initial_bytes + _VALUES_IN_FLIGHT_MAX
+        self._values = itertools.count(used * settings["pods"] + pod + 1, settings["pods"])
+        self._started = directory / "started"
+        self._stopping = threading.Event()
+        self._threads: list[threading.Thread] = []
+        self._problem = ""
+        if self._started.exists():
+            self.start()
+
+    def start(self) -> None:
+        if not self._started.exists():
+            self._started.touch()
+        if not self._threads:
+            started_s = time.monotonic() - (time.time() - self._started.stat().st_mtime)
+            for number in self._numbers:
+                thread = threading.Thread(target=self._run, args=(number, started_s), daemon=True)
+                self._threads.append(thread)
+                thread.start()
+
+    def stop(self) -> str:
+        """Wait for the operations in progress. Return the cause if a client stopped early."""
+        self._started.unlink(missing_ok=True)
+        self._stopping.set()
+        for thread in self._threads:
+            thread.join()
+        return self._problem
+
+    def probe(self) -> list[tuple[int, Completion]]:
+        """Probe each endpoint of this pod's clients through a new connection."""
+        numbers = {self._endpoint(number): number for number in reversed(self._numbers)}
+        with ThreadPoolExecutor(len(numbers)) as pool:
+            return [*pool.map(self._probe, sorted(numbers.values()))]
+
+    def _endpoint(self, number: int) -> str:
+        endpoints: list[str] = self._settings["endpoints"]
+        return endpoints[number % len(endpoints)]
+
+    def _session(self, number: int) -> Session:
+        connect = partial(self._create, self._endpoint(number), **self._settings["options"])
+        return Session(connect, self._settings["prefix"])
+
+    def _probe(self, number: int) -> tuple[int, Completion]:
+        settings, session = self._settings, self._session(number)
+
+        def call(function: str, *arguments: Any) -> Completion:
+            return session.call(function, arguments, max(PROBE_TIMEOUT_S, settings["timeout_s"]))
+
+        completion = GENERATORS[settings["kind"]](settings, number, self._values, call).probe()
+        session.close()
+        return number, completion
+
+    def _run(self, number: int, started_s: float) -> None:
+        settings, session = self._settings, self._session(number)
+
+        def call(function: str, *arguments: Any) -> Completion:
+            operation = self.journal.invoke(number, function, arguments)
+            completion = session.call(function, arguments, settings["timeout_s"])
+            self.journal.complete(operation, *completion)
+            return completion
+
+        generator = GENERATORS[settings["kind"]](settings, number, self._values, call)
+        period_s = settings["clients"] / settings["operations_per_s"]
+        due_s = time.monotonic()
+        try:
+            while not self._stopping.wait(max(0.0, due_s - time.monotonic())):
+                if self.journal.operations * settings["pods"] >= OPERATIONS_MAX:
+                    raise OSError(f"it has {OPERATIONS_MAX:,} operations; lower the rate")
+                begun_s = time.monotonic()
+                generator.step(begun_s - started_s)
+                # Without a pause after a release, one client would keep the lock to itself.
+                due_s = time.monotonic() if settings["kind"] == "lock" else begun_s
+                due_s += random.uniform(0, 2 * period_s)
+        except OSError as error:
+            self._problem = f"failed to extend the history: {error}"
+        session.close()

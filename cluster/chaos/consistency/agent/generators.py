@@ -1,0 +1,98 @@
+"""Chooses the operations of each kind of workload."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from .sessions import Completion
+
+_STEPS_MAX = 4
+_TRANSACTIONS_PER_LIST = 24
+"""Lists are replaced regularly, because each read returns a whole list."""
+
+
+class Generator:
+    """The operations of one client. `values` yields numbers that are unique in the workload."""
+
+    methods: tuple[str, ...]
+    """The methods that the client must have."""
+
+    def __init__(
+        self, settings: dict[str, Any], client: int, values: Iterator[int],
+        call: Callable[..., Completion],
+    ) -> None:  # fmt: skip
+        self._settings, self._values, self._call = settings, values, call
+        self._random = random.Random(f"{settings['seed']}/{client}")
+        self._last_read: dict[str, int | None] = {}
+
+    def step(self, elapsed_s: float) -> None:
+        raise NotImplementedError
+
+    def probe(self) -> Completion:
+        """Test whether the application responds, without changing the data of the history."""
+        raise NotImplementedError
+
+
+class Set(Generator):
+    methods = ("add", "members")
+
+    def step(self, elapsed_s: float) -> None:
+        self._call("add", "set", next(self._values))
+
+    def probe(self) -> Completion:
+        return self._call("members", "set")
+
+
+class Register(Generator):
+    methods = ("read", "write", "cas")
+
+    def step(self, elapsed_s: float) -> None:
+        key, draw = f"k{self._random.randrange(self._settings['keys'])}", self._random.random()
+        if draw < 0.6:
+            self._last_read[key] = self._call("read", key).result
+        elif draw < 0.8 and (old := self._last_read.pop(key, None)) is not None:
+            self._call("cas", key, old, next(self._values))
+        else:
+            self._call("write", key, next(self._values))
+
+    def probe(self) -> Completion:
+        return self._call("read", "k0")
+
+
+class Lock(Generator):
+    methods = ("acquire", "release")
+
+    def step(self, elapsed_s: float) -> None:
+        if self._call("acquire", "lock").result:
+            time.sleep(self._settings["hold_s"])
+            self._call("release", "lock")
+
+    def probe(self) -> Completion:
+        key = f"probe{next(self._values)}"
+        acquired = self._call("acquire", key)
+        return self._call("release", key) if acquired.result else acquired
+
+
+class ListAppend(Generator):
+    methods = ("transact",)
+
+    def step(self, elapsed_s: float) -> None:
+        # The active lists depend on the time, so that all pods use the same lists.
+        first = int(elapsed_s * self._settings["operations_per_s"] / _TRANSACTIONS_PER_LIST)
+        steps = []
+        for _ in range(self._random.randint(1, _STEPS_MAX)):
+            key = f"k{first + self._random.randrange(self._settings['keys'])}"
+            is_read = self._random.random() < 0.5
+            steps.append(("read", key, None) if is_read else ("append", key, next(self._values)))
+        self._call("transact", steps)
+
+    def probe(self) -> Completion:
+        return self._call("transact", [("read", "k0", None)])
+
+
+GENERATORS: dict[str, type[Generator]] = {
+    "set": Set, "register": Register, "lock": Lock, "list-append": ListAppend,
+}  # fmt: skip

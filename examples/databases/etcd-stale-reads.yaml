@@ -1,0 +1,22 @@
+# Fails: a member that is cut off serves serializable reads from its outdated state.
+# Control: passes with `serializable: false`, which is etcd's default.
+apiVersion: chaos.raykube.dev/v1alpha1
+kind: Experiment
+metadata: {name: etcd-stale-reads}
+spec:
+  description: Reads from etcd are linearizable while a member is cut off.
+  duration: 10s
+  load: {clients: 0}
+  workloads:
+  - name: registers
+    kind: register
+    namespace: etcd
+    client: {driver: etcd, options: {serializable: true}}
+    endpoints: [etcd-0.etcd, etcd-1.etcd, etcd-2.etcd]
+    timeout: 1s
+  faults:
+  - action: Partition
+    target: {pods: {namespace: etcd, selector: app=etcd}}
+    to: {pods: {namespace: etcd, selector: app=etcd}}
+    after: 1s
+    for: 8s

@@ -1,0 +1,23 @@
+"""Usage: etcd_fsync.py NAMESPACE POD SECONDS. Fails if WAL fsyncs now take longer on average."""
+
+import subprocess
+import sys
+import time
+
+METRIC = "etcd_disk_wal_fsync_duration_seconds"
+namespace, pod, limit_s = sys.argv[1:]
+
+
+def scrape():
+    path = f"/api/v1/namespaces/{namespace}/pods/{pod}:2379/proxy/metrics"
+    lines = subprocess.check_output(["kubectl", "get", "--raw", path], text=True).splitlines()
+    values = dict(line.split() for line in lines if line.startswith(METRIC))
+    return float(values[f"{METRIC}_sum"]), float(values[f"{METRIC}_count"])
+
+
+sum_before, count_before = scrape()
+time.sleep(1)
+sum_after, count_after = scrape()
+mean_s = (sum_after - sum_before) / max(1, count_after - count_before)
+if mean_s > float(limit_s):
+    sys.exit(f"{METRIC} averages {mean_s:.3f}")

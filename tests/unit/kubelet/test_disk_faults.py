@@ -1,0 +1,131 @@
+"""Power cuts and I/O faults on prepared volumes, as the processes of a container see them."""
+
+from __future__ import annotations
+
+import ctypes.util
+import errno
+import os
+from typing import Any
+
+import pytest
+from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
+from kubelet_rig import Rig
+from patience import comes_true
+
+from cluster.kubelet.volumes import mounting
+from cluster.machinery import disk_faults
+
+HAS_FUSE = os.access("/dev/fuse", os.W_OK) and ctypes.util.find_library("fuse3")
+pytestmark = [needs_root, pytest.mark.skipif(not HAS_FUSE, reason="needs /dev/fuse and libfuse 3")]
+WRITE_IN_MANY_WAYS = """
+import ctypes, mmap, os, time
+os.chdir("/data")
+def write(name, data, flags=0):
+    file = os.open(name, os.O_RDWR | os.O_CREAT | flags)
+    os.write(file, data)
+    return file
+for name in ("appended", "dsync", "fsync", "mapped", "msync", "overwritten"):
+    write(name, b"old", os.O_TRUNC)
+ctypes.CDLL(None).syncfs(os.open(".", os.O_RDONLY))
+os.fsync(write("fsync", b"new"))
+write("dsync", b"new", os.O_DSYNC)
+with mmap.mmap(write("msync", b"", os.O_APPEND), 3) as page:
+    page[:] = b"new"; page.flush()
+mmap.mmap(write("mapped", b""), 3)[:] = b"new"
+write("appended", b"new", os.O_APPEND)
+write("overwritten", b"new")
+write("temporary", b"new"); os.rename("temporary", "renamed")
+"""
+AFTER_POWER_CUT = "appended=old dsync=new fsync=new mapped=old msync=new overwritten=old renamed="
+USE_AN_OPEN_FILE = """
+import os, signal, sys, time
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+file, last = os.open("/data/wal", os.O_RDWR | os.O_CREAT), None
+while True:
+    try:
+        os.pwrite(file, b"x", 0); os.fsync(file); os.pread(file, 1, 0); now = 0
+    except OSError as error:
+        now = error.errno
+    if now != last:
+        print(last := now, flush=True)
+    time.sleep(0.05)
+"""
+
+
+async def create(pod: FaultyPod, *command: str, annotated: bool = True, **mount: Any) -> None:
+    await pod.create(
+        *command,
+        container={"volumeMounts": [{"name": "data", "mountPath": "/data", **mount}]},
+        volumes=[{"name": "data", "emptyDir": {}}],
+        securityContext={"runAsUser": 1000},
+        metadata={"annotations": {disk_faults.ANNOTATION: "data" * annotated}},
+    )
+
+
+async def restarted(pod: FaultyPod, fault: str, **settings: Any) -> str:
+    attempt = pod.container().attempt
+    await pod.heal(name := await pod.inject(fault, **settings))
+    await comes_true(lambda: pod.container().attempt > attempt and pod.container().running)
+    return name
+
+
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_a_power_cut_discards_exactly_what_was_not_synced(rig: Rig, runtime: str) -> None:
+    async def test(pod: FaultyPod) -> None:
+        async def cut(unsynced: str) -> str:
+            assert await pod.execute("python3", "-c", WRITE_IN_MANY_WAYS) == ""
+            await restarted(pod, "pod-power-off", unsynced=unsynced)
+            content = await pod.shell("cd /data; for f in $(ls -A); do echo $f=$(cat $f); done")
+            assert all(f"{name}=new" in content for name in ("dsync", "fsync", "msync"))
+            return " ".join(content.split())
+
+        await create(pod)
+        # The kernel's writeback, or any `sync` on the host, can make the writes durable.
+        for _ in range(5):
+            if (content := await cut("Discard")) == AFTER_POWER_CUT:
+                break
+        assert content == AFTER_POWER_CUT
+        assert "=old " not in await cut("Keep")
+        await pod.delete()
+        await comes_true(lambda: not mounting.below(str(rig.data_dir / "pods")))
+
+    with_pod(rig, test, runtime)
+
+
+def test_after_preparation_faults_reach_a_file_that_is_already_open(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        await create(pod, "python3", "-c", USE_AN_OPEN_FILE, annotated=False, subPath="a b")
+        await comes_true(pod.log)
+        assert await pod.shell("grep -c fuse.raykube /proc/mounts; echo kept >/data/f") == "0"
+        io: dict[str, Any] = {"volume_path": "/data", "path": "/data/wal"}
+        await pod.inject("check-volumes", dry_run=True, **io | {"path": "/data/other"})
+        await pod.refuses("data of pod default/target is not prepared", "check-volumes", **io)
+        await restarted(pod, "prepare-volumes", **io)
+        await pod.inject("check-volumes", dry_run=True, **io)
+        for method, code in {"fsync": errno.EIO, "write": errno.EROFS, "read": errno.ENXIO}.items():
+            await comes_true(lambda: pod.log()[-1:] == ["0"], pod.log)
+            fault = await pod.inject("pod-io", methods=[method], errno=code, **io)
+            await comes_true(lambda code=code: pod.log()[-1] == str(code), pod.log)
+            await pod.heal(fault)
+        assert await pod.shell("cat /data/f") == "kept"
+        assert "FaultIncomplete" not in rig.reasons()
+        await pod.observes(await pod.inject("pod-io", delay_s=1000, **io), "operations delayed")
+        await restarted(pod, "pod-power-off", unsynced="Tear")
+
+    with_pod(rig, test)
+
+
+def test_a_full_volume_allows_overwrites_and_regains_the_space_of_deleted_files(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        write = "dd if=/dev/zero bs=4k status=none conv=notrunc of=/data/{} count={}".format
+        await create(pod)
+        await pod.shell(write("old", 4))
+        fault = await pod.inject("pod-io", volume_path="/data", free_bytes=8192)
+        assert "No space left" in await pod.shell(write("new", 3))
+        assert await pod.shell("stat -c %s /data/new; stat -fc %a /data") == "8192\n0"
+        assert await pod.shell(f"{write('old', 4)}; rm /data/old; {write('new', 6)}") == ""
+        await pod.observes(fault, "operations failed")
+        await pod.heal(fault)
+        assert await pod.shell(write("new", 100)) == ""
+
+    with_pod(rig, test)
