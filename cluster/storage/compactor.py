@@ -1,4 +1,4 @@
-"""Compacts the store's history, as kube-apiserver does for etcd, and the watch caches' history.
+"""Compacts the store's history, as kube-apiserver does for etcd.
 
 It periodically compacts to the revision of one interval ago, so a list or watch can continue for at
 least that long. Several servers can safely do this concurrently.
@@ -23,7 +23,6 @@ async def run(store: Store, seams: Seams, feed: Feed, interval_s: float = INTERV
     earlier = 0
     while True:
         await seams.clock.sleep(interval_s)
-        feed.expire(earlier)
         try:
             if 0 < earlier < feed.revision:
                 await store.compact(earlier)

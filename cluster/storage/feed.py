@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
@@ -26,6 +27,8 @@ PREPARED_AT_ONCE = 1000
 PAGE_KEYS = 1000
 HISTORY_REVISIONS = 4096
 """A new server loads history this far back, so that watches can resume at it."""
+HISTORY_S, EXPIRY_INTERVAL_S = 120, 15
+"""How long changes stay in the caches. A watch can resume from a bookmark, sent every minute."""
 WAIT_S = 3.0
 """How long a read may wait for its revision, as in upstream's cacher."""
 RETRY_S = (0.05, 2.0)
@@ -104,6 +107,7 @@ class Feed:
 
     def start(self) -> None:
         self._tasks.keep("watch cache", self._run)
+        self._tasks.keep("watch history", self._expire_history)
 
     async def stop(self) -> None:
         if self._telling is not None:
@@ -147,10 +151,13 @@ class Feed:
         for known in (self._caches, self._loading, self._loaded):
             known.pop(prefix, None)
 
-    def expire(self, revision: int) -> None:
-        """Release the caches' history up to a revision."""
-        for cache in self._caches.values():
-            cache.expire(revision)
+    async def _expire_history(self) -> None:
+        revisions = deque([0], maxlen=HISTORY_S // EXPIRY_INTERVAL_S)
+        while True:
+            await self._seams.clock.sleep(EXPIRY_INTERVAL_S)
+            for cache in self._caches.values():
+                cache.expire(revisions[0])
+            revisions.append(self.revision)
 
     # -- following the store -----------------------------------------------------------------
 

@@ -110,7 +110,7 @@ def update_large_object(kube: raykube.Cluster, updates: int) -> None:
                 time.sleep(0.2)  # The history between two compactions must fit the store's quota.
         finally:
             watcher.terminate()
-    time.sleep(2 * compactor.INTERVAL_S + 90)
+    time.sleep(2 * compactor.INTERVAL_S + 90)  # The store releases its history last.
     for name, last in sizes_mb(pids).items():
         first, peak = samples[0][name], max(sample[name] for sample in samples)
         tell(f"peak growth of {name}", "MB", peak - first, None, later=round(last - first))
