@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
+import uuid
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from email.utils import formatdate
+from functools import lru_cache
 from typing import Protocol
 
 from cluster.apiserver import bodies, deadlines, errors, pretty, request_labels, routing
@@ -125,6 +129,8 @@ class App:
         self._context, self._security, self._pages = context, security, tuple(pages)
         self._questions, self._aggregation = tuple(questions), aggregation
         self._tracer = tracer
+        prefix = str(uuid.uuid5(uuid.NAMESPACE_OID, repr(context.seams.clock.wall())))[:-12]
+        self._request_ids = (f"{prefix}{number:012x}" for number in itertools.count())
         self._deadlines = deadlines.Deadlines(context.seams.clock)
 
     async def handle(self, request: Request) -> Response | None:
@@ -136,6 +142,8 @@ class App:
         clock = self._context.seams.clock
         started_s = clock.now()
         target = routing.parse(request.method, request.path, request.flag)
+        request.answer_headers["Date"] = _http_date(int(clock.wall()))
+        request.answer_headers["Audit-Id"] = next(self._request_ids)
         gave_up = False
         try:
             response = await self._answer(request, target, scope)
@@ -256,6 +264,7 @@ class App:
         auditor = self._security.auditor
         request.audit = None if auditor is None else auditor.begin(request, asked)
         if request.audit is not None:
+            request.answer_headers["Audit-Id"] = request.audit.id
             await request.audit.settled()
 
     async def _page(self, request: Request) -> Response:
@@ -326,6 +335,8 @@ class App:
         if target.subresource == "proxy":
             handler = proxying.proxy
         if handler is None or not self._placed(served, target):
+            if served.form is not None and served.resource.namespaced and not target.namespace:
+                raise status.path_not_found()
             raise status.failure(
                 405,
                 "MethodNotAllowed",
@@ -367,13 +378,16 @@ async def _accounted(
     return await handler(*args)
 
 
+@lru_cache(maxsize=1)
+def _http_date(wall_s: int) -> str:
+    return formatdate(wall_s, usegmt=True)
+
+
 def _finished(request: Request, response: Response) -> Response:
     headers = {**request.answer_headers, **response.headers}
     headers.setdefault("Cache-Control", "no-cache, private")
-    if request.audit is not None:
-        headers["Audit-Id"] = request.audit.id
     if request.warnings:
-        headers["Warning"] = ", ".join(f'299 - "{w}"' for w in _shortened(request.warnings))
+        headers["Warning"] = _warning_header(request)
     response.headers = headers
     return response
 
@@ -391,9 +405,15 @@ def _leave_with_stream(request: Request, ticket: Ticket) -> None:
 
     def open_stream(status: int, headers: Headers) -> Stream:
         ticket.leave()
+        if request.warnings:
+            request.answer_headers["Warning"] = _warning_header(request)
         return opened(status, {**request.answer_headers, **headers})
 
     request.open_stream = open_stream
+
+
+def _warning_header(request: Request) -> str:
+    return ", ".join(f'299 - "{text}"' for text in _shortened(request.warnings))
 
 
 def _shortened(texts: Sequence[str]) -> Iterator[str]:

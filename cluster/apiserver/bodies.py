@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from cluster.apiserver.negotiation import JSON, PROTOBUF, YAML, body_type
@@ -10,6 +11,7 @@ from cluster.machinery import defaulting, kinds, meta, omitempty, status, strict
 from cluster.machinery.codec import json_codec, protobuf, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
+from cluster.machinery.scale import at
 from cluster.storage import offload
 
 Object = dict[str, Any]
@@ -21,6 +23,11 @@ DENSE_BYTES = 4096
 CEL_GROUPS = (
     "/apis/apiextensions.k8s.io/", "/apis/admissionregistration.k8s.io/", "/apis/resource.k8s.io/"
 )  # fmt: skip
+_MICRO_TIMES = {
+    "Lease": (("spec", "acquireTime"), ("spec", "renewTime")),
+    "Event": (("eventTime",), ("series", "lastObservedTime")),
+}
+_SIX_DECIMALS = re.compile(r"[.,]\d{6}\D")
 
 
 class SchemaMismatch(Exception):
@@ -61,6 +68,13 @@ def read(request: Request, api_version: str, kind: str, form: Kind | None = None
         raise status.unsupported_media_type((JSON, YAML))
     obj = decode(request.body, media_type, kind)
     doubles = duplicates(request, media_type, obj)
+    if form is not None and (other := obj.get("kind") or kind) != kind:
+        cause = status.Cause(
+            "FieldValueInvalid", f'Invalid value: "{other}": must be {kind}', "kind"
+        )
+        require_kind(obj, api_version, other)
+        name = metadata.get("name", "") if isinstance(metadata := obj.get("metadata"), dict) else ""
+        raise status.invalid(f"{other}.{meta.group_version(api_version)[0]}", name, [cause])
     require_kind(obj, api_version, kind)
     try:
         deduplicate_owners(request, conform(request, obj, doubles, form))
@@ -95,6 +109,7 @@ def require_kind(obj: Object, api_version: str, kind: str) -> None:
             obj[field] = expected
         if not isinstance(obj[field], str):
             raise status.bad_request(f"{field} must be a string")
+    obj["apiVersion"] = obj["apiVersion"].removeprefix("/")  # "/v1" names the core group.
     if obj["apiVersion"] != api_version:
         raise status.bad_request(
             f"the API version in the data ({obj['apiVersion']}) does not match "
@@ -188,7 +203,11 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
     """Check types, report and drop unknown fields, and return the kind. Raises SchemaMismatch."""
     form = typed(obj, form)
     unknown = form.unknown_fields(obj)
-    report(request, [*unknown, *doubles])
+    report(request, [*doubles, *unknown])
+    for path in _MICRO_TIMES.get(obj["kind"], ()) if form.merge_type else ():
+        if (text := at(obj, path)) and not _SIX_DECIMALS.search(text):
+            problem = f'Kubernetes rejects "{text}", because it does not have six decimals'
+            request.warnings.append(f"{'.'.join(path)}: {problem}")
     form.prune(obj, known=not unknown)
     return form
 

@@ -24,11 +24,18 @@ from cluster.apiserver.routing import Target
 from cluster.apiserver.served_resource import ServedResource
 from cluster.http.messages import Request
 from cluster.machinery import status, warnings
+from cluster.machinery.apply import managers
 from cluster.machinery.printing import Printer
 from cluster.machinery.resources import Resource
+from cluster.machinery.strategy import keep
 from cluster.storage import offload
 from cluster.storage.feed import Feed
 from cluster.storage.registry import Change, Registry, Validator, Written
+
+INVALID_MANAGED_FIELDS = (
+    ".metadata.managedFields was in an invalid state after admission; this could be caused by an "
+    "outdated mutating admission controller; please fix your requests: {}"
+)
 
 
 class Watches(set[Any]):
@@ -73,6 +80,7 @@ class Call:
     target: Target
     served: ServedResource
     user: User
+    delete_options: Object | None = None
     resource: Resource = field(init=False)
     registry: Registry = field(init=False)
     namespace: str = field(init=False)
@@ -83,7 +91,20 @@ class Call:
 
     @property
     def dry_run(self) -> bool:
-        return dry_run(self.request.query.get("dryRun") or [])
+        return dry_run((self.delete_options or self.request.query).get("dryRun") or [])
+
+    def place(self, obj: Object) -> None:
+        """Set the object's namespace from the path. Raises a 400 if they conflict."""
+        metadata = obj["metadata"]
+        if not self.resource.namespaced:
+            metadata.pop("namespace", None)
+            return
+        if not self.namespace:
+            raise status.bad_request("an empty namespace may not be set during creation")
+        if metadata.get("namespace", self.namespace) not in ("", self.namespace):
+            text = "the namespace of the provided object does not match the namespace"
+            raise status.bad_request(f"{text} sent on the request")
+        metadata["namespace"] = self.namespace
 
     def encoder(self, printer: Printer | None = None, typed: bool = False) -> ResponseEncoder:
         """Return the response encoder. Raises a 406 if no acceptable format is available.
@@ -108,9 +129,20 @@ class Call:
 
     async def admit(self, operation: Operation, new: Object | None, old: Object | None) -> None:
         """Run mutating admission on a write."""
-        await self.context.admission.mutate(self._review(operation, new, old))
-        if new is not None:
-            bodies.deduplicate_owners(self.request, new, " after mutating admission happens")
+        review = self._review(operation, new, old)
+        if new is None:
+            await self.context.admission.mutate(review)
+            return
+        type_meta = {"kind": new["kind"], "apiVersion": new["apiVersion"]}
+        managed = new["metadata"].get("managedFields")
+        await self.context.admission.mutate(review)
+        new.update(type_meta, metadata=new.get("metadata") or {})
+        self.place(new)
+        mutated = new["metadata"].get("managedFields")
+        if mutated is not managed and (problem := managers.why_invalid(mutated or [])):
+            keep(new["metadata"], {"managedFields": managed} if managed else {}, "managedFields")
+            review.warn(INVALID_MANAGED_FIELDS.format(problem))
+        bodies.deduplicate_owners(self.request, new, " after mutating admission happens")
 
     async def connect(self, options: Object) -> None:
         """Run mutating and validating admission for a CONNECT request, such as exec."""
@@ -152,10 +184,16 @@ class Call:
             raise attributes.refusal(asked, decision.reason)
         return await self.create(obj)
 
-    async def create(self, obj: Object) -> Written:
-        """Admit and store a new object."""
+    async def create(self, obj: Object, *, has_version: bool = False) -> Written:
+        """Admit and store a new object. Set `has_version` if a POST has a resourceVersion."""
         await self.admit("create", obj, None)
-        validate = self.validator("create")
+
+        async def validate(new: Object, old: Object | None) -> None:
+            await self.validate("create", new, old)
+            if has_version and not self.dry_run:
+                text = "resourceVersion should not be set on objects to be created"
+                raise status.failure(500, "", text)
+
         return await self.registry.create(obj, dry_run=self.dry_run, validate=validate)
 
     def validator(self, operation: Operation) -> Validator:
@@ -163,7 +201,7 @@ class Call:
         return lambda new, old: self.validate(operation, new, old)
 
     def _review(self, operation: Operation, new: Object | None, old: Object | None) -> Review:
-        name = self.target.name or ((new or {}).get("metadata") or {}).get("name", "")
+        name = self.target.name or ((new or old or {}).get("metadata") or {}).get("name", "")
         dry_run = self.dry_run
         return Review(
             operation,
@@ -190,6 +228,8 @@ class Call:
             "apiVersion": "meta.k8s.io/v1",
             "kind": f"{operation.capitalize()}Options",
         }
+        if self.delete_options:
+            found = {k: v for k, v in self.delete_options.items() if v not in (None, [])} | found
         if dry_run:
             found["dryRun"] = ["All"]
         for name in ("fieldManager", "fieldValidation"):

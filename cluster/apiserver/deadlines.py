@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable
+from contextvars import ContextVar
 from typing import TypeVar
 
 from actors.seams.clock import Clock, TimerHandle
@@ -13,6 +14,8 @@ from cluster.machinery import durations, status
 
 REQUEST_TIMEOUT_S = 60.0
 T = TypeVar("T")
+DUE_S = ContextVar("deadline", default=math.inf)
+"""The deadline of the current request, on the monotonic clock."""
 
 
 class Deadlines:
@@ -34,6 +37,7 @@ class Deadlines:
         due_s = self._due_s[task] = self._clock.now() + seconds
         if due_s < self._timer_s:
             self._set_timer(due_s)
+        token = DUE_S.set(due_s)
         try:
             return await work
         except asyncio.CancelledError:
@@ -41,6 +45,7 @@ class Deadlines:
                 raise
             raise TimeoutError from None
         finally:
+            DUE_S.reset(token)
             self._due_s.pop(task, None)
 
     def _set_timer(self, due_s: float) -> None:

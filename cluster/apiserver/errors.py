@@ -17,6 +17,11 @@ log = logging.getLogger(__name__)
 
 RETRY_AFTER_S = 1
 REJECTED = "the server rejected our request due to an error in our request"
+TIMED_OUT = (
+    "request did not complete within the allotted timeout: the server was unable to return a "
+    "response in the time allotted, and a write may have taken effect"
+)
+"""Clients match either of these phrases, because kube-apiserver has both."""
 
 
 def to_api_error(error: Exception) -> ApiError:
@@ -32,7 +37,7 @@ def to_api_error(error: Exception) -> ApiError:
     if isinstance(error, store.StoreError):
         return _store_error(error)
     if isinstance(error, TimeoutError):
-        return status.timeout("request did not complete within the allotted timeout")
+        return status.timeout(TIMED_OUT)
     log.error("unexpected error", exc_info=error)
     return status.internal_error(f"{type(error).__name__}: {error}")
 

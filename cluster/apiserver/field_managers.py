@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.http.messages import Request
@@ -49,16 +51,17 @@ def writer(call: Call) -> Writer:
     )
 
 
-def track(call: Call, new: Object, old: Object | None) -> None:
+async def track(call: Call, new: Object, old: Object | None) -> None:
     """Update an object's managedFields in place. `old` is None for a new object.
 
     If list items lack their merge keys, the change is not tracked. Validation later decides whether
-    the object is acceptable.
+    the object is acceptable. A failing conversion webhook does not block the write either.
     """
+    author = writer(call)
     try:
         sent = call.registry.strategy.as_sent(new)
-        entries = apply.tracked(old, sent, writer(call), call.served.versions)
-    except ValueError:
+        entries = await call.served.manage_fields(partial(apply.tracked, old, sent, author))
+    except (ValueError, status.ApiError):
         entries = [] if old is None else old["metadata"].get("managedFields") or []
     if entries:
         new["metadata"]["managedFields"] = entries

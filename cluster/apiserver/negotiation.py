@@ -34,13 +34,6 @@ class ResponseFormat:
     version: str = "v1"
     encoding: str = JSON
 
-    @property
-    def content_type(self) -> str:
-        """The media type of the response. A watch of whole objects is also plain JSON."""
-        if not self.shape:
-            return self.encoding
-        return f"{self.encoding};as={self.shape};v={self.version};g={META_GROUP}"
-
 
 @lru_cache(maxsize=256)
 def wanted(accept: str, tables: bool = True, messages: frozenset[str] = TYPED) -> ResponseFormat:
@@ -63,9 +56,10 @@ def wanted(accept: str, tables: bool = True, messages: frozenset[str] = TYPED) -
 
 @lru_cache(maxsize=256)
 def plain_encoding(accept: str) -> str:
-    """Choose JSON or protobuf for a response that must always be sent, such as an error."""
+    """Choose the encoding of a response that must always be sent, such as an error."""
     names = {clause.name for clause in parse_accept(accept)}
-    return PROTOBUF if PROTOBUF in names and names.isdisjoint(AS_JSON) else JSON
+    others = (name for name in (PROTOBUF, YAML) if name in names)
+    return next(others, JSON) if names.isdisjoint(AS_JSON) else JSON
 
 
 def _offer(clause: MediaType, tables: bool, messages: frozenset[str]) -> ResponseFormat | None:

@@ -107,7 +107,11 @@ class OpenApi:
         return [each for each in found if each is not None]
 
     def _schemas(self, served: Sequence[ServedResource]) -> list[openapi.CustomSchema]:
-        return [openapi.CustomSchema(k.resource, k.schema) for k in served if k.schema is not None]
+        return [
+            openapi.CustomSchema(k.resource, k.schema, k.registry.strategy.selectable)
+            for k in served
+            if k.schema is not None
+        ]
 
     async def _v2(self, request: Request) -> Response:
         for clause in parse_accept(request.headers.get("accept", "") or JSON):

@@ -45,7 +45,9 @@ class ResponseEncoder:
         printer: printing.Printer | None = None,
     ) -> None:
         if include not in ("", "None", "Metadata", "Object"):
-            raise status.bad_request(f'unrecognized includeObject value: "{include}"')
+            text = f'includeObject: Invalid value: "{include}": '
+            text += "must be 'Metadata', 'Object', 'None', or empty"
+            raise status.bad_request(f"Unable to convert to Table as requested: {text}")
         self.resource, self.wanted, self.now_s = resource, wanted, now_s
         self._printer = printer
         self._include = include or "Metadata"
@@ -80,7 +82,7 @@ class ResponseEncoder:
     async def one(self, data: bytes, code: int = 200) -> Response:
         """Encode one object."""
         if not self.transcodes:
-            return Response(code, data, self.wanted.content_type)
+            return Response(code, data, self.wanted.encoding)
         return await offload.compute_if(offload.is_large(data), self._one, data, code)
 
     async def entry(self, entry: Entry) -> Response:
@@ -90,7 +92,7 @@ class ResponseEncoder:
         large = entry.message is None and offload.is_large(entry.data)
         message = await offload.compute_if(large, self._message, entry)
         data = protobuf.envelope(self.resource.api_version, self.resource.kind, message)
-        return Response(200, data, self.wanted.content_type)
+        return Response(200, data, self.wanted.encoding)
 
     async def many(self, page: Page) -> Response:
         """Encode a list."""
@@ -121,12 +123,12 @@ class ResponseEncoder:
             printer, version = self._row_printer(), self._meta_version
             rows = table_rows.encode(page.entries, printer, self.now_s, version)
             head = json_codec.encode(self._table((), list_meta)).removesuffix(b"]}")
-            return Response(200, head, self.wanted.content_type, rest=[*rows, _END])
+            return Response(200, head, self.wanted.encoding, rest=[*rows, _END])
         if self._caches_messages:
             version, kind = self.resource.api_version, self.resource.list_kind
             messages = [entry.message or self._message(entry) for entry in page.entries]
             head, *rest = protobuf.list_pieces(version, kind, list_meta, messages)
-            return Response(200, head, self.wanted.content_type, rest=rest)
+            return Response(200, head, self.wanted.encoding, rest=rest)
         if self.wanted.shape == TABLE:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:
@@ -145,7 +147,7 @@ class ResponseEncoder:
         for at, item in enumerate(items):
             items[at] = b"," * bool(at) + json_codec.encode(item)
         head = b'%b,"%b":[' % (json_codec.encode(obj).removesuffix(b"}"), field.encode())
-        return Response(200, head, self.wanted.content_type, rest=[*items, _END])
+        return Response(200, head, self.wanted.encoding, rest=[*items, _END])
 
     async def _stored_list(self, page: Page) -> Response:
         """Build a plain JSON list whose items are cut from the stored bytes while it is sent."""
@@ -156,7 +158,7 @@ class ResponseEncoder:
             if number % BATCHES_PER_TURN == 0:
                 await asyncio.sleep(0)
         rest = LazyParts(size_bytes, partial(_item_parts, page.entries, prefix))
-        return Response(200, self._list_head(page), self.wanted.content_type, rest=rest)
+        return Response(200, self._list_head(page), self.wanted.encoding, rest=rest)
 
     def _list_head(self, page: Page) -> bytes:
         resource, list_meta = self.resource, _list_meta(page)
@@ -202,12 +204,12 @@ class ResponseEncoder:
 
     def _encoded(self, code: int, obj: dict[str, Any]) -> Response:
         data = encodings.encode(obj, self.wanted.encoding)
-        return Response(code, data, self.wanted.content_type)
+        return Response(code, data, self.wanted.encoding)
 
     def _bytes(self, code: int, data: bytes) -> Response:
         if self.wanted.encoding != JSON:
             return self._encoded(code, json_codec.decode(data))
-        return Response(code, data, self.wanted.content_type)
+        return Response(code, data, self.wanted.encoding)
 
     # -- events of a watch -------------------------------------------------------------------
 

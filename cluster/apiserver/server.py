@@ -243,13 +243,14 @@ class ApiServer:
             store, settings.service_cidr, seams.randomness, self._service_cidrs
         )
         leases = SharedLeases(store, seams, settings.event_ttl_s)
-        guard = NamespaceGuard(store, caches["/registry/namespaces/"])
         gated = feature_gates.disabled_admission_plugins(settings.feature_gates or {})
         plugins = selection.read(
             [name for name in settings.enable_admission_plugins if name not in gated],
             [*settings.disable_admission_plugins, *gated],
             settings.admission_control_config_file,
         )
+        is_guarded = "NamespaceLifecycle" in plugins.names
+        guard = NamespaceGuard(store, caches["/registry/namespaces/"], enabled=is_guarded)
         counted = "ResourceQuota" in plugins.names
         quotas_with = partial(
             Quotas,
@@ -329,6 +330,7 @@ class ApiServer:
             openid_pages.answer,
             ZPages("kube-apiserver", asdict(settings), OWN_PATHS, seams.clock.wall).answer,
         ]
+        secured.reviews.admission = self._context.admission
         questions = (secured.reviews, statuses)
         self._app = App(
             self._context, secured, pages, questions, self._aggregation, self._tracer(settings)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+import math
 import posixpath
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
@@ -15,6 +16,7 @@ from urllib.parse import urlsplit
 
 from actors.seams import Seams
 from actors.tls import public_context
+from cluster.apiserver import deadlines
 from cluster.apiserver.tracing import context as tracing
 from cluster.apiserver.webhook_certificates import vouched_for
 from cluster.apiserver.webhook_identities import WebhookIdentities
@@ -84,7 +86,8 @@ class WebhookClient:
         try:
             async with timeout(self._seams.clock, timeout_s), self._slot(endpoint):
                 data = json_codec.encode(dict(body))
-                return await self._exchange(endpoint, data, f"{timeout_s:g}s")
+                left_s = min(timeout_s, deadlines.DUE_S.get() - self._seams.clock.now())
+                return await self._exchange(endpoint, data, f"{max(math.ceil(left_s), 1)}s")
         except TimeoutError:
             text = f'Post "{endpoint.url}?timeout={timeout_s:g}s": context deadline exceeded'
             raise WebhookError(text) from None
@@ -171,7 +174,8 @@ class WebhookClient:
     def _decoded(self, status: int, response: bytes) -> dict[str, Any]:
         if status != 200:
             shown = response[:1024].decode("utf-8", "replace").strip()
-            raise WebhookError(f"the server returned {status}: {shown}")
+            outcome = "rejected our request with" if status in (400, 422) else "returned"
+            raise WebhookError(f"the server {outcome} {status}: {shown}")
         try:
             return json_codec.decode(response)
         except BadRequest as error:

@@ -51,6 +51,7 @@ HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "api-audiences": ("service_account.audiences", _list),
     "audit-log-maxbackup": ("audit.max_backups", _int),
     "audit-log-maxsize": ("audit.max_size_bytes", lambda values: _int(values) << 20),
+    "audit-log-mode": ("audit.log_mode", _last),
     "audit-log-path": ("audit.log", _last),
     "audit-policy-file": ("audit.policy", _last),
     "audit-webhook-config-file": ("audit.webhook.kubeconfig", _last),
@@ -138,7 +139,7 @@ _IGNORED = """
     allow-metric-labels allow-metric-labels-manifest apiserver-count audit-log-batch-buffer-size
     audit-log-batch-max-size audit-log-batch-max-wait audit-log-batch-throttle-burst
     audit-log-batch-throttle-enable audit-log-batch-throttle-qps audit-log-compress audit-log-maxage
-    audit-log-mode audit-log-truncate-enabled audit-log-truncate-max-batch-size
+    audit-log-truncate-enabled audit-log-truncate-max-batch-size
     audit-log-truncate-max-event-size audit-webhook-batch-buffer-size audit-webhook-batch-max-size
     audit-webhook-batch-max-wait audit-webhook-batch-throttle-burst
     audit-webhook-batch-throttle-enable audit-webhook-batch-throttle-qps
@@ -270,6 +271,7 @@ def _complete_address(settings: dict[str, Any], host: str, port: str) -> None:
 
 def _complete_sections(settings: dict[str, Any]) -> None:
     audit = settings.get("audit", {})
+    audit.setdefault("log_mode", "blocking")
     if audit.get("log") == "-":
         audit.update(log="/dev/stdout", max_size_bytes=sys.maxsize)  # It must never be rotated.
     if not audit.get("webhook", {}).get("kubeconfig"):

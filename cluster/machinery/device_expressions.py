@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from cluster.machinery.cel import CompileError, Environment, Program, types
+from cluster.machinery.cel.library import KUBERNETES
 from cluster.machinery.cel.types import Type
 
 MAX_COST = 1_000_000.0
@@ -19,7 +20,7 @@ def _by_name(of: Type) -> Type:
     return types.map_of(Type("string", max_size=63), inner, _MAX_NAMES)
 
 
-_DEVICE = types.object_type(
+DEVICE = types.object_type(
     "kubernetes.DRADevice",
     {
         "driver": Type("string", max_size=63),
@@ -28,12 +29,13 @@ _DEVICE = types.object_type(
         "allowMultipleAllocations": types.BOOL,
     },
 )
+_LIBRARY = KUBERNETES.extended((), has_bindings=True)
 
 
 @lru_cache(maxsize=512)
 def compiled(expression: str) -> Program:
     """Compile a device selector expression. Raises CompileError if it is invalid."""
-    return Environment({"device": _DEVICE}).compile(expression)
+    return Environment({"device": DEVICE}, library=_LIBRARY).compile(expression)
 
 
 def why_invalid(expression: str) -> str:

@@ -19,8 +19,6 @@ _PLAIN = frozenset(
     {"string", "string:byte", "boolean", "integer:int32", "integer:int64", "number:double"}
 )
 _NOT_FILLED = {
-    "k8s.io.api.core.v1.HTTPHeader": "value",
-    "k8s.io.api.core.v1.Sysctl": "value",
     "k8s.io.api.core.v1.ISCSIVolumeSource": "lun",
     "k8s.io.api.core.v1.ResourceFieldSelector": "divisor",
 }

@@ -12,7 +12,7 @@ from typing import Any
 
 from cluster.machinery import meta
 from cluster.machinery.cel import CompileError, Environment, types
-from cluster.machinery.cel.admission import ADMISSION, IN_POLICIES, USUAL
+from cluster.machinery.cel.admission import ADMISSION, IN_POLICIES, USUAL, with_variable
 from cluster.machinery.cel.types import Type
 from cluster.machinery.meta import Object
 
@@ -84,7 +84,7 @@ def _environment(spec: Mapping[str, Any], of_object: Type, params: Type) -> Mapp
             found = program.result_type
         except CompileError:
             found = types.DYN
-        known[f"variables.{each['name']}"] = found
+        known = with_variable(known, each["name"], found)
     return known
 
 

@@ -57,7 +57,7 @@ def failure(code: int, reason: str, message: str, details: Status | None = None)
     """Build an error with any code and reason. Long texts and lists of causes are shortened."""
     message = limits.shortened(message, limits.MAX_MESSAGE_CHARS)
     status: Status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
-    status |= {"message": message, "reason": reason}
+    status |= {"message": message, "reason": reason} if reason else {"message": message}
     if details:
         status["details"] = {k: _bounded(v) for k, v in details.items() if v not in ("", None, [])}
     return ApiError(status | {"code": code})

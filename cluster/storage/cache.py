@@ -165,10 +165,10 @@ class ResourceCache:
         """
         self._listeners.append(listener)
 
-    def end(self, error: status.ApiError) -> None:
-        """Close all watches with the given error, because this cache is no longer updated."""
+    def end(self) -> None:
+        """Close all watches, because this cache is no longer updated."""
         for watcher in list(self._watchers):
-            watcher.end(error)
+            watcher.end(None)
 
     def notify(self) -> None:
         """Deliver the new changes to the watchers."""
@@ -186,7 +186,7 @@ class ResourceCache:
     def entry(self, key: str, stored: bytes, revision: int) -> Entry:
         """Build an entry from stored bytes, converted to this cache's version."""
         data = self.form.load_now(stored)
-        assert data is not None, "versions that need a webhook are fed converted objects"
+        assert data is not None, "versions that need a worker thread are fed converted objects"
         return self.shown(key, data, revision)
 
     def shown(self, key: str, data: bytes, revision: int) -> Entry:
@@ -274,7 +274,7 @@ class ResourceCache:
         selection: Selection,
         revision: int,
         deliver: Deliver,
-        ended: Callable[[status.ApiError], None],
+        ended: Callable[[status.ApiError | None], None],
         ready: Callable[[], bool],
     ) -> Watcher:
         """Create a watcher for the changes after `revision`. Raises 410 if the revision is too

@@ -18,6 +18,7 @@ from cluster.machinery.errors import TooLarge
 Object = dict[str, Any]
 
 _METADATA = b'"metadata":{'
+_API_VERSION = b'"apiVersion":"'
 _MANAGERS = '"managedFields":['
 _VERSION = b'"resourceVersion":"'
 _NOT_STORED = ("resourceVersion", "selfLink")
@@ -128,3 +129,9 @@ def unsplice(spliced: bytes) -> bytes:
     start = spliced.index(_METADATA) + len(_METADATA)
     end = spliced.index(b'"', start + len(_VERSION)) + 2
     return spliced[:start] + spliced[end:]
+
+
+def api_version(data: bytes) -> bytes:
+    """Return the apiVersion of an encoded object, without decoding the object."""
+    start = data.index(_API_VERSION) + len(_API_VERSION)
+    return data[start : data.index(b'"', start)]

@@ -19,6 +19,7 @@ from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.entry import Entry
 from cluster.storage.feed import Progress
+from cluster.storage.request_conversion import RequestConverter
 from cluster.storage.selection import Selection
 from cluster.storage.stored_form import StoredForm
 from raftstore.errors import Compacted, FutureRevision
@@ -79,6 +80,7 @@ class Lister:
         """
         self._store, self._feed, self._cache = store, feed, cache
         self._form = form or cache.form
+        self._converter = RequestConverter(cache, self._form)
 
     async def list(self, asked: ListOptions) -> Page:
         """Return one page of a list. Raises 400, 410 Expired or 504 ResourceVersionTooLarge."""
@@ -149,6 +151,8 @@ class Lister:
     async def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
         selection = asked.selection
         found = self._cache.entries_at(revision, selection.prefix, after)
+        if self._form.uses_webhook:
+            return await self._converted(asked, revision, [*found])
         entries = await matching(selection, found, asked.limit + 1 if asked.limit else None)
         if not asked.limit or len(entries) <= asked.limit:
             return Page(revision, entries)
@@ -158,6 +162,22 @@ class Lister:
         if not asked.selection.selective:
             left = self._cache.count_at(revision, selection.prefix, last)
         return Page(revision, entries, _token(asked, revision, last), left)
+
+    async def _converted(self, asked: ListOptions, revision: int, stored: Sequence[Entry]) -> Page:
+        """Build a page without converting the objects of later pages."""
+        selection, limit = asked.selection, asked.limit or len(stored)
+        entries, start = list[Entry](), 0
+        while start < len(stored) and len(entries) < limit:
+            end = start + (max(limit, SCAN_KEYS) if selection.selective else limit)
+            converted = await self._converter.candidates(selection, stored[start:end])
+            entries += await matching(selection, converted.values())
+            start = end
+        if start >= len(stored) and len(entries) <= limit:
+            return Page(revision, entries)
+        left = None if selection.selective else len(stored) - limit
+        return Page(
+            revision, entries[:limit], _token(asked, revision, entries[limit - 1].key), left
+        )
 
     async def _from_store(self, asked: ListOptions, revision: int, after: str) -> Page:
         """Read a page from the store, in batches until the page is full.

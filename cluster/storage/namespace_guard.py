@@ -33,8 +33,8 @@ class Guard(Protocol):
 class NamespaceGuard:
     """Checks that an object's namespace exists, in the cache or, on a miss, in the store."""
 
-    def __init__(self, store: Store, cache: ResourceCache) -> None:
-        self._store, self._cache = store, cache
+    def __init__(self, store: Store, cache: ResourceCache, *, enabled: bool = True) -> None:
+        self._store, self._cache, self._enabled = store, cache, enabled
 
     async def check(self, resource: Resource, obj: Object, fresh: bool) -> list[Compare]:
         """Return the comparisons for creating `obj`.
@@ -42,7 +42,7 @@ class NamespaceGuard:
         Like upstream's NamespaceLifecycle plugin, this raises 404 if the namespace does not exist,
         and 403 if it is terminating.
         """
-        if not resource.namespaced:
+        if not (resource.namespaced and self._enabled):
             return []
         name = obj["metadata"]["namespace"]
         key = PREFIX + name

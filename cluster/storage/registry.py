@@ -38,6 +38,7 @@ from cluster.storage.generated_names import name_suffix, new_uid
 from cluster.storage.namespace_guard import Guard
 from cluster.storage.options import DeleteOptions, uid_conflict
 from cluster.storage.quotas import NOTHING, Charge, Quotas
+from cluster.storage.request_conversion import RequestConverter
 from cluster.storage.stored_form import StoredForm
 from raftstore.errors import LeaseNotFound
 from raftstore.types import Compare, Delete, Op, Put, Range, RangeResult, Result, Store
@@ -109,6 +110,11 @@ def _encoded_update(new: Object, old: Object, previous_bytes: int) -> bytes:
     return encoding.encode_bounded(new, previous_bytes)
 
 
+def _is_same(one: bytes, other: bytes) -> bool:
+    """Compare two stored objects, whose keys a webhook may have put in any order."""
+    return len(one) == len(other) and json_codec.same(encoding.decode(one), encoding.decode(other))
+
+
 @dataclass(frozen=True)
 class Environment:
     """The dependencies that all registries of an API server share."""
@@ -146,6 +152,7 @@ class Registry:
         """
         self.resource, self.strategy, self.cache = resource, strategy, cache
         self._env, self.form = env, form or cache.form
+        self.converter = RequestConverter(cache, self.form)
         self._store, self.is_auxiliary = env.store, env.is_auxiliary
         self._prefix = keys.prefix(resource)
         is_built_in = resources.for_kind(resource.api_version, resource.kind) is not None
@@ -187,7 +194,12 @@ class Registry:
         entry = self.cache.get(key)
         if entry is None:
             raise status.not_found(self.resource, name)
-        return entry
+        return await self.converter.entry(entry) if self.form.uses_webhook else entry
+
+    def cached(self, namespace: str, name: str) -> Entry | None:
+        """Return the cache's entry, which may be stale, unless it needs a conversion."""
+        entry = self.cache.get(self.key(namespace, name))
+        return None if entry is None or self.converter.is_foreign(entry) else entry
 
     async def is_current(self, entry: Entry) -> bool:
         """Return whether the entry is the latest revision and uses the current encryption key."""
@@ -209,7 +221,7 @@ class Registry:
         """Return the cached object, if any. It may be stale, which the write's transaction
         detects.
         """
-        entry = self.cache.get(self.key(namespace, name))
+        entry = self.cached(namespace, name)
         if entry is None:
             return None
         return Stored(entry.revision, encoding.unsplice(entry.data), is_cached=True)
@@ -293,6 +305,7 @@ class Registry:
             compares, ops = [*compares, *charge.compares], [put, *ops, *charge.ops]
             revision, succeeded, responses = await self._commit(compares, ops, reads, dry_run)
         if succeeded:
+            data = await self._read_back(data, put.value)
             return self._written(data, revision, dry_run, created=True)
         existing, *claimed = responses
         assert isinstance(existing, RangeResult)
@@ -377,6 +390,15 @@ class Registry:
         if causes:
             raise status.invalid(self.resource.group_kind, name, causes)
 
+    async def _read_back(self, data: bytes, stored: bytes) -> bytes:
+        """Return an object that was written as `data` in the form in which a read returns it."""
+        return (await self.form.load([stored]))[0] if self.form.is_lossy else data
+
+    async def _newer(self, current: Stored, namespace: str, name: str) -> Stored | None:
+        """Return the stored object if `current` is an outdated one from the cache."""
+        latest = await self._read(namespace, name) if current.is_cached else current
+        return None if latest.revision == current.revision else latest
+
     def _written(
         self, data: bytes, revision: int, dry_run: bool, *, created: bool = False
     ) -> Written:
@@ -400,8 +422,8 @@ class Registry:
         """Update an object. Raises 404 if it is missing, and 409 on a version conflict.
 
         Set `leaves_old` if `change` does not modify its argument, to avoid a copy. The first
-        attempt uses the cached object, because conflicts are rare. If that attempt fails, the
-        update is retried with the object from the store.
+        attempt uses the cached object, because conflicts are rare. If that object was outdated,
+        the update is retried with the object from the store.
         """
         change = change if leaves_old else partial(_of_copy, change)
         current = self._cached(namespace, name)
@@ -410,9 +432,8 @@ class Registry:
             try:
                 new = await self._changed(current, change, subresource, attempt, validate)
             except ApiError:
-                if not current.is_cached:
+                if (current := await self._newer(current, namespace, name)) is None:
                     raise
-                current = None
                 continue
             outcome = await self._try_update(current, new, dry_run, await extra())
             if isinstance(outcome, Written):
@@ -504,15 +525,17 @@ class Registry:
         key = self.key(namespace, name).encode()
         new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
         data = await offload.compute(_encoded_update, new, old, len(current.stored))
-        if current.is_cached and data == current.stored and not finished:
+        if current.is_cached and (data == current.stored or self.form.is_lossy) and not finished:
             found = await self._read(namespace, name)
             if found.revision != current.revision:
                 return found
             current = found
         stored = await self.form.dump(data)
+        if self.form.is_lossy and await offload.compute(_is_same, stored, current.stored):
+            stored = bytes(current.stored)
         stale = isinstance(current.stored, Stale)  # Rewrite it with the current encryption key.
         if stored == current.stored and not (finished or stale or current.is_cached):
-            shown = encoding.splice(data, current.revision)
+            shown = encoding.splice(await self._read_back(data, stored), current.revision)
             return Written(shown, revision=current.revision, unchanged=True)
         held, wanted = self.strategy.claims(old), self.strategy.claims(new)
         compares, ops = claiming.operations(held, {} if finished else wanted, self._claimed_by(key))
@@ -537,25 +560,36 @@ class Registry:
                 self._refuse_taken(name, added, added, responses[1:])
             return newer
         revision = current.revision if dry_run else revision
+        data = await self._read_back(data, stored)
         return Written(encoding.splice(data, revision), removed=finished, revision=revision)
 
     # -- deleting ----------------------------------------------------------------------------
 
-    async def delete(self, namespace: str, name: str, options: DeleteOptions) -> Written:
-        """Begin or finish the deletion of an object.
+    async def delete(
+        self,
+        namespace: str,
+        name: str,
+        options: DeleteOptions,
+        admit: Callable[[Object], Awaitable[None]] | None = None,
+    ) -> Written:
+        """Begin or finish the deletion of an object. `admit` sees the revision that is deleted.
 
         The first attempt uses the cached object. If that attempt would change nothing, the result
         is confirmed against the store.
         """
-        current = self._cached(namespace, name)
+        current, admitted = self._cached(namespace, name), 0
         for _ in range(WRITE_ATTEMPTS):
             current = current or await self._read(namespace, name)
             obj = await self._load(current)
-            refusal = options.preconditions.refusal(self.resource, obj)
-            if refusal is not None and not current.is_cached:
-                raise refusal
-            if refusal is not None:
-                current = None
+            try:
+                if (refusal := options.preconditions.refusal(self.resource, obj)) is not None:
+                    raise refusal
+                if admit is not None and admitted != current.revision:
+                    await admit(obj)
+                    admitted = current.revision
+            except ApiError:
+                if (current := await self._newer(current, namespace, name)) is None:
+                    raise
                 continue
             old = {**obj, "metadata": dict(obj["metadata"])}
             outcome = deletion.begin(obj, self.strategy, options, self._env.seams.clock.wall())

@@ -96,6 +96,11 @@ class Selection:
             self._last[0] = entry.labels, result
         return result
 
+    def matches_name(self, entry: Entry) -> bool:
+        """Match only the name and the namespace, which are the same in all API versions."""
+        paths = self._by_field.keys() & {"metadata.name", "metadata.namespace"}
+        return all(self._by_field[path].accepts(entry.fields[path]) for path in paths)
+
     def _accepts(self, labels: Fields) -> bool:
         keys = labels.keys()
         if not keys >= self._required:

@@ -15,10 +15,13 @@ class StoredForm:
     The bytes have the format of `encoding.encode`, without a resourceVersion.
     """
 
+    uses_webhook = False
+    """If set, the watch cache holds unconverted objects (see `request_conversion`)."""
+    is_lossy = False
+    """Whether `load` can return another object than `dump` received."""
+
     def load_now(self, stored: bytes) -> bytes | None:
-        """Convert a stored object synchronously. Returns None if that needs a webhook or a
-        thread.
-        """
+        """Convert a stored object synchronously. Returns None if that needs a worker thread."""
         return stored
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:

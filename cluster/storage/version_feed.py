@@ -1,8 +1,7 @@
 """Updates the cache of one API version of a resource from objects stored in another version.
 
-An object is converted immediately if it is already in the cache's version, or if the CRD's
-conversion only changes apiVersion. Other objects are queued in order for the conversion webhook.
-Readers of this version wait for the queue, and receive the webhook's error if the conversion fails.
+Small objects are converted immediately. Large objects are queued in order for a worker thread, and
+readers of this version wait for the queue. No conversion here calls a webhook.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from cluster.storage.stored_form import StoredForm
 from raftstore.errors import StoreError
 
 MAX_WAITING = 10_000
-"""Maximum number of changes buffered for the webhook. Beyond it, everything is reloaded."""
+"""Maximum number of changes buffered for conversion. Beyond it, everything is reloaded."""
 BATCH = 500
 RETRY_S = (0.1, 5.0)
 
@@ -206,7 +205,7 @@ class VersionFeed:
 
     def _expire(self, future: asyncio.Future[None]) -> None:
         if not future.done():
-            text = "the conversion webhook has not responded yet"
+            text = "the watch cache is still converting large objects"
             future.set_exception(status.timeout(text))
 
 

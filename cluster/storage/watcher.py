@@ -50,14 +50,18 @@ class Batch:
     def size_bytes(self) -> int:
         return sum(change.size_bytes for _, change in self.selected)
 
-    def joined(self, form: Hashable, make: Make) -> bytes:
+    def joined(self, form: Hashable, make: Make, *, lasting: bool = True) -> bytes:
         """Return the batch's watch events, encoded in the format `form` and concatenated.
 
-        The result is built on first use and then cached.
+        The result is built on first use and then cached. Only `lasting` events, which do not
+        depend on the time, are also cached for later batches.
         """
         found = self._joined.get(form)
         if found is None:
-            frames = [change.frame(form, type_, make) for type_, change in self.selected]
+            frames = [
+                change.frame(form, type_, make) if lasting else make(type_, change.subject(type_))
+                for type_, change in self.selected
+            ]
             found = self._joined[form] = b"".join(frames)
         return found
 
@@ -91,7 +95,7 @@ class Watcher:
         selection: Selection,
         revision: int,
         deliver: Deliver,
-        ended: Callable[[status.ApiError], None],
+        ended: Callable[[status.ApiError | None], None],
         ready: Callable[[], bool],
     ) -> None:
         self.selection, self.revision = selection, revision
@@ -122,8 +126,8 @@ class Watcher:
         if batch.selected:
             self._deliver(batch)
 
-    def end(self, error: status.ApiError) -> None:
-        """Close the watch and send the error to the client."""
+    def end(self, error: status.ApiError | None) -> None:
+        """Close the watch and send the error, if any, to the client."""
         self.close()
         self._ended(error)
 

@@ -1,8 +1,8 @@
-"""Builds AdmissionReview v1 requests for webhooks, and parses their responses."""
+"""Builds AdmissionReview requests for webhooks, and parses their responses."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,6 +15,7 @@ from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 
 API_VERSION, KIND = "admission.k8s.io/v1", "AdmissionReview"
+BETA_VERSION = "admission.k8s.io/v1beta1"
 
 
 class InvalidResponse(Exception):
@@ -32,7 +33,7 @@ class AdmissionResponse:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-def request(review: Review, shown: ConvertedWrite, uid: str) -> Object:
+def request(review: Review, shown: ConvertedWrite, uid: str, versions: Sequence[str]) -> Object:
     """Build an AdmissionReview with the objects in the API version that the webhook requested."""
     asked = {
         "uid": uid,
@@ -40,13 +41,15 @@ def request(review: Review, shown: ConvertedWrite, uid: str) -> Object:
         "object": shown.new,
         "oldObject": shown.old,
     }
-    return {"kind": KIND, "apiVersion": API_VERSION, "request": asked}
+    is_beta = next((v for v in versions if v in ("v1", "v1beta1")), "") == "v1beta1"
+    return {"kind": KIND, "apiVersion": BETA_VERSION if is_beta else API_VERSION, "request": asked}
 
 
-def read(answer: Mapping[str, Any], uid: str, *, may_patch: bool) -> AdmissionResponse:
+def read(answer: Mapping[str, Any], sent: Object, *, may_patch: bool) -> AdmissionResponse:
     """Parse a webhook's response. Raises InvalidResponse."""
     kind = (answer.get("apiVersion"), answer.get("kind"))
-    if kind != (API_VERSION, KIND):
+    uid, is_beta = sent["request"]["uid"], sent["apiVersion"] == BETA_VERSION
+    if not is_beta and kind != (API_VERSION, KIND):
         raise InvalidResponse(
             f"expected webhook response of admission.k8s.io/v1, Kind={KIND}, got "
             f"{kind[0] or ''}, Kind={kind[1] or ''}"
@@ -54,6 +57,8 @@ def read(answer: Mapping[str, Any], uid: str, *, may_patch: bool) -> AdmissionRe
     response = answer.get("response")
     if not isinstance(response, dict):
         raise InvalidResponse("webhook response was absent")
+    if is_beta:  # These fields are optional in v1beta1.
+        response |= {"uid": uid, "patchType": "JSONPatch"}
     if response.get("uid") != uid:
         raise InvalidResponse(f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
     patch = _patch(response) if may_patch and response.get("patch") else []

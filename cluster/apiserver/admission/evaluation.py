@@ -16,16 +16,16 @@ from cluster.machinery.cel import (
     CelError,
     CompileError,
     Environment,
-    EvaluationError,
     Meter,
     Program,
     types,
 )
 from cluster.machinery.cel.admission import ADMISSION, USUAL
 from cluster.machinery.cel.library import authorizer as asking
-from cluster.machinery.cel.program import Lazy, State
+from cluster.machinery.cel.program import LazyFields
 from cluster.machinery.cel.types import Type
 from cluster.machinery.meta import Object
+from cluster.machinery.structural.expressions import OUT_OF_BUDGET
 from cluster.storage import offload
 
 CALL_BUDGET = 1_000_000.0
@@ -64,25 +64,6 @@ def compiled(
         shown = f"one of [{names}]" if len(wanted) > 1 else names
         return Expression(source, None, f"must evaluate to {shown} but got {found}")
     return Expression(source, program)
-
-
-class _CachedVariable(Lazy):
-    """A lazy variable that caches its value for later expressions."""
-
-    __slots__ = ("_name", "_variables")
-
-    def __init__(self, program: Program, name: str, variables: dict[str, Any]) -> None:
-        super().__init__(program)
-        self._name, self._variables = name, variables
-
-    def __call__(self, state: State) -> Any:
-        try:
-            value = self._variables[self._name] = super().__call__(state)
-        except EvaluationError as error:
-            name = self._name.removeprefix("variables.")
-            text = f'composited variable "{name}" fails to evaluate: {error}'
-            raise EvaluationError(text) from error
-        return value
 
 
 class _Unanswered(Exception):
@@ -136,9 +117,8 @@ class Evaluation:
 
     def define(self, variables: Sequence[tuple[str, Expression]]) -> None:
         """Define a policy's variables. Each is evaluated once, on first use."""
-        for name, expression in variables:
-            if expression.program is not None:
-                self.variables[name] = _CachedVariable(expression.program, name, self.variables)
+        programs = {name: each.program for name, each in variables if each.program is not None}
+        self.variables["variables"] = LazyFields(programs, dict(self.variables))
 
     async def value(self, expression: Expression, budget: Meter) -> Any:
         """Evaluate an expression. Raises CelError if it fails.
@@ -213,6 +193,8 @@ def request_of(review: Review, form: Any) -> Object:
     for name, value in (("name", review.name), ("namespace", review.namespace)):
         if value:
             found[name] = value
+    if review.verb == "deletecollection":
+        found.pop("name", None)
     if own.group_resource == "namespaces":
         found["namespace"] = review.name
     return found
@@ -238,7 +220,9 @@ class Conditions:
                 if await evaluation.value(expression, budget) is not True:
                     return False
             except CelError as error:
-                failures.append(str(error))
+                if budget.left < 0:
+                    raise CelError(OUT_OF_BUDGET) from error
+                failures.append(f"expression '{expression.source}' resulted in error: {error}")
         if failures:
             raise CelError(", ".join(failures))
         return True

@@ -24,7 +24,8 @@ _REGISTRATIONS = _POLICIES | {"validatingwebhookconfigurations", "mutatingwebhoo
 
 def exempt_from_policies(resource: Resource) -> bool:
     """Return whether policies skip a resource, so that a bad policy can always be removed."""
-    return resource.group == GROUP and resource.plural in _POLICIES
+    is_review = resource.group in ("authentication.k8s.io", "authorization.k8s.io")
+    return is_review or (resource.group == GROUP and resource.plural in _POLICIES)
 
 
 def exempt_from_webhooks(resource: Resource) -> bool:

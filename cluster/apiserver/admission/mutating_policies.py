@@ -18,7 +18,7 @@ from cluster.machinery.apply import Writer
 from cluster.machinery.cel import CelError, Meter, types
 from cluster.machinery.cel.admission import IN_POLICIES
 from cluster.machinery.cel.types import Type
-from cluster.machinery.errors import MachineryError
+from cluster.machinery.errors import MachineryError, PatchTestFailed
 from cluster.machinery.kinds import Kind
 from cluster.machinery.meta import Object
 from cluster.machinery.patch import json_patch
@@ -122,11 +122,11 @@ class MutatingPolicies:
         if form is None or await binding.matcher.match(review, self._versions) is None:
             return False
         policy = await lazy.compiled.get()
-        shown = await self._versions.shown(review, form)
         try:
             kind = policy.raw.get("paramKind")
             changed = False
             for params in await self._parameters.find(kind, binding.params, review):
+                shown = await self._versions.shown(review, form)
                 changed |= await self._mutate(policy, review, shown, params)
         except (CelError, Misconfigured, MachineryError, ValueError) as error:
             if not policy.fails:
@@ -163,7 +163,10 @@ class MutatingPolicies:
     ) -> Object:
         form, versions = self._served(shown.form)
         if kind == "JSONPatch":
-            new = json_patch.apply(obj, [dict(_plain(each)) for each in value])
+            try:
+                new = json_patch.apply(obj, [dict(_plain(each)) for each in value])
+            except PatchTestFailed:  # A failed test only skips the patch.
+                return obj
         else:
             new = _applied(_plain(value), obj, versions)
         if form is not None and not review.subresource:
@@ -195,7 +198,7 @@ def _applied(config: Object, obj: Object, versions: apply.Versions) -> Object:
 def _plain(value: Any) -> Any:
     """Convert a CEL value to JSON."""
     if isinstance(value, dict):
-        return {str(key): _plain(each) for key, each in value.items()}
+        return {str(key): _plain(value[key]) for key in value}
     if isinstance(value, list):
         return [_plain(each) for each in value]
     if isinstance(value, bool) or value is None:

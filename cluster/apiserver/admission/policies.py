@@ -17,7 +17,7 @@ from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import keys, selectors
 from cluster.machinery.cel import types
-from cluster.machinery.cel.admission import IN_POLICIES
+from cluster.machinery.cel.admission import IN_POLICIES, with_variable
 from cluster.machinery.cel.types import Type
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
@@ -26,6 +26,7 @@ from cluster.machinery.status import ApiError
 from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.offload import LazyValue
+from cluster.storage.selection import Selection
 
 EVERYTHING = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
 TEXT, TEXT_OR_NULL = (types.STRING,), (types.STRING, types.NULL)
@@ -135,9 +136,9 @@ def variables_of(
     known, found = dict(IN_POLICIES), []
     for each in spec.get("variables") or ():
         expression = compiled(each["expression"], known, (), structs)
-        name = f"variables.{each['name']}"
-        known[name] = expression.program.result_type if expression.program else types.DYN
-        found.append((name, expression))
+        type_ = expression.program.result_type if expression.program else types.DYN
+        known = with_variable(known, each["name"], type_)
+        found.append((each["name"], expression))
     return found, known
 
 
@@ -226,7 +227,7 @@ class Parameters:
     ) -> list[Object]:
         registry = served.registry
         if ref.get("name"):
-            entry = registry.cache.get(registry.key(namespace, ref["name"]))
+            entry = registry.cached(namespace, ref["name"])
             if entry is not None:
                 return await _decoded([entry.data])
             try:
@@ -240,4 +241,7 @@ class Parameters:
         except BadRequest as error:
             raise Misconfigured(str(error)) from error
         entries = registry.cache.entries(keys.prefix(served.resource, namespace))
+        if registry.form.uses_webhook:
+            converted = await registry.converter.candidates(Selection("", selector), entries)
+            entries = iter(converted.values())
         return await _decoded([entry.data for entry in entries if selector.matches(entry.labels)])

@@ -8,6 +8,7 @@ from typing import Any
 from cluster.apiserver.admission import evaluation, matching, mutating_policies, policies
 from cluster.apiserver.admission.chain import Review
 from cluster.machinery import status
+from cluster.machinery.cel import CompileError, literals
 from cluster.machinery.cel.admission import IN_POLICIES
 from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
@@ -20,6 +21,10 @@ async def check(review: Review) -> None:
         return
     wrong = _wrong(review.resource.plural, review.new, review.old or {})
     causes = await offload.compute(list[status.Cause], wrong)
+    if causes and review.old:  # An earlier release may have accepted the expression.
+        stored = _wrong(review.resource.plural, review.old, {})
+        known = await offload.compute(set[str], (cause.message for cause in stored))
+        causes = [cause for cause in causes if cause.message not in known]
     if causes:
         raise status.invalid(review.resource.group_kind, review.name, causes)
 
@@ -64,7 +69,13 @@ def _wrong_policy(new: Object) -> Iterator[status.Cause]:
 
 
 def _cause(expression: Any, path: str) -> Iterator[status.Cause]:
-    if expression.error:
+    problem = expression.error
+    try:
+        if expression.program is not None:
+            literals.check(expression.program)
+    except CompileError as error:
+        problem = f"compilation failed: {error}"
+    if problem:
         shown = json_codec.encode(expression.source).decode()
-        message = f"Invalid value: {shown}: {expression.error}"
+        message = f"Invalid value: {shown}: {problem}"
         yield status.Cause("FieldValueInvalid", message, path)

@@ -14,7 +14,8 @@ from pathlib import Path
 from cluster.machinery import config_files
 from cluster.machinery.meta import Object
 
-KIND, API_VERSION = "AdmissionConfiguration", "apiserver.config.k8s.io/v1"
+KIND = "AdmissionConfiguration"
+API_VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1")
 DEFAULT_ON = (
     "NamespaceLifecycle", "LimitRanger", "ServiceAccount", "NodeRestriction",
     "TaintNodesByCondition", "PodSecurity", "Priority", "DefaultTolerationSeconds",
@@ -99,7 +100,7 @@ def read(enable: Sequence[str] = (), disable: Sequence[str] = (), path: str = ""
 
 def _configurations(path: Path) -> Mapping[str, Object]:
     data = path.read_bytes()
-    document = config_files.of_kind(data, str(path), KIND, [API_VERSION], _FIELDS, lenient=True)
+    document = config_files.of_kind(data, str(path), KIND, API_VERSIONS, _FIELDS, lenient=True)
     entries = document.get("plugins") or ()
     with config_files.locating(data, str(path)):
         for number, entry in enumerate(entries):

@@ -17,12 +17,10 @@ from cluster.machinery.cel import CelError, CostExceeded, Meter
 from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
+from cluster.machinery.structural.expressions import OUT_OF_BUDGET
 
 FAILURES = "validation.policy.admission.k8s.io/validation_failure"
 CODES = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
-OUT_OF_BUDGET = (
-    "validation failed due to running out of cost budget, no further validation rules will be run"
-)
 MAX_MESSAGE_CHARS = 5 * 1024
 
 
@@ -156,7 +154,8 @@ async def _annotate(
             value = await evaluation.value(expression, budget)
         except CelError as error:
             if policy.fails:
-                failures.append(Failure(policy, binding, str(error)))
+                text = f"expression '{expression.source}' resulted in error: {error}"
+                failures.append(Failure(policy, binding, text))
             continue
         if isinstance(value, str) and value.strip():
             review.annotations[f"{policy.name}/{key}"] = value.strip()

@@ -18,6 +18,7 @@ from cluster.apiserver.admission.matching import Matcher
 from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.apiserver.admission.reinvocation import ReinvocationState
 from cluster.apiserver.admission.versions import CONVERTED, ConvertedWrite, Versions
+from cluster.apiserver.audit.policy import PATCH_ANNOTATIONS
 from cluster.apiserver.authz.attributes import Authorizer
 from cluster.apiserver.webhooks import WebhookClient, WebhookError
 from cluster.machinery import status
@@ -143,14 +144,16 @@ class Caller:
         self, hook: Hook, review: Review, shown: ConvertedWrite, mutating: bool
     ) -> AdmissionResponse:
         uid = str(uuid.UUID(int=self._parts.seams.randomness.getrandbits(128), version=4))
-        body = admission_review.request(review, shown, uid)
+        body = admission_review.request(
+            review, shown, uid, hook.raw.get("admissionReviewVersions") or ()
+        )
         timeout_s = float(hook.raw.get("timeoutSeconds") or DEFAULT_TIMEOUT_S)
         try:
             answer = await self._parts.client.call(hook.raw["clientConfig"], body, timeout_s)
         except WebhookError as error:
             raise WebhookError(f"failed to call webhook: {error}") from error
         try:
-            return admission_review.read(answer, uid, may_patch=mutating)
+            return admission_review.read(answer, body, may_patch=mutating)
         except InvalidResponse as error:
             text = f"received invalid webhook response: {error}"
             raise InvalidResponse(text) from error
@@ -217,7 +220,7 @@ class MutatingWebhooks:
         asked = self._caller.ask(hook, review, shown, True)
         answer = await self._caller.wait(review, asked)
         changed = bool(answer.patch) and await self._change(hook, review, shown, answer.patch)
-        self._note(hook, review, changed)
+        self._note(hook, review, changed, answer.patch)
         needed = hook.raw.get("reinvocationPolicy") == "IfNeeded"
         invoked.note(review, key, changed=changed, if_needed=needed)
 
@@ -257,7 +260,11 @@ class MutatingWebhooks:
                 form.default(patched)
         return patched
 
-    def _note(self, hook: Hook, review: Review, changed: bool) -> None:
+    def _note(self, hook: Hook, review: Review, changed: bool, patch: list[Object]) -> None:
         place = f"round_{int(review.rounds.second)}_index_{hook.index}"
         told = {"configuration": hook.configuration, "webhook": hook.name, "mutated": changed}
         review.annotations[f"{MUTATING}/{place}"] = json_codec.encode(told).decode()
+        if patch:
+            del told["mutated"]
+            text = json_codec.encode(told | {"patch": patch, "patchType": "JSONPatch"}).decode()
+            review.annotations[PATCH_ANNOTATIONS + place] = text

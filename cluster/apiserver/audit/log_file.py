@@ -22,7 +22,8 @@ class AuditLog:
 
     Events are buffered while a batch is written. When the buffer is full, new events are dropped
     and counted, so that the log never blocks the server. The config keys are `log` (a path),
-    `max_size_bytes` and `max_backups`.
+    `max_size_bytes`, `max_backups` and `log_mode`. In any mode but `batch`, which is the default, a
+    request waits until its events are written.
     """
 
     def __init__(self, config: Mapping[str, Any]) -> None:
@@ -30,6 +31,8 @@ class AuditLog:
         self._size_bytes = int(config.get("max_size_bytes") or SIZE_BYTES)
         self._backups = int(config.get("max_backups") or BACKUPS)
         self._waiting: list[dict[str, Any]] = []
+        self._is_blocking = config.get("log_mode", "batch") != "batch"
+        self._waiters: list[asyncio.Future[None]] = []
         self._wake = asyncio.Event()
         self._tasks = Tasks()
         self.dropped = 0
@@ -42,13 +45,17 @@ class AuditLog:
         await self._tasks.stop()
         self._write(self._taken())
 
-    def put(self, event: dict[str, Any]) -> None:
-        """Buffer an event without blocking."""
+    def put(self, event: dict[str, Any]) -> asyncio.Future[None] | None:
+        """Buffer an event. In a blocking mode, return a future for its write."""
         if len(self._waiting) >= BUFFERED:
             self.dropped += 1
-            return
+            return None
         self._waiting.append(event)
         self._wake.set()
+        if not self._is_blocking:
+            return None
+        self._waiters.append(asyncio.get_running_loop().create_future())
+        return self._waiters[-1]
 
     def _taken(self) -> list[dict[str, Any]]:
         taken, self._waiting = self._waiting, []
@@ -58,13 +65,17 @@ class AuditLog:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            batch = self._taken()
+            batch, waiters, self._waiters = self._taken(), self._waiters, []
             written = asyncio.get_running_loop().run_in_executor(None, self._write, batch)
             try:
                 await asyncio.shield(written)
             except asyncio.CancelledError:
                 await asyncio.wait([written])
                 raise
+            finally:
+                for waiter in waiters:
+                    if not waiter.done():
+                        waiter.set_result(None)
 
     def _write(self, events: list[dict[str, Any]]) -> None:
         if not events:

@@ -28,6 +28,8 @@ _RULE = {
     "resources": [{"group": str, "resources": [str], "resourceNames": [str]}],
 }
 FIELDS = {**_OMISSIONS, "rules": [_RULE]}
+PATCH_ANNOTATIONS = "patch.webhook.admission.k8s.io/"
+"""Annotations with this prefix contain parts of the object, so they need the level Request."""
 
 
 @dataclass(frozen=True, slots=True)

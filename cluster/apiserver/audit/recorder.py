@@ -121,7 +121,9 @@ class Record:
         event = {**self._base, "stage": stage, **more}
         event["stageTimestamp"] = meta.format_micro_time(self._seams.clock.wall())
         if self.annotations:
-            event["annotations"] = dict(self.annotations)
+            hidden = () if self._verdict.at_least(policies.REQUEST) else policies.PATCH_ANNOTATIONS
+            annotations = self.annotations.items()
+            event["annotations"] = {k: v for k, v in annotations if not k.startswith(hidden)}
         if (sent := self._log.put(event)) is not None:
             self._sent.append(sent)
 

@@ -75,7 +75,8 @@ def of_request(user: User, request: Request, target: Target | None) -> Attribute
     if target.verb in SELECTING and request.query:
         fields = selecting.fields(request.parameter("fieldSelector"))
         labels = selecting.labels(request.parameter("labelSelector"))
-        name = name or selecting.demanded(fields, "metadata.name")
+        if target.verb != "deletecollection":
+            name = name or selecting.demanded(fields, "metadata.name")
     return Attributes(
         user,
         target.verb,

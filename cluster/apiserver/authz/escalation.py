@@ -37,29 +37,23 @@ class EscalationCheck:
             return
         if MASTERS_GROUP in review.user.groups:
             return
+        if review.old is not None and _guarded_fields(new) == _guarded_fields(review.old):
+            return
         if plural in ROLES:
             await self._check_role(review, new)
         elif plural in BINDINGS:
             await self._check_binding(review, new)
 
     async def _check_role(self, review: Review, new: Object) -> None:
-        unchanged = review.old is not None and all(
-            (review.old.get(part) or []) == (new.get(part) or [])
-            for part in ("rules", "aggregationRule")
-        )
-        if unchanged or await self._may(review, "escalate", review.resource.plural, review.name):
+        if await self._may(review, "escalate", review.resource.plural, review.name):
             return
         asked: Sequence[Any] = new.get("rules") or ()
-        had = (review.old or {}).get("aggregationRule")
-        if new.get("aggregationRule") and new["aggregationRule"] != had:
+        aggregations = (role.get("aggregationRule") or {} for role in (new, review.old or {}))
+        if any(each.get("clusterRoleSelectors") for each in aggregations):
             asked = [*asked, CLUSTER_WIDE, {"verbs": ["*"], "nonResourceURLs": ["*"]}]
         await self._refuse_missing(review, asked, review.namespace)
 
     async def _check_binding(self, review: Review, new: Object) -> None:
-        if review.old is not None and all(
-            review.old.get(part) == new.get(part) for part in ("subjects", "roleRef")
-        ):
-            return
         ref = new.get("roleRef") or {}
         plural = "clusterroles" if ref.get("kind") == "ClusterRole" else "roles"
         if await self._may(review, "bind", plural, ref.get("name", "")):
@@ -88,3 +82,10 @@ class EscalationCheck:
             "permissions not currently held:\n" + "\n".join(rules.shown(part) for part in missing)
         )
         raise status.forbidden(review.resource, review.name, text)
+
+
+def _guarded_fields(obj: Object) -> Object:
+    """Return all fields but the garbage collector's. A label can aggregate a role into another."""
+    exempt = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
+    metadata = {k: v for k, v in obj["metadata"].items() if k not in exempt}
+    return {k: v for k, v in obj.items() if v} | {"metadata": metadata}

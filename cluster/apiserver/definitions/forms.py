@@ -11,6 +11,7 @@ from cluster.apiserver.webhooks import WebhookClient, WebhookError
 from cluster.machinery import status
 from cluster.machinery.customresources import conversion
 from cluster.machinery.customresources.kind import CustomKind
+from cluster.machinery.structural import defaulting, pruning
 from cluster.storage import encoding, offload
 from cluster.storage.encoding import Object
 from cluster.storage.stored_form import StoredForm
@@ -64,39 +65,56 @@ class VersionForm(StoredForm):
     """Converts custom resources between one served version and the CRD's storage version."""
 
     def __init__(
-        self, api_version: str, storage: str, kinds: Mapping[str, CustomKind], converter: Converter
+        self,
+        api_version: str,
+        storage: str,
+        kinds: Mapping[str, CustomKind],
+        converter: Converter | None,
     ) -> None:
-        """Create the converter. `kinds` maps each apiVersion of the CRD to its schema."""
+        """Create the form. `kinds` maps each apiVersion of the CRD to its schema.
+
+        Without a converter, objects are loaded in the version in which they are stored.
+        """
         self._own, self._storage = api_version, storage
         self._kinds, self._converter = kinds, converter
+        self.uses_webhook = converter is not None and converter.webhook is not None
+        self.is_lossy = api_version != storage
+
+    def for_cache(self) -> VersionForm:
+        """Return the form that feeds the watch cache, which never calls a webhook."""
+        converter = None if self.uses_webhook else self._converter
+        return VersionForm(self._own, self._storage, self._kinds, converter)
 
     def load_now(self, stored: bytes) -> bytes | None:
-        if self._is_expensive(stored):
+        if self.uses_webhook or self._is_expensive(stored):
             return None  # The feed calls `load` instead, which uses a worker thread.
         obj = self._read(stored)
-        if obj["apiVersion"] != self._own:
-            if self._converter.webhook is not None:
-                return None
-            obj = self._finish(self._converter.rename(obj, self._own))
+        if self._converter is not None and obj["apiVersion"] != self._own:
+            self._prune(self._converter.rename(obj, self._own))
         return encoding.encode(obj)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
         large = sum(map(len, stored)) > INLINE_BYTES or any(map(self._is_expensive, stored))
         objects = await offload.compute_if(large, lambda: [self._read(each) for each in stored])
         foreign = [at for at, obj in enumerate(objects) if obj["apiVersion"] != self._own]
-        if foreign:
+        if foreign and self._converter is not None:
             converted = await self._converter.convert([objects[at] for at in foreign], self._own)
-            for at, obj in zip(foreign, converted, strict=True):
-                objects[at] = await offload.compute_if(large, self._finish, obj)
+            pruned = await offload.compute_if(large, lambda: [*map(self._prune, converted)])
+            for at, obj in zip(foreign, pruned, strict=True):
+                objects[at] = obj
         return await offload.compute_if(large, lambda: [encoding.encode(obj) for obj in objects])
 
     async def dump(self, data: bytes) -> bytes:
         if self._own == self._storage:
             return data
         decoded = await offload.compute(encoding.decode, data)
-        (obj,) = await self._converter.convert([decoded], self._storage)
-        await offload.compute(self._kinds[self._storage].read, obj)
-        return encoding.encode(obj)
+        return encoding.encode(await self.convert(decoded, self._storage))
+
+    async def convert(self, obj: Object, api_version: str) -> Object:
+        """Convert an object, which the call may modify, to another version. Raises ApiError."""
+        assert self._converter is not None
+        (converted,) = await self._converter.convert([obj], api_version)
+        return await offload.compute(self._prune, converted)
 
     def _is_expensive(self, stored: bytes) -> bool:
         kinds = self._kinds.values()
@@ -110,6 +128,9 @@ class VersionForm(StoredForm):
             kind.read(obj)
         return obj
 
-    def _finish(self, obj: Object) -> Object:
-        self._kinds[self._own].read(obj)
+    def _prune(self, obj: Object) -> Object:
+        """Prune a converted object. Only requests and reads from the store apply defaults."""
+        schema = self._kinds[obj["apiVersion"]].structural
+        pruning.prune(obj, schema)
+        defaulting.drop_nulls(obj, schema)
         return obj

@@ -84,7 +84,7 @@ class InstalledDefinition:
 def fingerprint(crd: Object) -> object:
     """Return the fields of a CRD that require a reinstall when they change."""
     names = (crd.get("status") or {}).get("acceptedNames")
-    return crd["metadata"]["uid"], crd["spec"], names
+    return crd["metadata"].get("uid"), crd["spec"], names
 
 
 def build(crd: Object, parts: Parts) -> InstalledDefinition:
@@ -129,7 +129,7 @@ def _version(
     async def read() -> tuple[list[Stored], int]:
         return await parts.feed.read(prefix)
 
-    progress = VersionFeed(parts.feed, cache, form, parts.seams, read)
+    progress = VersionFeed(parts.feed, cache, form.for_cache(), parts.seams, read)
     key = keys.key(DEFINITIONS, "", crd["metadata"]["name"])
     guard = DefinitionGuard(parts.env.guard, parts.store, parts.cache, key)
     env = dataclasses.replace(parts.env, feed=progress, guard=guard)
@@ -145,6 +145,7 @@ def _version(
         definition.schema_of(version),
         fields,
         storage,
+        form.convert if form.uses_webhook else None,
     )
     return Version(version["name"], served, progress)
 
@@ -155,7 +156,12 @@ def _scale(version: Object) -> ScalePaths:
         return WORKLOAD
     selector = found.get("labelSelectorPath")
     return ScalePaths(
-        jsonpath.fields(found["specReplicasPath"]),
-        jsonpath.fields(found["statusReplicasPath"]),
-        jsonpath.fields(selector) if selector else (),
+        _scale_path(found["specReplicasPath"]),
+        _scale_path(found["statusReplicasPath"]),
+        _scale_path(selector) if selector else (),
     )
+
+
+def _scale_path(text: str) -> tuple[str, ...]:
+    """Split a path. Upstream takes an index such as `[0]` as part of the field's name."""
+    return jsonpath.fields(text) if jsonpath.is_simple(text) else tuple(text.split(".")[1:])

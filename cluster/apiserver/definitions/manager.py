@@ -16,7 +16,6 @@ from actors.tasks import Tasks
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.definitions.installed import InstalledDefinition, Parts, build, fingerprint
 from cluster.client.timeouts import timeout
-from cluster.machinery import status
 from cluster.machinery.customresources import definition
 from cluster.storage import offload
 from cluster.storage.encoding import Object
@@ -136,7 +135,6 @@ class Definitions:
         installed = self._installed.pop(name)
         self._catalogue.put(name, ())
         self._parts.feed.remove(installed.prefix)
-        gone = status.gone("the resource definition has changed: list again")
         for version in installed.versions:
-            version.resource.registry.cache.end(gone)
+            version.resource.registry.cache.end()
             await version.feed.stop()

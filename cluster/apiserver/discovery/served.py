@@ -9,13 +9,13 @@ from typing import Any, Protocol
 from cluster.apiserver import etags
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.discovery import aggregated, legacy
-from cluster.apiserver.negotiation import JSON, PROTOBUF
+from cluster.apiserver.negotiation import JSON, PROTOBUF, YAML
 from cluster.http.accept import MediaType, parse_accept
 from cluster.http.messages import Request, Response
 from cluster.machinery import status
 from cluster.machinery.apiservices import order
 from cluster.machinery.apiservices.order import Priority
-from cluster.machinery.codec import json_codec, protobuf
+from cluster.machinery.codec import json_codec, protobuf, yaml_codec
 from cluster.machinery.resources import Resource
 
 Document = dict[str, Any]
@@ -109,7 +109,9 @@ class Discovery:
             name: order.versions((v, p) for g, v, p in ranked if g == name) for name in ("", *names)
         }
         listed = [legacy.group(name, by_group[name]) for name in names]
-        self._add("/api", {"kind": "APIVersions", "versions": ["v1"]})
+        self._add(
+            "/api", {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}
+        )
         self._add("/apis", {"kind": "APIGroupList", "apiVersion": "v1", "groups": listed})
         for document in listed:
             self._add(f"/apis/{document['name']}", legacy.with_type("APIGroup", document))
@@ -144,9 +146,11 @@ class Discovery:
         if MediaType(PROTOBUF) in clauses:  # The client accepts no JSON at all.
             document = {"apiVersion": "v1", **json_codec.decode(plain)}  # /api omits it.
             return Response(200, protobuf.encode(document), PROTOBUF)
-        raise status.not_acceptable((JSON, PROTOBUF))
+        raise status.not_acceptable((JSON, YAML, PROTOBUF))
 
     def _offer(self, request: Request, path: str, clause: MediaType) -> Response | None:
+        if clause == MediaType(YAML):
+            return Response(200, yaml_codec.encode(json_codec.decode(self._paths[path])), YAML)
         if clause.name not in (JSON, "*/*", "application/*"):
             return None
         if not clause.parameter("as"):

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from cluster.apiserver import bodies, field_managers
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
-from cluster.apiserver.handlers.writing import place
 from cluster.apiserver.negotiation import YAML
 from cluster.http.messages import Request, Response
 from cluster.machinery import apply, equality, status
@@ -35,15 +35,15 @@ async def apply_patch(call: Call) -> Response:
     Responds with 201 if the object was created, or with 409 if there are field conflicts.
     """
     encoder = call.encoder()
-    if (same := await _repeated(call)) is not None:
-        return await encoder.entry(same)
+    if isinstance(admitted := await _repeated(call), Entry):
+        return await encoder.entry(admitted)
     writer = field_managers.writer(call)
     warned = len(call.request.warnings)
     config = await offload.compute(read, call)
     is_clean = len(call.request.warnings) == warned
     for attempt in range(ATTEMPTS):
         try:
-            written = await _update(call, config, writer, remember=is_clean)
+            written = await _update(call, config, writer, admitted, remember=is_clean)
             break
         except ApiError as error:
             if error.reason != "NotFound" or call.target.subresource:
@@ -57,15 +57,15 @@ async def apply_patch(call: Call) -> Response:
     return await encoder.one(written.data, 201 if written.created else 200)
 
 
-async def _repeated(call: Call) -> Entry | None:
+async def _repeated(call: Call) -> Entry | Object | None:
     """Return the cached object if this apply request is known to be a no-op, or else None.
 
     Decoding, merging and validation would give the same result as before, so they are skipped.
-    Admission still runs, because its result can vary. If admission changes the object, the caller
-    processes the request in full.
+    Admission still runs, because its result can vary. If admission changes the object, the changed
+    object is returned for the caller to write.
     """
     registry, known = call.registry, call.served.idle_applies
-    entry = registry.cache.get(registry.key(call.namespace, call.target.name))
+    entry = registry.cached(call.namespace, call.target.name)
     if entry is None or not known.has(call.request, entry.revision):
         return None
     if not await registry.is_current(entry):
@@ -76,19 +76,24 @@ async def _repeated(call: Call) -> Entry | None:
     await call.admit("update", new, live)
     if not await offload.compute(json_codec.same, new, live):
         known.forget(call.request)
-        return None
+        return new
     await call.validate("update", new, live)
     return entry
 
 
-async def _update(call: Call, config: Object, writer: Writer, *, remember: bool) -> Written:
+async def _update(
+    call: Call, config: Object, writer: Writer, admitted: Object | None, *, remember: bool
+) -> Written:
     is_idle = False
 
     async def change(live: Object) -> Object:
         nonlocal is_idle
+        version = live["metadata"]["resourceVersion"]
+        if admitted is not None and admitted["metadata"].get("resourceVersion") == version:
+            return admitted
         # Otherwise fields that an older version stored would conflict with themselves.
         await offload.compute(equality.settle, live)
-        merged = await offload.compute(onto, call, live, config, writer)
+        merged = await call.served.manage_fields(partial(onto, call, live, config, writer))
         new = await offload.compute(_conformed, call, merged)
         # The registry settles again after admission and the strategy, too late for `is_idle`.
         await offload.compute(apply.settle, new, live)
@@ -104,13 +109,11 @@ async def _update(call: Call, config: Object, writer: Writer, *, remember: bool)
 
 
 async def _create(call: Call, config: Object, writer: Writer) -> Written:
-    metadata = config["metadata"]
-    if metadata.get("uid") or metadata.get("resourceVersion"):
-        what = "uid" if metadata.get("uid") else "resourceVersion"
-        text = f"{what} mismatch: the provided object specified {what} {metadata[what]}, and no "
+    if uid := config["metadata"].get("uid"):
+        text = f"uid mismatch: the provided object specified uid {uid}, and no "
         raise status.conflict(call.resource, call.target.name, text + "existing object was found")
     bodies.require_name(config, call.target.name)
-    new = await offload.compute(onto, call, None, config, writer)
+    new = await offload.compute(onto, call, None, config, writer, call.served.versions)
     obj = await offload.compute(_conformed, call, new)
     return await call.create_missing(obj)
 
@@ -119,14 +122,16 @@ def _conformed(call: Call, merged: Object) -> Object:
     return bodies.conform(call.request, merged, [], call.served.form, applied=True)
 
 
-def onto(call: Call, live: Object | None, config: Object, writer: Writer) -> Object:
+def onto(
+    call: Call, live: Object | None, config: Object, writer: Writer, versions: Versions
+) -> Object:
     """Apply a configuration to the live object. Raises a 409 on conflicts, or a 400.
 
     kubectl may take over the fields that client-side apply has set. The last-applied annotation is
     kept up to date, so that users can switch back to client-side apply.
     """
     # The result shares parts with the configuration, and defaults must not leak into a retry.
-    new = _merged(call, live, encoding.copied(config), writer)
+    new = _merged(call, live, encoding.copied(config), writer, versions)
     annotations = new["metadata"].get("annotations") or {}
     if writer.manager == KUBECTL and LAST_APPLIED in annotations:
         annotations = {k: v for k, v in annotations.items() if k != LAST_APPLIED}
@@ -145,8 +150,10 @@ def _annotation(config: Object) -> str:
     return json_codec.encode({**config, "metadata": metadata}).decode() + "\n"
 
 
-def _merged(call: Call, live: Object | None, config: Object, writer: Writer) -> Object:
-    versions, force = call.served.versions, call.request.flag("force")
+def _merged(
+    call: Call, live: Object | None, config: Object, writer: Writer, versions: Versions
+) -> Object:
+    force = call.request.flag("force")
     try:
         try:
             return apply.applied(live, config, writer, versions, force=force)
@@ -208,7 +215,7 @@ def read(call: Call) -> Object:
     require_declared(call, config, call.served.form, call.served.versions)
     if isinstance(call.served.form, CustomKind):
         _check_discarded(call, config, call.served.form.structural)
-    place(call, config)
+    call.place(config)
     if "name" in metadata:
         bodies.require_name(config, name)
     return config

@@ -5,9 +5,8 @@ from __future__ import annotations
 from cluster.apiserver import bodies, encodings
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
-from cluster.apiserver.handlers.writing import place
 from cluster.http.messages import Response
-from cluster.machinery import meta, status
+from cluster.machinery import meta, resources, status
 from cluster.machinery.status import Cause
 from cluster.storage import offload
 from cluster.storage.binding_conflicts import Writer
@@ -17,8 +16,10 @@ IDENTITY, SEEN = "scheduling.raykube.dev/scheduler", "scheduling.raykube.dev/see
 
 async def bind(call: Call) -> Response:
     """Assign a pod to a node. Raises a 409 if it already has one or is being deleted."""
+    if not call.target.name:  # Admission must see the resource `bindings`, not `pods`.
+        call.resource = resources.find("v1/bindings")
     binding = await offload.compute(bodies.read, call.request, "v1", "Binding")
-    place(call, binding)
+    call.place(binding)
     name = call.target.name or binding["metadata"].get("name", "")
     if binding["metadata"].setdefault("name", name) != name:
         raise status.bad_request("the name of the binding does not match the name on the URL")

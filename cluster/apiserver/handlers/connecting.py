@@ -57,13 +57,13 @@ def _options(call: Call, kind: str) -> Object:
 
 
 async def _admitted(call: Call, options: Object) -> Object:
-    """Fetch the pod and run admission on a connect request.
+    """Run admission on a connect request, and fetch the pod.
 
     Raises a 404 if the pod does not exist, a 400 if the request is not an upgrade, or the admission
     error. Webhooks may change the options, so callers must read them afterwards.
     """
-    pod = json_codec.decode(await call.registry.get(call.namespace, call.target.name))
     await call.connect(options)
+    pod = json_codec.decode(await call.registry.get(call.namespace, call.target.name))
     if not messages.upgrade_of(call.request.headers):
         raise status.bad_request("Upgrade request required")
     return pod

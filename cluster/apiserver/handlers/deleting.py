@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
+from functools import partial
 from typing import Any
 
 from cluster.apiserver import bodies, encodings
@@ -12,7 +12,6 @@ from cluster.apiserver.handlers import parameters
 from cluster.apiserver.negotiation import body_type
 from cluster.http.messages import Request, Response
 from cluster.machinery import schema, status, strict
-from cluster.machinery.codec import json_codec
 from cluster.machinery.status import ApiError, Cause
 from cluster.storage import offload
 from cluster.storage.entry import Entry
@@ -33,31 +32,24 @@ async def delete(call: Call) -> Response:
     """Delete an object. Responds with a Status, or with the object while it is terminating."""
     encoder = call.encoder()
     options = await offload.compute(_options, call)
-    await _admit(call, call.target.name, options)
-    written = await call.registry.delete(call.namespace, call.target.name, options)
+    admit = partial(_admit, call)
+    written = await call.registry.delete(call.namespace, call.target.name, options, admit)
     if written.removed and not call.registry.strategy.returns_deleted:
         return encodings.reply(call.request, 200, await offload.compute(_gone, call, written))
-    return await encoder.one(written.data)
+    is_cascading = (call.delete_options or {}).get("orphanDependents") is False
+    return await encoder.one(written.data, 202 if is_cascading and not written.removed else 200)
 
 
 def _options(call: Call) -> DeleteOptions:
-    options = read_options(call.request)
+    request = call.request
+    call.delete_options = _from_body(request) if request.body else _from_query(request)
+    options = parse_options(call.delete_options)
     if not options.propagation and call.resource.group_resource == "jobs.batch":
-        call.request.warnings.append(JOBS_ORPHAN)
+        request.warnings.append(JOBS_ORPHAN)
     return options
 
 
-async def _admit(call: Call, name: str, options: DeleteOptions) -> None:
-    """Run admission for deleting the cached object. Raises a 404 if it does not exist."""
-    if options.dry_run and not call.dry_run:
-        query = {**call.request.query, "dryRun": ["All"]}
-        call = dataclasses.replace(call, request=dataclasses.replace(call.request, query=query))
-    if call.target.name != name:
-        call = dataclasses.replace(call, target=call.target._replace(name=name))
-    entry = call.registry.cache.get(call.registry.key(call.namespace, name))
-    data = await call.registry.get(call.namespace, name) if entry is None else entry.data
-    await offload.account(data)
-    old = await offload.compute(json_codec.loads, data)
+async def _admit(call: Call, old: dict[str, Any]) -> None:
     await call.admit("delete", None, old)
     await call.validate("delete", None, old)
 
@@ -94,19 +86,12 @@ async def _delete_one(call: Call, entry: Entry, options: DeleteOptions) -> bool:
     """Delete one object and return whether it existed. Raises ApiError if admission denies it."""
     namespace, name = entry.fields["metadata.namespace"], entry.fields["metadata.name"]
     try:
-        await _admit(call, name, options)
-        await call.registry.delete(namespace, name, options)
+        await call.registry.delete(namespace, name, options, partial(_admit, call))
     except ApiError as error:
         if error.reason != "NotFound":
             raise
         return False
     return True
-
-
-def read_options(request: Request) -> DeleteOptions:
-    """Read DeleteOptions from the body, or else the query. Raises a 400 or 422 if invalid."""
-    given = _from_body(request) if request.body else _from_query(request)
-    return parse_options(given)
 
 
 def parse_options(given: dict[str, Any]) -> DeleteOptions:

@@ -8,7 +8,6 @@ from cluster.apiserver import bodies, encodings
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers import deleting
-from cluster.apiserver.handlers.writing import place
 from cluster.http.messages import Response
 from cluster.machinery import keys, meta, selectors, status
 from cluster.machinery.codec import json_codec
@@ -27,7 +26,7 @@ ATTEMPTS = 5
 async def evict(call: Call) -> Response:
     """Evict a pod. Responds with 201, or 429 while its budget allows no disruption."""
     eviction = await offload.compute(bodies.read, call.request, "policy/v1", "Eviction")
-    place(call, eviction)
+    call.place(eviction)
     if eviction["metadata"].get("name", call.target.name) != call.target.name:
         raise status.bad_request("name in URL does not match name in Eviction object")
     await call.admit("create", eviction, None)

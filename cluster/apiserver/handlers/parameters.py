@@ -8,7 +8,7 @@ from cluster.apiserver.context import Call
 from cluster.machinery import keys, selectors, status
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.strategy import ALWAYS_SELECTABLE
-from cluster.storage.listing import EXACT, NOT_OLDER, ListOptions
+from cluster.storage.listing import EXACT, NOT_OLDER, ListOptions, decode_continuation
 from cluster.storage.selection import Selection
 
 _NUMBER = re.compile(r"[+-]?[0-9]{1,100}")
@@ -43,11 +43,14 @@ def list_options(call: Call) -> ListOptions:
     version = request.parameter("resourceVersion")
     match = request.parameter("resourceVersionMatch")
     token = request.parameter("continue")
-    check_version(version)
-    if token and version not in ("", "0"):
-        raise status.bad_request("specifying resource version is not allowed when using continue")
     if match:
         _check_match(match, version, token)
+    if token and version not in ("", "0"):
+        decode_continuation(token)
+        raise status.bad_request("specifying resource version is not allowed when using continue")
+    check_version(version)
+    if not match and version not in ("", "0") and limit(call):
+        match = EXACT  # This form is older than resourceVersionMatch.
     if request.parameter(INITIAL_EVENTS):
         refuse(INITIAL_EVENTS, f"{INITIAL_EVENTS} is forbidden for list")
     return ListOptions(selection(call), version, match, limit(call), token)
@@ -55,15 +58,15 @@ def list_options(call: Call) -> ListOptions:
 
 def _check_match(match: str, version: str, token: str) -> None:
     field = "resourceVersionMatch"
+    if not version:
+        refuse(field, f"{field} is forbidden unless resourceVersion is provided")
+    if token:
+        refuse(field, f"{field} is forbidden when continue is provided")
     if match not in (EXACT, NOT_OLDER):
         supported = f'supported values: "{EXACT}", "{NOT_OLDER}", ""'
         _invalid("FieldValueNotSupported", f'Unsupported value: "{match}": {supported}', field)
-    if token:
-        refuse(field, f"{field} is forbidden when continue is provided")
-    if not version:
-        refuse(field, f"{field} is forbidden unless resourceVersion is provided")
     if match == EXACT and version == "0":
-        refuse(field, f'{field} "Exact" is forbidden for resourceVersion "0"')
+        refuse(field, f'{field} "exact" is forbidden for resourceVersion "0"')
 
 
 def refuse(field: str, text: str) -> None:

@@ -61,12 +61,11 @@ async def patch(call: Call) -> Response:
             settled = copied(old)
             equality.settle(settled)
             new = asked.apply(_patchable(call.request, settled))
-        new = conform(call.request, new, old, asked, call.served.form)
-        field_managers.track(call, new, old)
-        return new
+        return conform(call.request, new, old, asked, call.served.form)
 
     async def change(old: Object) -> Object:
         new = await offload.compute(patched, old)
+        await field_managers.track(call, new, old)
         await call.admit("update", new, old)
         return new
 
@@ -100,6 +99,9 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
     if type_ == JSON_PATCH:
         if not isinstance(document, list):
             raise status.bad_request("a JSON patch must be a list of operations")
+        if len(document) > (most := json_patch.MAX_OPERATIONS):
+            text = f"The allowed maximum operations in a JSON patch is {most}, got {len(document)}"
+            raise status.request_entity_too_large(text)
         if any(isinstance(each, dict) and each.get("op") == "copy" for each in document):
             offload.mark_large()  # A few copies can make a small object large.
         return Patch(lambda old: _object(json_patch.apply(old, document)))

@@ -49,9 +49,10 @@ async def proxy(call: Call) -> Response | None:
     plural = call.resource.plural
     named = parse_name(call.target.name)
     prefix, below = _split(call)
+    options = {"kind": KINDS[plural], "apiVersion": "v1"}
+    await call.connect(options | {"path": below} if below else options)
     if not below and call.request.method in ("GET", "HEAD"):
         return _to_folder(call)
-    await call.connect({"kind": KINDS[plural], "apiVersion": "v1", "path": below})
     find = {"pods": _pod, "services": _service, "nodes": _node}[plural]
     backend = await find(call, named, prefix)
     target = (below or "/") + (f"?{call.request.raw_query}" if call.request.raw_query else "")

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 from cluster.apiserver import bodies, encodings
+from cluster.apiserver.admission import chain
 from cluster.apiserver.authn.bearer import TokenChain
 from cluster.apiserver.authn.user import InvalidToken, User, authenticated
 from cluster.apiserver.authz import selecting
@@ -58,6 +59,8 @@ class Reviews:
     ) -> None:
         self._tokens, self._audiences = tokens, audiences
         self._authorizer, self._rbac, self._now_s = authorizer, rbac, now_s
+        self.admission = chain.Chain(())
+        """The server replaces this chain, whose plugins depend on the authorizer."""
         self._reviews: Mapping[str, Review] = {
             f"{AUTHENTICATION}/tokenreviews": self._token,
             f"{AUTHENTICATION}/selfsubjectreviews": self._self,
@@ -88,6 +91,11 @@ class Reviews:
                 "the namespace of the provided object does not match the namespace sent on the "
                 "request"
             )
+        options = {"apiVersion": "meta.k8s.io/v1", "kind": "CreateOptions"}
+        subject = resource, "", target.namespace, metadata.get("name", "")
+        await self.admission.run(
+            chain.Review("create", *subject, obj, None, user, False, request.warnings, options)
+        )
         asked = ReviewRequest(obj, user, target.namespace)
         obj["status"] = await self._reviews[target.resource_key](asked)
         if resource.kind == "SelfSubjectReview":

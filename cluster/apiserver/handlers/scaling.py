@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from cluster.apiserver import bodies, field_managers
@@ -62,7 +63,7 @@ async def _write(call: Call, wanted: Any) -> Response:
         _refuse_invalid(call, scale)
         old = await offload.compute(encoding.copied, obj)
         call.served.scale.set_replicas(obj, replicas)
-        await offload.compute(_track, call, obj, old)
+        await _track(call, obj, old)
         await call.admit("update", scale, call.served.scale.scale_of(old, unset=0))
         call.served.scale.set_replicas(obj, (scale.get("spec") or {}).get("replicas", 0))
         version = scale["metadata"].get("resourceVersion")
@@ -83,14 +84,14 @@ def _refuse_invalid(call: Call, scale: Object) -> None:
         raise status.invalid("Scale.autoscaling", call.target.name, errors)
 
 
-def _track(call: Call, new: Object, old: Object) -> None:
+async def _track(call: Call, new: Object, old: Object) -> None:
     """Update managedFields after a write to the scale subresource.
 
     A replica count of 0 is treated as unset, because a Scale omits it.
     """
     if _has_owner(call, old):
-        tracked = _as_scale(call, new)
-        field_managers.track(call, tracked, _as_scale(call, old))
+        tracked = await offload.compute(_as_scale, call, new)
+        await field_managers.track(call, tracked, await offload.compute(_as_scale, call, old))
         keep(new["metadata"], tracked["metadata"], "managedFields")
 
 
@@ -139,7 +140,7 @@ async def _apply(call: Call) -> Response:
     writer = field_managers.writer(call)
 
     async def change(obj: Object) -> Object:
-        new = await offload.compute(_applied, call, obj, config, writer)
+        new = await call.served.manage_fields(partial(_applied, call, obj, config, writer))
         scale = call.served.scale.scale_of(new, unset=0)
         _refuse_invalid(call, scale | {"metadata": sent | scale["metadata"]})
         if sent.get("resourceVersion"):
@@ -161,7 +162,9 @@ def _check_applied(call: Call, scale: Object) -> None:
     nulls.resolve(scale.get("metadata") or {}, schema.OBJECT_META)
 
 
-def _applied(call: Call, obj: Object, config: Object, writer: Writer) -> Object:
+def _applied(
+    call: Call, obj: Object, config: Object, writer: Writer, versions: apply.Versions
+) -> Object:
     """Apply a replica count. If the old count has no manager, `before-first-apply` owns it."""
     live = _as_scale(call, obj)
     if at(live, call.served.scale.spec_replicas) and not _has_owner(call, live):
@@ -169,8 +172,8 @@ def _applied(call: Call, obj: Object, config: Object, writer: Writer) -> Object:
         earlier = managers.entry(
             BEFORE_FIRST_APPLY, managers.UPDATE, writer.api_version, writer.time, fields, "scale"
         )
-        live["metadata"].setdefault("managedFields", []).append(earlier)
-    return applying.onto(call, live, config, writer)
+        live["metadata"]["managedFields"] = [*live["metadata"].get("managedFields", ()), earlier]
+    return applying.onto(call, live, config, writer, versions)
 
 
 def _validator(call: Call) -> Validator:

@@ -7,7 +7,6 @@ from typing import NoReturn
 from cluster.apiserver import bodies, encodings
 from cluster.apiserver.authn.service_accounts import Binding
 from cluster.apiserver.context import Call
-from cluster.apiserver.handlers.writing import place
 from cluster.http.messages import Response
 from cluster.machinery import meta, status
 from cluster.machinery.meta import Object
@@ -27,7 +26,7 @@ async def request(call: Call) -> Response:
         bodies.read, call.request, "authentication.k8s.io/v1", "TokenRequest"
     )
     asked.setdefault("metadata", {})
-    place(call, asked)
+    call.place(asked)
     name = call.target.name
     if (given := asked["metadata"].setdefault("name", name)) != name:
         text = "must match the service account name if specified"

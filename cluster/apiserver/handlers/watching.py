@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Hashable, Sequence
-from functools import partial
 
 from actors.tasks import alongside
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers import parameters, watch_sockets
-from cluster.apiserver.negotiation import JSON, PROTOBUF
-from cluster.apiserver.response_encoder import ResponseEncoder
+from cluster.apiserver.negotiation import JSON, PROTOBUF, YAML
+from cluster.apiserver.response_encoder import TABLE, ResponseEncoder
 from cluster.client.timeouts import timeout
 from cluster.http.messages import Stream
 from cluster.machinery import status
@@ -53,10 +52,7 @@ async def watch(call: Call) -> None:
 
 
 def _headers(encoder: ResponseEncoder) -> dict[str, str]:
-    wanted = encoder.wanted
-    content_type = wanted.content_type
-    if wanted.encoding == PROTOBUF or not (wanted.shape or wanted.encoding == JSON):
-        content_type = f"{wanted.encoding};stream=watch"
+    content_type = f"{PROTOBUF};stream=watch" if encoder.wanted.encoding == PROTOBUF else JSON
     return {"Content-Type": content_type, "Cache-Control": "no-cache, private"}
 
 
@@ -67,11 +63,13 @@ async def _plan(call: Call) -> Session:
     """
     request = call.request
     encoder = call.encoder()
+    if encoder.wanted.encoding == YAML:
+        raise status.not_acceptable((JSON, PROTOBUF))
     version = request.parameter("resourceVersion")
     parameters.check_version(version)
     initial = _initial_events(call)
     selection = await offload.compute(parameters.selection, call)
-    costly = selection if selection.is_costly else None
+    costly = selection if selection.is_costly or call.registry.form.uses_webhook else None
     if costly is not None:
         selection = Selection(selection.prefix)
     if initial or (initial is None and version in ("", "0")):
@@ -127,7 +125,7 @@ class Session:
         marked: bool,
         costly: Selection | None = None,
     ) -> None:
-        """Create a session. `costly` is a selection that must be matched in a worker thread."""
+        """Create a session. `costly` is a selection that cannot be matched synchronously."""
         self._costly = costly
         self.encoder, self.call = encoder, call
         self._entries = entries
@@ -163,10 +161,14 @@ class Session:
 
     def _frames(self, batch: Batch) -> bytes:
         encoder = self.encoder
+        if has_ages := encoder.wanted.shape == TABLE:
+            encoder.now_s = self.call.context.seams.clock.wall()
         if self._form is not None:
-            return batch.joined(self._form, encoder.frame)
-        type_, change = batch.selected[0]  # Only the first event of a table has its columns.
-        first = change.frame(encoder.form, type_, encoder.frame)
+            return batch.joined(self._form, encoder.frame, lasting=not has_ages)
+        # Only the first event of a table has its columns.
+        first = Batch(batch.selected[:1], 0).joined(
+            encoder.form, encoder.frame, lasting=not has_ages
+        )
         encoder.sent()
         self._form = encoder.form
         return first + self._frames(Batch(batch.selected[1:], batch.revision))
@@ -177,14 +179,22 @@ class Session:
             batch = await self._large.get()
             if self._costly is not None:
                 changes = [change for _, change in batch.selected]
-                chosen = await offload.in_thread(partial(self._costly.chosen, changes))
+                try:
+                    changes = await self.call.registry.converter.changes(self._costly, changes)
+                except ApiError as error:
+                    self.end(error)
+                    return
+                chosen = await offload.compute_if(
+                    self._costly.is_costly, self._costly.chosen, changes
+                )
                 batch = Batch(chosen, batch.revision)
             if batch.selected:
-                self._stream.write_chunks(await offload.in_thread(partial(self._frames, batch)))
+                large = batch.size_bytes > INLINE_BYTES
+                self._stream.write_chunks(await offload.compute_if(large, self._frames, batch))
             self._encoding = False
             self._resume()
 
-    def end(self, error: ApiError) -> None:
+    def end(self, error: ApiError | None) -> None:
         self._error = error
         self._ended.set()
 
@@ -216,6 +226,8 @@ class Session:
             stream.on_writable(self._resume)
             self._resume()
             await self._last()
+        except ApiError as error:  # An initial object could not be converted.
+            self.end(error)
         finally:
             if self.watcher is not None:
                 self.watcher.close()
@@ -229,7 +241,8 @@ class Session:
 
     async def _send_initial(self, stream: Stream) -> None:
         if self._costly is not None:
-            self._entries = await matching(self._costly, self._entries)
+            converted = await self.call.registry.converter.candidates(self._costly, self._entries)
+            self._entries = await matching(self._costly, converted.values())
         for entries in pieces(self._entries, lambda entry: len(entry.data)):
             large = self.encoder.transcodes and sum(len(e.data) for e in entries) > INLINE_BYTES
             stream.write_chunks(await offload.compute_if(large, self._initial_frames, entries))

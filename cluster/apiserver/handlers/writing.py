@@ -6,7 +6,6 @@ from cluster.apiserver import bodies, field_managers
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.http.messages import Response
-from cluster.machinery import status
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding, offload
 
@@ -15,9 +14,10 @@ async def create(call: Call) -> Response:
     """Store a new object. Responds with 201 and the stored object."""
     encoder = call.encoder()
     obj = await call.read_body()
-    place(call, obj)
-    await offload.compute(field_managers.track, call, obj, None)
-    written = await call.create(obj)
+    call.place(obj)
+    await field_managers.track(call, obj, None)
+    version = obj["metadata"].get("resourceVersion") or ""
+    written = await call.create(obj, has_version=version.lstrip("0").isdecimal())
     return await encoder.one(written.data, 201)
 
 
@@ -25,14 +25,14 @@ async def update(call: Call) -> Response:
     """Replace an object or its status. A few resources can also be created with PUT."""
     encoder = call.encoder()
     obj = await call.read_body()
-    place(call, obj)
+    call.place(obj)
     bodies.require_name(obj, call.target.name)
     try:
         written = await call.update(lambda old: replaced(call, obj, old), leaves_old=True)
     except ApiError as error:
         if error.reason != "NotFound" or not _may_create(call, obj):
             raise
-        await offload.compute(field_managers.track, call, obj, None)
+        await field_managers.track(call, obj, None)
         written = await call.create_missing(obj)
     return await encoder.one(written.data, 201 if written.created else 200)
 
@@ -43,7 +43,7 @@ async def replaced(call: Call, obj: Object, old: Object) -> Object:
     The original is left unchanged, so that the update can be retried.
     """
     new = await offload.compute(encoding.copied, obj)
-    await offload.compute(field_managers.track, call, new, old)
+    await field_managers.track(call, new, old)
     await call.admit("update", new, old)
     return new
 
@@ -52,18 +52,3 @@ def _may_create(call: Call, obj: Object) -> bool:
     metadata = obj["metadata"]
     unseen = metadata.get("resourceVersion") in (None, "", "0") and not metadata.get("uid")
     return call.registry.strategy.creates_on_update and unseen and not call.target.subresource
-
-
-def place(call: Call, obj: Object) -> None:
-    """Set the object's namespace from the path. Responds with 400 if they conflict."""
-    metadata = obj["metadata"]
-    if not call.resource.namespaced:
-        metadata.pop("namespace", None)
-        return
-    if not call.namespace:
-        raise status.bad_request("an empty namespace may not be set during creation")
-    if metadata.get("namespace", call.namespace) not in ("", call.namespace):
-        raise status.bad_request(
-            "the namespace of the provided object does not match the namespace sent on the request"
-        )
-    metadata["namespace"] = call.namespace

@@ -10,6 +10,7 @@ import base64
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from cluster.machinery import certificates
 from cluster.machinery.meta import Object
 
 CLIENT = "kubernetes.io/kube-apiserver-client"
@@ -24,7 +25,7 @@ ALWAYS = frozenset({"digital signature", "key encipherment"})
 def request_of(obj: Object) -> x509.CertificateSigningRequest:
     """Parse the X.509 request in a CSR. Raises ValueError if it is malformed or wrongly signed."""
     request = x509.load_pem_x509_csr(base64.b64decode(obj["spec"]["request"]))
-    if not request.is_signature_valid:
+    if not certificates.is_self_signed(request):
         raise ValueError("the request is not signed by its own key")
     return request
 

@@ -74,7 +74,7 @@ class Handlers:
             port_number(action["port"], container),
             path if path.startswith("/") else "/" + path,
             https=action.get("scheme") == "HTTPS",
-            headers=[(h["name"], h["value"]) for h in action.get("httpHeaders") or ()],
+            headers=[(h["name"], h.get("value") or "") for h in action.get("httpHeaders") or ()],
         )
         if not 200 <= status < 400:
             raise HandlerFailed(f"HTTP probe failed with statuscode: {status}")

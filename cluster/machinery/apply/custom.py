@@ -14,8 +14,7 @@ Schema = dict[str, Any]
 class Custom:
     """The merge types of a CRD's versions. `schemas` is keyed by apiVersion.
 
-    Fields are assumed to have the same names in all versions, because conversion webhooks are not
-    called when field ownership is computed.
+    Conversion only changes the apiVersion, as with the strategy None.
     """
 
     renames_fields = False

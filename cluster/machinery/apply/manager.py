@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import reduce
 from typing import NamedTuple
 
 from cluster.machinery.apply import elements, managers, sets
@@ -15,7 +16,7 @@ from cluster.machinery.apply.managers import APPLY, UPDATE, Entry
 from cluster.machinery.apply.merging import merge, prune
 from cluster.machinery.apply.schema import MapType, Object, Versions
 from cluster.machinery.apply.sets import Tree
-from cluster.machinery.apply.walking import compare, fields_of, only_present
+from cluster.machinery.apply.walking import added, compare, fields_of, only_present
 
 BEFORE_FIRST_APPLY = "before-first-apply"
 _SYSTEM = frozenset(
@@ -194,7 +195,9 @@ def applied(
     last = next((e for e in entries if managers.identity(e) == managers.identity(mine)), None)
     others = [each for each in entries if each is not last]
     new = merge(_bare(old), config, kind)
-    if last is not None and sets.difference(last["fieldsV1"], fields):
+    if last is not None and (
+        sets.difference(last["fieldsV1"], fields) or last["apiVersion"] != writer.api_version
+    ):
         new = _pruned(new, last, [*others, mine], versions)
         if last["apiVersion"] != writer.api_version and versions.renames_fields:
             new = merge(new, config, kind)
@@ -269,19 +272,35 @@ def _bare(obj: Object) -> Object:
 def _pruned(new: Object, last: Entry, entries: Iterable[Entry], versions: Versions) -> Object:
     """Remove the fields that a manager applied previously but no longer applies.
 
-    The fields are compared in the API version of the previous apply.
+    The fields are compared in the API version of the previous apply. Fields that a manager owns in
+    another version are then restored in that version.
     """
     version, own = last["apiVersion"], new["apiVersion"]
     kind = versions.type_of(version, new["kind"])
     if kind is None:
         return new
-    owned: Tree = {"f:metadata": {"f:name": {}}}  # No manager owns the name, but it must stay.
+    named: Tree = {"f:metadata": {"f:name": {}}}  # No manager owns the name, but it must stay.
+    owned = {version: named}
     for each in entries:
-        owned = sets.union(owned, each["fieldsV1"])
-    if own == version:
-        return prune(new, last["fieldsV1"], owned, kind)
-    elsewhere = versions.convert(new, version)
-    return versions.convert(prune(elsewhere, last["fieldsV1"], owned, kind), own)
+        key = each.get("apiVersion", "") if versions.renames_fields else version
+        owned[key] = sets.union(owned.get(key, named), each["fieldsV1"])
+
+    def convert(obj: Object, target: str) -> Object:
+        return obj if obj["apiVersion"] == target else versions.convert(obj, target)
+
+    # A path that exists in several versions normally denotes the same field.
+    pruned = prune(
+        convert(new, version), last["fieldsV1"], reduce(sets.union, owned.values()), kind
+    )
+    for other, fields in owned.items():
+        if other != version and (other_kind := versions.type_of(other, new["kind"])):
+            whole, candidate = convert(new, other), convert(pruned, other)
+            _, removed = compare(whole, candidate, other_kind)
+            if sets.intersection(removed, fields):
+                pruned = prune(
+                    whole, removed, sets.union(fields, added(candidate, other_kind)), other_kind
+                )
+    return convert(pruned, own)
 
 
 def _conflicts(entry: Entry, differences: _Differences) -> Iterator[Conflict]:

@@ -24,6 +24,8 @@ def entry(
     """Build a managedFields entry, with its keys in upstream's order."""
     made: Entry = {"manager": manager, "operation": operation, "apiVersion": api_version}
     made |= {"time": time, "fieldsType": FIELDS_V1, "fieldsV1": fields}
+    if subresource == "scale":  # Upstream records no time here, which affects the order.
+        del made["time"]
     return made | {"subresource": subresource} if subresource else made
 
 
@@ -39,18 +41,28 @@ def with_fields(found: Entry, fields: Tree) -> Entry:
     return found if found["fieldsV1"] is fields else {**found, "fieldsV1": fields}
 
 
-def is_reset(entries: Any) -> bool:
-    """Return whether the client sent `managedFields: [{}]`, which clears all ownership."""
-    return bool(entries == [{}])
-
-
 def sent(entries: Any, live: list[Entry]) -> list[Entry]:
-    """Return the managedFields that the client sent if they are valid, or else the stored ones."""
-    if not isinstance(entries, list) or not entries or entries == live:
-        return live
-    if is_reset(entries):
+    """Return the managedFields that the client sent if they are valid, or else the stored ones.
+
+    `[]` and `[{}]` clear all ownership. Of several entries for one manager, the last counts.
+    """
+    if entries in ([], [{}]):
         return []
-    return entries if all(_is_sound(each) for each in entries) else live
+    if not isinstance(entries, list) or entries == live or why_invalid(entries):
+        return live
+    return arranged({identity(each): each for each in entries}.values())
+
+
+def why_invalid(entries: Iterable[Any]) -> str:
+    """Return why a managedFields list cannot be decoded, or ""."""
+    for each in entries:
+        if isinstance(each, dict) and each.get("operation") not in (APPLY, UPDATE):
+            return "operation must be `Apply` or `Update`"
+        if isinstance(each, dict) and not each.get("apiVersion"):
+            return "apiVersion must not be empty"
+        if not _is_sound(each):
+            return "an entry has an invalid fieldsType, fieldsV1 or manager"
+    return ""
 
 
 def _is_sound(found: Any) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from cryptography import x509
 
-from cluster.machinery import meta
+from cluster.machinery import certificates, meta
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age, human
@@ -67,7 +67,7 @@ def _request(text: str, errors: ErrorList) -> None:
     except ValueError as error:
         errors.invalid("spec.request", text, str(error))
         return
-    if not request.is_signature_valid:
+    if not certificates.is_self_signed(request):
         errors.invalid("spec.request", text, "x509: the signature is not that of the request's key")
 
 

@@ -9,7 +9,7 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.customresources import definition, validation
 from cluster.machinery.meta import Object
 from cluster.machinery.status import Cause
-from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy
+from cluster.machinery.strategy import Strategy
 from cluster.machinery.validators.field import ErrorList
 
 NAME_CLAIMS = keys.CLAIMS + "definitions/"
@@ -41,7 +41,7 @@ class DefinitionStrategy(Strategy):
     has_status = True
     counts_generation = True
     unconditional = False
-    unowned_by_status = SPEC_AND_METADATA
+    unowned_by_status = frozenset({"spec"})
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
@@ -66,6 +66,11 @@ class DefinitionStrategy(Strategy):
         validation.validate_update(new, old, errors)
         if new.get("spec") != old.get("spec"):
             errors.made_worse(validation.validate, new, old)
+            was_working = definition.is_established(old) and definition.has_usable_ca(old)
+            if was_working and not definition.has_usable_ca(new):
+                text = "unable to load root certificates: unable to parse bytes as PEM block"
+                bundle = new["spec"]["conversion"]["webhook"]["clientConfig"]["caBundle"]
+                errors.invalid("spec.conversion.webhookClientConfig.caBundle", bundle, text)
         elif new.get("status") != old.get("status"):
             validation.validate_stored(new, errors)
         return errors

@@ -22,6 +22,15 @@ IN_POLICIES: Mapping[str, Type] = {"params": types.DYN, "namespaceObject": types
 """Additional variables of policies."""
 
 
+def with_variable(known: Mapping[str, Type], name: str, type_: Type) -> dict[str, Type]:
+    """Add a field to the object `variables` of a policy."""
+    earlier = known.get("variables", types.DYN).fields or {}
+    return {
+        **known,
+        "variables": types.object_type("kubernetes.variables", {**earlier, name: type_}),
+    }
+
+
 def _escape_key(text: str) -> str:
     return text.replace("~", "~0").replace("/", "~1")
 

@@ -11,7 +11,7 @@ MAX_DEPTH = 200
 
 Kind = Literal[
     "all", "exists", "exists_one", "map", "filter", "transformList", "transformMap",
-    "transformMapEntry", "optMap", "optFlatMap",
+    "transformMapEntry", "optMap", "optFlatMap", "sortBy", "bind",
 ]  # fmt: skip
 
 

@@ -19,6 +19,7 @@ from cluster.machinery.cel.ast import (
 )
 from cluster.machinery.cel.errors import CompileError, Issue
 from cluster.machinery.cel.functions import Library, Overload
+from cluster.machinery.cel.library.lists import ORDERED
 from cluster.machinery.cel.parser import qualified_name
 from cluster.machinery.cel.types import BOOL, DYN, ERROR, INT, Type
 from cluster.machinery.cel.values import TypeValue, UInt
@@ -46,7 +47,7 @@ class CheckResult:
     """The result of type checking.
 
     `names` maps identifiers and paths to the variables that they refer to. `constants` holds the
-    values of type names and of `has(variables.x)`. `functions` holds the matching overloads of each
+    values of type names. `functions` holds the matching overloads of each
     call. `namespaced` holds the calls whose target is part of the function's name, as in
     `sets.contains`.
     """
@@ -54,8 +55,10 @@ class CheckResult:
     root: Node
     types: dict[Node, Type] = field(default_factory=dict)
     names: dict[Node, str] = field(default_factory=dict)
-    constants: dict[Node, TypeValue | bool] = field(default_factory=dict)
+    constants: dict[Node, TypeValue] = field(default_factory=dict)
     functions: dict[Node, Sequence[Overload]] = field(default_factory=dict)
+    escaped: dict[Node, str] = field(default_factory=dict)
+    """The real names of selected fields that are reserved words, which need no escape."""
     namespaced: set[Node] = field(default_factory=set)
 
     @property
@@ -160,9 +163,6 @@ class _Checker:
             found = self.named(node, name) if "." in name else None
             if found is not None:
                 return found
-        if node.test and f"{self.path(node.operand)}.{node.field}" in self.variables:
-            self.checked.constants[node] = True  # A policy's `variables` always has its fields.
-            return BOOL
         operand = self.visit(node.operand)
         through = operand.name == "optional_type"
         found = self.field(node, operand.params[0] if through else operand)
@@ -179,7 +179,9 @@ class _Checker:
             return operand.params[1]
         if operand.fields is None:
             return self.fail(node, f"type '{operand}' does not support field selection")
-        found = operand.fields.get(node.field)
+        if node.field not in operand.fields and f"__{node.field}__" in operand.fields:
+            self.checked.escaped[node] = f"__{node.field}__"
+        found = operand.fields.get(self.checked.escaped.get(node, node.field))
         return self.fail(node, f"undefined field '{node.field}'") if found is None else found
 
     # -- calls -------------------------------------------------------------------------------
@@ -266,7 +268,7 @@ class _Checker:
         found = [self.visit(item) for item in node.items]
         for at in node.optional:
             found[at] = self.unwrapped(node.items[at], found[at])
-        return types.list_of(self.joined(found), len(found))
+        return types.list_of(self.joined(found))
 
     def map_(self, node: MapNode) -> Type:
         keys = [self.visit(entry.key) for entry in node.entries]
@@ -276,7 +278,7 @@ class _Checker:
                 found[at] = self.unwrapped(entry.value, found[at])
             if keys[at].name not in ("string", "int", "uint", "bool", "dyn", "!error!"):
                 self.fail(entry.key, f"unsupported map key type: {keys[at]}")
-        return types.map_of(self.joined(keys), self.joined(found), len(found))
+        return types.map_of(self.joined(keys), self.joined(found))
 
     def struct(self, node: MapNode) -> Type:
         name = node.type_name.removeprefix(".")
@@ -313,6 +315,10 @@ class _Checker:
 
     def variables_of(self, node: Comprehension, over: Type) -> list[Type]:
         count = len(node.names)
+        if node.kind == "bind":
+            if not self.library.has_bindings:
+                self.fail(node, "undeclared reference to 'bind' (in container '')")
+            return [over]
         if over.is_dyn or over == ERROR:
             return [DYN] * count
         if node.kind in ("optMap", "optFlatMap"):
@@ -335,12 +341,18 @@ class _Checker:
         kind = node.kind
         if kind in _PREDICATES and not types.assign(BOOL, body, {}):
             return self.no_overload(node, _PREDICATES[kind], [BOOL, body])
+        if kind == "sortBy" and (over.name == "map" or str(body) not in (*ORDERED, "dyn")):
+            return self.no_overload(
+                node, "@sortByAssociatedKeys", [over, types.list_of(body)], True
+            )
         results: dict[str, Any] = {
-            "map": lambda: types.list_of(body, over.max_size),
-            "filter": lambda: types.list_of(names[0], over.max_size),
-            "transformList": lambda: types.list_of(body, over.max_size),
-            "transformMap": lambda: types.map_of(names[0], body, over.max_size),
-            "transformMapEntry": lambda: self.entries(node, body, over),
+            "bind": lambda: body,
+            "sortBy": lambda: types.list_of(names[0]),
+            "map": lambda: types.list_of(body),
+            "filter": lambda: types.list_of(names[0]),
+            "transformList": lambda: types.list_of(body),
+            "transformMap": lambda: types.map_of(names[0], body),
+            "transformMapEntry": lambda: self.entries(node, body),
             "optMap": lambda: types.optional_of(body),
             "optFlatMap": lambda: self.flat(node, body),
         }
@@ -348,9 +360,9 @@ class _Checker:
         found: Type = made() if made else BOOL
         return found
 
-    def entries(self, node: Comprehension, body: Type, over: Type) -> Type:
+    def entries(self, node: Comprehension, body: Type) -> Type:
         if body.name == "map":
-            return types.map_of(body.params[0], body.params[1], over.max_size)
+            return types.map_of(body.params[0], body.params[1])
         return DYN if body.is_dyn else self.no_overload(node, "cel.@mapInsert", [DYN, body])
 
     def flat(self, node: Comprehension, body: Type) -> Type:

@@ -81,6 +81,6 @@ def _zone(name: str) -> tzinfo:
             raise EvaluationError(f"unknown time zone {name}")
         return timezone(timedelta(minutes=minutes))
     try:
-        return ZoneInfo(name)
+        return ZoneInfo(name or "UTC")
     except (ZoneInfoNotFoundError, ValueError, OSError):
         raise EvaluationError(f"unknown time zone {name}") from None

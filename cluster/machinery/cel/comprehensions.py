@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from cluster.machinery.cel import types
 from cluster.machinery.cel.ast import Comprehension, Node
 from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.cel.library.lists import sort_cost, sorted_by
 from cluster.machinery.cel.values import NONE, OptionalValue, keys_of, to_key
 
 ALL_STEP, EXISTS_STEP, COUNT_STEP, SKIP_STEP, APPEND_STEP, INSERT_STEP = 3, 4, 2, 1, 12, 3
@@ -29,7 +31,7 @@ def compile_comprehension(node: Comprehension, compile_: Callable[[Node], Eval])
     names = node.names
 
     def run(state: Any) -> Any:
-        items = _items(over(state), len(names))
+        items = [(over(state),)] if node.kind == "bind" else _items(over(state), len(names))
         scope = state.scope
         saved = [scope.get(name, _ABSENT) for name in names]
         try:
@@ -136,6 +138,20 @@ def _map(state: Any, items: Any, body: Eval, condition: Eval | None) -> list[Any
     return found
 
 
+def _sort_by(state: Any, items: Any, body: Eval, condition: Eval | None) -> list[Any]:
+    elements, keys = [], []
+    for (element,) in items:
+        state.charge(APPEND_STEP)
+        elements.append(element)
+        keys.append(body(state))
+    state.charge(sort_cost(types.INT)([len(keys)]))
+    return sorted_by(elements, keys)
+
+
+def _bind(state: Any, items: Any, body: Eval, condition: Eval | None) -> Any:
+    return next(body(state) for _ in items)
+
+
 def _transform_map(state: Any, items: Any, body: Eval, condition: Eval | None) -> dict[Any, Any]:
     state.charge(MAP)
     found = {}
@@ -197,6 +213,8 @@ _LOOPS: dict[str, Any] = {
     "exists_one": _exists_one,
     "filter": _filter,
     "map": _map,
+    "sortBy": _sort_by,
+    "bind": _bind,
     "transformList": _map,
     "transformMap": _transform_map,
     "transformMapEntry": _transform_entries,

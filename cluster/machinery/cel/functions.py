@@ -42,10 +42,17 @@ class Overload:
     call: Callable[..., Any]
     cost: Cost | None = None
     size: Cost | None = None
+    per_result: float = 0
+    """The additional cost at run time, per character or item of the result."""
 
 
 def declare(
-    signature: str, call: Callable[..., Any], cost: Cost | None = None, size: Cost | None = None
+    signature: str,
+    call: Callable[..., Any],
+    cost: Cost | None = None,
+    size: Cost | None = None,
+    *,
+    per_result: float = 0,
 ) -> Overload:
     """Declare an overload such as `string->startsWith(string): bool` or `size(list(A)): int`."""
     match = _SIGNATURE.fullmatch(signature)
@@ -54,7 +61,9 @@ def declare(
     target = match["target"]
     params = ([types.parse(target)] if target else []) + args
     result = types.parse(match["result"])
-    return Overload(match["name"], bool(target), tuple(params), result, call, cost, size)
+    return Overload(
+        match["name"], bool(target), tuple(params), result, call, cost, size, per_result
+    )
 
 
 def _split(text: str) -> list[str]:
@@ -71,14 +80,19 @@ def _split(text: str) -> list[str]:
 class Library:
     """Overloads, indexed by name and by whether they are methods."""
 
-    def __init__(self, overloads: Iterable[Overload]) -> None:
+    def __init__(self, overloads: Iterable[Overload], *, has_bindings: bool = False) -> None:
+        self.has_bindings = has_bindings
+        """Whether the macro `cel.bind` is available."""
         self._found: dict[tuple[str, bool], list[Overload]] = {}
         for each in overloads:
             self._found.setdefault((each.function, each.member), []).append(each)
 
-    def extended(self, more: Iterable[Overload]) -> Library:
+    def extended(self, more: Iterable[Overload], *, has_bindings: bool = False) -> Library:
         """Return a copy of this library with additional overloads."""
-        return Library([*(each for forms in self._found.values() for each in forms), *more])
+        return Library(
+            [*(each for forms in self._found.values() for each in forms), *more],
+            has_bindings=has_bindings,
+        )
 
     def overloads(self, name: str, member: bool) -> Sequence[Overload]:
         return self._found.get((name, member), ())

@@ -23,6 +23,7 @@ _KINDS: dict[tuple[str, int], tuple[Kind, int, bool]] = {
     ("transformMap", 4): ("transformMap", 2, True),
     ("transformMapEntry", 3): ("transformMapEntry", 2, False),
     ("transformMapEntry", 4): ("transformMapEntry", 2, True),
+    ("sortBy", 2): ("sortBy", 1, False),
     ("optMap", 2): ("optMap", 1, False),
     ("optFlatMap", 2): ("optFlatMap", 1, False),
 }
@@ -35,6 +36,8 @@ def expand(
     """Return the expansion of a macro call, or None if the call is not a macro."""
     if target is None:
         return _has(place, args, source) if (name, len(args)) == ("has", 1) else None
+    if (name, len(args)) == ("bind", 3) and isinstance(target, Ident) and target.name == "cel":
+        return Comprehension(place, "bind", args[1], (_name(args[0], source),), args[2])
     found = _KINDS.get((name, len(args)))
     if found is None:
         return None

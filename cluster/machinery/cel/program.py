@@ -65,10 +65,10 @@ class Meter:
 class State:
     """The state of one evaluation: the variables in scope and the cost meter."""
 
-    __slots__ = ("charge", "scope")
+    __slots__ = ("charge", "meter", "scope")
 
     def __init__(self, scope: dict[str, Any], meter: Meter) -> None:
-        self.scope, self.charge = scope, meter.charge
+        self.scope, self.meter, self.charge = scope, meter, meter.charge
 
 
 Eval = Callable[[State], Any]
@@ -132,7 +132,7 @@ class Compiler:
         raise AssertionError(node)
 
     def select(self, node: SelectNode) -> Eval:
-        operand, name = self.compile(node.operand), node.field
+        operand, name = self.compile(node.operand), self.checked.escaped.get(node, node.field)
         if node.test:
             return lambda state: _has(operand(state), name)
 
@@ -147,13 +147,11 @@ class Compiler:
         def select(state: State) -> Any:
             found = operand(state)
             state.charge(SELECT_COST)
-            if isinstance(found, dict):
-                if name in found:
-                    return found[name]
-                raise EvaluationError(f"no such key: {name}")
+            if isinstance(found, dict) and name in found:
+                return found[name]
             if isinstance(found, OptionalValue):
                 return _select_optional(found, name)
-            raise EvaluationError(NO_OVERLOAD)
+            raise EvaluationError(f"no such key: {name}")
 
         return select
 
@@ -253,23 +251,33 @@ def _variable(name: str, steps: int) -> Eval:
             value = state.scope[name]
         except KeyError:
             raise EvaluationError(f"no such attribute(s): {name}") from None
-        if isinstance(value, Lazy):
-            value = state.scope[name] = value(state)
+        if isinstance(value, LazyFields):
+            value.meter = state.meter
         return value
 
     return read
 
 
-class Lazy:
-    """A variable that is evaluated on first use. Its cost is charged at that time."""
+class LazyFields(Struct):
+    """An object whose fields are expressions, each evaluated once, on first use.
 
-    __slots__ = ("_program",)
+    The expression that first uses a field pays for it.
+    """
 
-    def __init__(self, program: Program) -> None:
-        self._program = program
+    def __init__(self, programs: Mapping[str, Program], variables: Mapping[str, Any]) -> None:
+        super().__init__(programs)
+        self._variables, self.meter = variables, Meter()
 
-    def __call__(self, state: State) -> Any:
-        return self._program._run(state)
+    def __getitem__(self, name: str) -> Any:
+        if isinstance(value := super().__getitem__(name), Program):
+            try:
+                value = self[name] = value.evaluate(
+                    {**self._variables, "variables": self}, self.meter
+                )
+            except EvaluationError as error:
+                text = f'composited variable "{name}" fails to evaluate: {error}'
+                raise EvaluationError(text) from error
+        return value
 
 
 def _present(value: Any) -> bool:
@@ -281,17 +289,15 @@ def _present(value: Any) -> bool:
 def _has(found: Any, name: str) -> bool:
     if isinstance(found, OptionalValue):
         return found.present and _has(found.value, name)
-    if not isinstance(found, dict):
-        raise EvaluationError(NO_OVERLOAD)
-    return name in found
+    if isinstance(found, list):
+        raise EvaluationError("unsupported index type 'string' in list")
+    return isinstance(found, dict) and name in found
 
 
 def _select_optional(found: Any, name: str) -> OptionalValue:
     if isinstance(found, OptionalValue):
         return _select_optional(found.value, name) if found.present else NONE
-    if not isinstance(found, dict):
-        raise EvaluationError(NO_OVERLOAD)
-    return OptionalValue(found[name], True) if name in found else NONE
+    return OptionalValue(found[name], True) if _has(found, name) else NONE
 
 
 def _logical(args: Sequence[Eval], decisive: bool) -> Eval:
@@ -346,10 +352,10 @@ def _otherwise(function: str, target: Eval, other: Eval) -> Eval:
 class _Form:
     """A function overload, with the predicates that test its argument types at run time."""
 
-    __slots__ = ("call", "cost", "tests")
+    __slots__ = ("call", "cost", "per_result", "tests")
 
     def __init__(self, overload: Overload) -> None:
-        self.call, self.cost = overload.call, overload.cost
+        self.call, self.cost, self.per_result = overload.call, overload.cost, overload.per_result
         tests = enumerate(map(accepts, overload.params))
         self.tests = [(at, test) for at, test in tests if test is not None]
 
@@ -373,7 +379,10 @@ def _dispatch(forms: Sequence[_Form], args: Sequence[Eval]) -> Eval:
             else:
                 units = form.cost([size_of(value) for value in values])
                 state.charge(math.ceil(units))
-            return form.call(*values)
+            result = form.call(*values)
+            if form.per_result:
+                state.charge(math.ceil(form.per_result * size_of(result)))
+            return result
         raise EvaluationError(NO_OVERLOAD)
 
     return run

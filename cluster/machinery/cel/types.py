@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,15 +141,10 @@ def _bind(name: str, actual: Type, bindings: Bindings) -> bool:
 def join(a: Type, b: Type) -> Type:
     """Return the common type of two types, or dyn if there is none."""
     if a == b:
-        return a if a.max_size == b.max_size else Type(a.name, a.params, a.fields, _larger(a, b))
+        return a
     if assign(a, b, {}) and not b.is_dyn:
         return a
     return b if assign(b, a, {}) and not a.is_dyn else DYN
-
-
-def _larger(a: Type, b: Type) -> int | None:
-    known: Any = (a.max_size, b.max_size)
-    return None if None in known else max(known)
 
 
 def finished(what: Type) -> Type:

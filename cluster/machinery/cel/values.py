@@ -165,7 +165,7 @@ class Walk:
             return self._lists(a, b)
         if isinstance(a, dict) and isinstance(b, dict):
             same = len(a) == len(b)
-            return same and all(k in b and self.equal(v, b[k]) for k, v in a.items())
+            return same and all(k in b and self.equal(a[k], b[k]) for k in a)
         if isinstance(a, OptionalValue) and isinstance(b, OptionalValue):
             both = a.present and b.present
             return self.equal(a.value, b.value) if both else a.present == b.present
@@ -188,7 +188,9 @@ class Walk:
         if isinstance(value, list):
             return ("list", *map(self.fingerprint, value))
         if isinstance(value, dict):
-            return frozenset((k, self.fingerprint(v)) for k, v in value.items())
+            return frozenset((k, self.fingerprint(value[k])) for k in value)
+        if isinstance(value, OptionalValue):
+            return "optional", value.present, self.fingerprint(value.value)
         return value if is_number(value) or isinstance(value, str) else (type(value), value)
 
 

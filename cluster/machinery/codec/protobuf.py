@@ -151,7 +151,7 @@ def _counts(item: Any, slot: Slot) -> bool:
         return False
     if isinstance(item, dict | list) or item or slot.keep_zero:
         return True
-    return slot.wire in SPECIAL and item != ""
+    return slot.wire in SPECIAL and (item != "" or slot.wire.endswith("JSON"))
 
 
 def _elements(name: str, kind: int, value: wire.Value, depth: int) -> list[Any]:

@@ -33,8 +33,9 @@ def printer(columns: Sequence[Object]) -> Printer:
 
 
 def _head(column: Object) -> Column:
-    wide, form = bool(column.get("priority")), column.get("format") or ""
-    return Column(column["name"], column["type"], wide, form, column.get("description") or "")
+    wide, form = column.get("priority") or 0, column.get("format") or ""
+    usual = f"Custom resource definition column (in JSONPath format): {column['jsonPath']}"
+    return Column(column["name"], column["type"], wide, form, column.get("description") or usual)
 
 
 def _cell(column: Object) -> Cell:

@@ -6,9 +6,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from cluster.machinery.meta import Object
+from cluster.machinery.validators import metadata as metadata_rules
+from cluster.machinery.validators.field import ErrorList
 
 GROUP = "apiextensions.k8s.io"
-_MAY_CHANGE = ("labels", "annotations")
+_MAY_CHANGE = {"labels": metadata_rules.labels, "annotations": metadata_rules.annotation_map}
 
 
 class ConversionError(Exception):
@@ -26,20 +28,20 @@ def review(
 
 def converted(answer: Object, asked: Object) -> list[Object]:
     """Return the converted objects. Raises ConversionError if they do not match the request."""
-    response = answer.get("response")
+    request, response = asked["request"], answer.get("response")
+    is_strict = asked["apiVersion"] == f"{GROUP}/v1"  # v1beta1 responses need no type or UID.
+    if is_strict and any(answer.get(key) != asked[key] for key in ("apiVersion", "kind")):
+        expected, got = (f"{o.get('apiVersion')}, Kind={o.get('kind')}" for o in (asked, answer))
+        raise ConversionError(f"expected webhook response of {expected}, got {got}")
     if not isinstance(response, dict):
         raise ConversionError("no response provided")
-    request = asked["request"]
-    if asked["apiVersion"] != answer.get("apiVersion"):
-        raise ConversionError(
-            f"expected ConversionReview of {asked['apiVersion']}, got {answer.get('apiVersion')}"
-        )
-    if response.get("uid") != request["uid"]:
-        raise ConversionError(f"expected response.uid={request['uid']!r}, "
-                              f"got {response.get('uid')!r}")  # fmt: skip
+    if is_strict and response.get("uid") != request["uid"]:
+        uid = response.get("uid") or ""
+        raise ConversionError(f'expected response.uid="{request["uid"]}", got "{uid}"')
     result = response.get("result") or {}
-    if result.get("status") != "Success":
-        raise ConversionError(str(result.get("message") or "the webhook gave no reason"))
+    if (outcome := result.get("status", "")) != "Success":
+        usual = f"response.result.status was '{outcome}', not 'Success'"
+        raise ConversionError(str(result.get("message") or usual))
     objects = response.get("convertedObjects") or []
     if len(objects) != len(request["objects"]):
         raise ConversionError(
@@ -69,8 +71,20 @@ def _checked(new: Any, old: Object, api_version: str, at: int) -> Object:
         raise ConversionError(f"{place}: invalid metadata of type {type(metadata).__name__}")
     for name in ("name", "namespace", "uid"):
         if metadata.get(name) != old["metadata"].get(name):
-            raise ConversionError(f"{place}: must have the same {name}: {metadata.get(name)!r} != "
+            label = "UID" if name == "uid" else name
+            raise ConversionError(f"{place}: must have the same {label}: {metadata.get(name)!r} != "
                                   f"{old['metadata'].get(name)!r}")  # fmt: skip
     kept = {k: v for k, v in old["metadata"].items() if k not in _MAY_CHANGE}
     own = {k: metadata[k] for k in _MAY_CHANGE if metadata.get(k)}
+    for name, values in own.items():
+        if values != old["metadata"].get(name) and (problem := _why_invalid(name, values)):
+            raise ConversionError(f"{place}: metadata.{name}: {problem}")
     return {**new, "metadata": kept | own}
+
+
+def _why_invalid(field: str, values: Any) -> str:
+    if not isinstance(values, dict) or not all(isinstance(v, str) for v in values.values()):
+        return "must be a map of strings"
+    errors = ErrorList()
+    _MAY_CHANGE[field](values, field, errors)
+    return errors[0].message if errors else ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from cluster.machinery import meta
+from cluster.machinery import certificates, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource, Subresource
 
@@ -87,6 +87,9 @@ def deprecation(crd: Object, version: Object) -> str:
         return ""
     names = crd["spec"]["names"]
     usual = f"{crd['spec']['group']}/{version['name']} {names['kind']} is deprecated"
+    current = [each["name"] for each in served(crd) if not each.get("deprecated")]
+    if (best := min([version["name"], *current], key=version_order)) != version["name"]:
+        usual += f"; use {crd['spec']['group']}/{best} {names['kind']}"
     return str(version.get("deprecationWarning") or usual)
 
 
@@ -94,3 +97,9 @@ def schema_of(version: Object) -> Object:
     """Return the `openAPIV3Schema` of a CRD version, or {} if it has none."""
     found: Object = (version.get("schema") or {}).get("openAPIV3Schema") or {}
     return found
+
+
+def has_usable_ca(crd: Object) -> bool:
+    """Return whether the conversion webhook's `caBundle`, if there is one, can be parsed."""
+    webhook = (crd["spec"].get("conversion") or {}).get("webhook") or {}
+    return certificates.is_usable_bundle((webhook.get("clientConfig") or {}).get("caBundle") or "")

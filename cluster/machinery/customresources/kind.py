@@ -59,6 +59,8 @@ class CustomKind:
     def default(self, obj: Object, *, applied: bool = False) -> None:
         omitempty.drop(obj.get("metadata") or {}, schema.OBJECT_META)
         defaulting.apply(obj, self.structural)
+        if self.structural.has_embedded and self.structural.has_defaults:
+            pruning.prune(obj, self.structural)  # Defaults of metadata may have unknown fields.
         if nulls.contains_null(obj):
             defaulting.drop_nulls(obj, self.structural, typed=not applied)
 

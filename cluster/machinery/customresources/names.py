@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from cluster.machinery import meta
-from cluster.machinery.customresources.definition import ESTABLISHED, NAMES_ACCEPTED
+from cluster.machinery.customresources.definition import ESTABLISHED, NAMES_ACCEPTED, has_usable_ca
 from cluster.machinery.meta import Object
 
 APPROVAL = "api-approved.kubernetes.io"
@@ -94,6 +94,14 @@ def _established(crd: Object, conflict: tuple[str, str]) -> Object | None:
     if meta.condition_is(crd, ESTABLISHED):
         return None
     accepted = not conflict[0]
+    if accepted and not has_usable_ca(crd):
+        text = "The conversion webhook CABundle is invalid"
+        return {
+            "type": ESTABLISHED,
+            "status": "False",
+            "reason": "InvalidCABundle",
+            "message": text,
+        }
     return {
         "type": ESTABLISHED,
         "status": "True" if accepted else "False",

@@ -76,11 +76,18 @@ class CustomStrategy(Strategy):
         errors = ErrorList()
         metadata.validate_changed({**new, "kind": ""}, errors)
         metadata.validate_update(new, old, errors)
-        self._judge(new, old, errors)
+        self._judge(new, old, errors, subresource)
         return errors
 
-    def _judge(self, new: Object, old: Any, errors: ErrorList) -> None:
-        values.validate(new, self._structural, errors, old)
+    def _judge(self, new: Object, old: Any, errors: ErrorList, subresource: str = "") -> None:
+        if subresource != "status":
+            values.validate(new, self._structural, errors, old)
+        elif "status" in new and (schema := self._structural.properties.get("status")):
+            below = ErrorList()
+            values.validate(new["status"], schema, below, old.get("status", values.ABSENT))
+            errors.extend(
+                Cause(c.reason, c.message, f"status.{c.field}".rstrip(".")) for c in below
+            )
         if self._scale:
             errors.made_worse(self._validate_scale, new, {} if old is values.ABSENT else old)
         validate_embedded(new, self._structural, errors)

@@ -276,10 +276,6 @@ def _scale(scale: Object, path: str, errors: ErrorList) -> None:
             continue
         if not value.startswith("."):
             errors.invalid(f"{path}.{name}", value, "must be a simple json path starting with .")
-        elif not jsonpath.is_simple(value):
-            errors.invalid(
-                f"{path}.{name}", value, "is an invalid path: only simple json path is allowed"
-            )
         elif not value.startswith(prefixes):
             errors.invalid(f"{path}.{name}", value, text)
 

@@ -43,6 +43,7 @@ class CustomSchema:
 
     resource: Resource
     raw: Mapping[str, Any]
+    selectable: Sequence[str] = ()
 
 
 def name_of(resource: Resource, kind: str = "") -> str:
@@ -76,8 +77,12 @@ def definitions(
     found: Document = {}
     for each in custom:
         resource = each.resource
-        found[name_of(resource)] = _kind(each, reference, version_2)
-        found[name_of(resource, resource.list_kind)] = _list(resource, reference, version_2)
+        paths = [{"fieldPath": path} for path in each.selectable]
+        selectable = {"x-kubernetes-selectable-fields": paths} if paths else {}
+        found[name_of(resource)] = _kind(each, reference, version_2) | selectable
+        found[name_of(resource, resource.list_kind)] = (
+            _list(resource, reference, version_2) | selectable
+        )
     return found
 
 

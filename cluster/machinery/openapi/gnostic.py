@@ -7,12 +7,11 @@ raykube's documents use are included.
 
 from __future__ import annotations
 
-import json
 import struct
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from cluster.machinery.codec import wire
+from cluster.machinery.codec import wire, yaml_codec
 from cluster.machinery.codec.wire import delimited
 
 Encoder = Callable[[Any], bytes]
@@ -56,7 +55,7 @@ def _named(name: str, value: bytes) -> bytes:
 
 
 def _any(value: Any) -> bytes:
-    return delimited(2, json.dumps(value).encode())  # YAML text; JSON is YAML
+    return delimited(2, yaml_codec.encode(value))
 
 
 def _double(value: Any) -> bytes:

@@ -179,6 +179,7 @@ def render(
     """Return a document's `paths` and the names of all types that they use."""
     paths: dict[str, Any] = {}
     types = {DELETE_OPTIONS, STATUS, schema.OBJECT_META, schema.LIST_META}
+    types.update(filter(None, [schema.type_for("v1", "APIResourceList")]))
     for each in operations(resources):
         parameters = path_parameters(each)
         item = paths.setdefault(each.path, {"parameters": parameters} if parameters else {})

@@ -15,11 +15,11 @@ UNSET = "<unset>"
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A table column. A `wide` column has priority 1 and is shown only with `-o wide`."""
+    """A table column. `wide` is its priority: kubectl shows nonzero ones only with `-o wide`."""
 
     name: str
     type: str = "string"
-    wide: bool = False
+    wide: int = 0
     format: str = ""
     description: str = ""
 

@@ -33,6 +33,7 @@ _LEAST_BYTES = {"int": 1, "double": 1, "bool": 4, "string": 2, "bytes": 2, "list
                 "dyn": 1, types.TIMESTAMP.name: 21, types.DURATION.name: 3}  # fmt: skip
 _KEY = Type("string", max_size=0)
 """The type of map keys. Upstream estimates them as empty, and public CRDs rely on that."""
+_NAMES = ("name", "generateName")
 SELF_TYPE = "selfType"
 
 
@@ -55,7 +56,7 @@ def type_of(node: Structural) -> Type | None:
 def named_type(node: Structural, name: str) -> Type | None:
     """Return a node's CEL type, using `name` as the type's name in error messages."""
     if node.int_or_string:
-        return types.DYN
+        return Type("dyn", max_size=_string_bytes(node.raw.get("maxLength")))
     if node.type == "string":
         return _string(node)
     if node.type in ("integer", "number", "boolean"):
@@ -70,15 +71,18 @@ def _string(node: Structural) -> Type:
     most = node.raw.get("maxLength")
     if found is types.TIMESTAMP or found is types.DURATION:
         date = node.raw.get("format") == "date"
-        size = 12 if date else 36 if found is types.TIMESTAMP else 32
+        size = 12 if date else 32
         return Type(found.name, max_size=size)
     if found is types.BYTES:
         return Type("bytes", max_size=MAX_REQUEST_BYTES - 2 if most is None else int(most))
     allowed = node.raw.get("enum")
     if allowed and most is None:
-        return Type("string", max_size=max(len(str(each)) for each in allowed))
-    # A character may take four bytes, and cel-go counts bytes.
-    return Type("string", max_size=MAX_REQUEST_BYTES - 2 if most is None else int(most) * 4)
+        return Type("string", max_size=max(len(str(each).encode()) for each in allowed))
+    return Type("string", max_size=_string_bytes(most))
+
+
+def _string_bytes(characters: float | None) -> int:
+    return MAX_REQUEST_BYTES - 2 if characters is None else int(characters) * 4
 
 
 def _list(node: Structural, name: str) -> Type | None:
@@ -108,7 +112,7 @@ def least_bytes(node: Structural) -> int:
     total = 2
     for name in node.raw.get("required") or ():
         child = node.properties.get(name)
-        if child is not None and not child.has_default:
+        if child is not None and not child.has_default and type_of(child) is not None:
             total += len(name) + 4 + least_bytes(child)
     return total
 
@@ -123,15 +127,20 @@ def _object(node: Structural, name: str) -> Type | None:
     for own, (escaped, child) in _cel_fields(node).items():
         if (found := named_type(child, f"{name}.{own}")) is not None:
             fields[escaped] = found
-    if node.is_resource:
+    if node.is_resource and not _declares_resource_fields(node):
         fields |= _resource_fields(name)
     return types.object_type(name, fields)
 
 
+def _declares_resource_fields(node: Structural) -> bool:
+    """Return whether the schema's limits for these fields count. Upstream needs all of them."""
+    names = node.properties["metadata"].properties if "metadata" in node.properties else {}
+    return node.properties.keys() >= {"apiVersion", "kind"} and names.keys() >= set(_NAMES)
+
+
 def _resource_fields(name: str) -> dict[str, Type]:
-    names = {"name": Type("string", max_size=253), "generateName": Type("string", max_size=253)}
-    plain = Type("string", max_size=256)
-    metadata = types.object_type(f"{name}.metadata", names)
+    plain = Type("string", max_size=_string_bytes(None))
+    metadata = types.object_type(f"{name}.metadata", dict.fromkeys(_NAMES, plain))
     return {"apiVersion": plain, "kind": plain, "metadata": metadata}
 
 
@@ -202,6 +211,6 @@ def _object_value(value: dict[str, Any], node: Structural) -> dict[str, Any]:
             if name in value:
                 found[name] = value[name]
         metadata = value.get("metadata") or {}
-        names = {k: metadata[k] for k in ("name", "generateName") if k in metadata}
-        found["metadata"] = Struct(names)
+        names = {k: metadata[k] for k in _NAMES if k in metadata}
+        found["metadata"] = Struct(found.get("metadata") or {}, **names)
     return found

@@ -12,7 +12,7 @@ from cluster.machinery.status import Cause
 from cluster.machinery.structural.cel_types import value_of
 from cluster.machinery.structural.rule_schemas import Rule, compile_rules
 from cluster.machinery.structural.schema import Structural, join
-from cluster.machinery.structural.values import ABSENT, by_keys, key_of
+from cluster.machinery.structural.values import ABSENT, by_keys, is_unchanged, key_of
 from cluster.machinery.validators.field import ErrorList
 
 CALL_BUDGET = 1_000_000.0
@@ -94,7 +94,8 @@ class _Run:
     budget: Meter
 
     def visit(self, new: Any, old: Any, node: _Node, path: str) -> None:
-        unchanged = old is not ABSENT and new == old
+        old = ABSENT if old is None else old
+        unchanged = old is not ABSENT and is_unchanged(new, old, node.structural)
         if new is None or (unchanged and not node.has_transitions):
             return
         if node.rules:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.machinery.cel import CompileError, Environment, Program
+from cluster.machinery.cel import CompileError, Environment, Program, literals
 from cluster.machinery.cel.estimate import MAX_COST, MAX_REQUEST_BYTES, estimate
 from cluster.machinery.cel.types import Type, optional_of
-from cluster.machinery.structural.cel_types import least_bytes, max_items, type_of
+from cluster.machinery.structural.cel_types import least_bytes, type_of
 from cluster.machinery.structural.schema import Raw, Structural, join
 from cluster.machinery.validators.field import ErrorList
 
@@ -110,8 +111,8 @@ def check(node: Structural, path: str, errors: ErrorList) -> None:
     _check(node, path, errors, 1.0, True, spent)
     if spent.total <= MAX_SCHEMA_COST:
         return
-    for cost, place in sorted(spent.parts or [], reverse=True)[:3]:
-        if cost > MAX_SCHEMA_COST / 100:
+    for cost, place in sorted(spent.parts or [], reverse=True)[:4]:
+        if cost >= MAX_SCHEMA_COST / 100:
             about = "contributed to estimated rule & messageExpression cost total exceeding cost "
             errors.forbidden(place, f"{about}limit for entire OpenAPIv3 schema")
     about = "x-kubernetes-validations estimated rule & messageExpression cost total for entire "
@@ -123,7 +124,7 @@ def _check(
 ) -> None:
     """Check the rules of a node and its children.
 
-    `count` is the maximum number of times that the node can occur in an object.
+    `count` is the maximum number of times that the node can occur in an object, or infinity.
     """
     if not node.has_rules:
         return
@@ -143,8 +144,8 @@ def _below(
     inner = node.items if node.items is not None else node.additional
     if inner is None:
         return
-    limit = float(MAX_REQUEST_BYTES) / (least_bytes(inner) + 1)
-    times = min(count * max_items(node), max(limit, 1.0))
+    limit = node.raw.get("maxItems" if word == "items" else "maxProperties")
+    times = math.inf if limit is None or count == math.inf else count * limit
     known = correlatable and (word != "items" or node.list_type == "map")
     yield inner, f"{path}.{word}", times, known
 
@@ -166,7 +167,8 @@ def _check_rule(
     if len(errors) > before:
         return
     environment = _environment(raw, node)
-    cost = 0.0
+    if count == math.inf:
+        count = MAX_REQUEST_BYTES // (least_bytes(node) + 1)
     for name, wanted, wrong in (
         ("rule", "bool", "cel expression must evaluate to a bool"),
         ("messageExpression", "string", "messageExpression must evaluate to a string"),
@@ -182,12 +184,12 @@ def _check_rule(
         if program.uses("oldSelf") and not correlatable:
             text = "oldSelf cannot be used on the uncorrelatable portion of the schema"
             errors.append_invalid(place, go_rule(raw), text)
-        own = min(estimate(program.checked).most * count, MAX_COST)
-        cost += own
+        own = estimate(program.checked, environment.variables["self"])
+        own = min(own * count, MAX_COST) if name == "rule" else own
+        spent.add(own, place)
         if own > MAX_RULE_COST:
             about = "estimated rule cost" if name == "rule" else "estimated messageExpression cost"
             errors.forbidden(place, too_costly(about, own, MAX_RULE_COST))
-    spent.add(cost, f"{path}.rule")
 
 
 def _is(found: Type, wanted: str) -> bool:
@@ -198,11 +200,13 @@ def _program(
     environment: Environment, raw: Raw, name: str, path: str, errors: ErrorList
 ) -> Program | None:
     try:
-        return environment.compile(raw[name])
+        program = environment.compile(raw[name])
+        literals.check(program)
     except CompileError as error:
         about = "" if name == "rule" else "messageExpression "
         errors.append_invalid(path, go_rule(raw), f"{about}compilation failed: {error}")
         return None
+    return program
 
 
 def _texts(raw: Raw, node: Structural, path: str, errors: ErrorList) -> None:

@@ -55,6 +55,7 @@ class Structural:
     rules: tuple[Raw, ...] = ()
     has_rules: bool = False
     has_embedded: bool = False
+    has_map_lists: bool = False
     has_defaults: bool = False
     defaulted: tuple[tuple[str, Structural], ...] = ()
     """The properties that have a default at or below them."""
@@ -104,11 +105,12 @@ def parse(raw: Raw, root: bool = True) -> Structural:
     node.is_resource = root or node.embedded
     node.python_type = int if node.int_or_string else PYTHON_TYPES.get(node.type)
     node.has_rules, node.has_embedded = bool(node.rules), node.embedded
-    node.has_defaults = node.has_default
+    node.has_defaults, node.has_map_lists = node.has_default, node.list_type == "map"
     below = node.children()
     for child in below:
         node.has_rules |= child.has_rules
         node.has_embedded |= child.has_embedded
+        node.has_map_lists |= child.has_map_lists
         node.has_defaults |= child.has_defaults
     if node.has_default:
         value_bytes = limits.MAX_OBJECT_BYTES // limits.MAX_VALUES

@@ -23,6 +23,7 @@ _NO_PATH = "<nil>"
 """The field that upstream reports for anyOf, oneOf and not."""
 ABSENT: Any = object()
 """There is no old value to compare with."""
+_DUPLICATE = "FieldValueDuplicate"
 _CONTAINERS = (dict, list)
 
 
@@ -36,7 +37,30 @@ class _Check(NamedTuple):
 
 def validate(value: Any, node: Structural, errors: ErrorList, old: Any = ABSENT) -> None:
     """Append all errors of an object. `old` is the object that it replaces."""
+    start = len(errors)
     _structural(value, node, "", errors, old)
+    if old is not ABSENT and any(cause.reason == _DUPLICATE for cause in errors[start:]):
+        # As upstream, lists need not be unique in an object that already has a duplicate.
+        earlier = ErrorList()
+        _structural(old, node, "", earlier, ABSENT)
+        if any(cause.reason == _DUPLICATE for cause in earlier):
+            errors[start:] = [cause for cause in errors[start:] if cause.reason != _DUPLICATE]
+
+
+def is_unchanged(new: Any, old: Any, node: Structural | None) -> bool:
+    """Compare two values, ignoring the order of lists with `x-kubernetes-list-type: map`."""
+    if old == new:
+        return json_codec.same(old, new) or _same(old, new)
+    if node is None or not node.has_map_lists:
+        return False
+    if isinstance(new, dict) and isinstance(old, dict) and new.keys() == old.keys():
+        schemas, rest = node.properties, node.additional
+        return all(is_unchanged(v, old[k], schemas.get(k) or rest) for k, v in new.items())
+    if node.list_type == "map" and isinstance(new, list) and isinstance(old, list):
+        before = by_keys(old, node)
+        pairs = ((item, before.pop(key_of(item, node), ABSENT)) for item in new)
+        return len(new) == len(old) and all(is_unchanged(*pair, node.items) for pair in pairs)
+    return False
 
 
 def require_types(value: Any, node: Structural, path: str) -> None:
@@ -64,7 +88,7 @@ def _structural(
 
     `keyed` is the same path with map keys in brackets, which errors about duplicates use.
     """
-    if old is not ABSENT and old == value and (json_codec.same(old, value) or _same(old, value)):
+    if old is not ABSENT and not node.root and is_unchanged(value, old, node):
         return
     if node.checks is None:
         node.checks = _checks(node.raw)
@@ -85,12 +109,14 @@ def _fields(
     properties, additional = node.properties, node.additional
     for name, item in value.items():
         child = properties.get(name) or additional
-        if child is None or (node.root and name == "metadata"):
+        if child is None or (node.root and name == "metadata" and child is additional):
             continue
         is_typed = type(item) is child.python_type
         if is_typed and child.checks == () and not isinstance(item, _CONTAINERS):
             continue
         before = old.get(name, ABSENT) if isinstance(old, dict) else ABSENT
+        if node.root and name in ("apiVersion", "kind"):  # Upstream never ratchets these fields.
+            before = ABSENT
         below = f"{keyed or path}[{name}]" if child is additional else keyed and f"{keyed}.{name}"
         _structural(item, child, join(path, name), errors, before, below)
 

@@ -101,7 +101,10 @@ def _expression(expression: str, path: str, errors: ErrorList) -> None:
         errors.invalid(path, expression, wrong)
         return
     checked = device_expressions.compiled(expression).checked
-    if estimate(checked).most > device_expressions.MAX_COST:
+    if (
+        estimate(checked, device_expressions.DEVICE, selects_keys=True)
+        > device_expressions.MAX_COST
+    ):
         errors.forbidden(path, "too complex, exceeds cost limit")
 
 

@@ -203,12 +203,15 @@ def test_deletions_are_sent_with_the_object_and_one_by_one(api: Any, hooks: Any)
     for name in ("keep", "drop"):
         api.json("POST", MAPS, {"metadata": {"name": name, "labels": {"set": "del"}}})
     register(api, hooks, "Validating", "keeper", rules=[rule])
-    hooks.answers["keeper"] = lambda request: {"allowed": request["name"] != "keep"}
+    hooks.answers["keeper"] = lambda request: {
+        "allowed": request["oldObject"]["metadata"]["name"] != "keep"
+    }
     assert api.json("DELETE", f"{MAPS}?labelSelector=set%3Ddel")[0] == 400
     assert api.json("GET", f"{MAPS}/keep")[0] == 200
     assert api.json("DELETE", f"{MAPS}/keep")[0] == 400
     assert hooks.reviews("keeper")[0]["oldObject"]["metadata"]["name"] in ("keep", "drop")
     assert hooks.reviews("keeper")[0]["object"] is None
+    assert "name" not in hooks.reviews("keeper")[0], "a collection has no name"
 
 
 def test_equivalent_resources_are_sent_in_the_version_that_is_asked_for(

@@ -61,6 +61,8 @@ ROOT = custom.of_root(SCHEMA)
 
 
 class Custom:
+    renames_fields = False
+
     def type_of(self, api_version: str, kind: str) -> MapType | None:
         return ROOT if api_version == VERSION else None
 

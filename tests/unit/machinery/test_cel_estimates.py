@@ -45,7 +45,7 @@ def cost(schema: dict[str, Any], rule: str) -> float:
     own = type_of(parse(schema, root=False))
     assert own is not None
     program = Environment({"self": own, "oldSelf": own}).compile(rule)
-    return estimate(program.checked).most
+    return estimate(program.checked, own)
 
 
 ALL = "self.all(x, true)"

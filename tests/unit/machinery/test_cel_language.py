@@ -16,7 +16,7 @@ from cluster.machinery.cel import (
     types,
 )
 from cluster.machinery.cel.library import authorizer
-from cluster.machinery.cel.program import Lazy
+from cluster.machinery.cel.program import LazyFields
 from cluster.machinery.cel.values import Duration, OptionalValue, Timestamp, TypeValue, UInt
 
 THING = types.object_type(
@@ -373,11 +373,15 @@ def test_the_cost_limit_stops_a_hostile_expression(name: str) -> None:
 
 def test_a_lazy_variable_is_computed_once_and_charged_where_used() -> None:
     inner = ENV.compile("self.tags.map(t, t + '!')")
-    outer = Environment({"v": types.list_of(types.STRING)})
+    outer = Environment({"v": types.DYN})
     used, unused = Meter(1000), Meter(1000)
-    found = outer.compile("v[0] + v[1]").evaluate(VALUES | {"v": Lazy(inner)}, used)
+    found = outer.compile("v.a[0] + v['a'][1]").evaluate(
+        {"v": LazyFields({"a": inner}, VALUES)}, used
+    )
     assert found == "a!b!"
-    outer.compile("true || v.size() > 0").evaluate({"v": Lazy(inner)}, unused)
+    outer.compile("true || v.a.size() > 0").evaluate(
+        {"v": LazyFields({"a": inner}, VALUES)}, unused
+    )
     assert unused.spent == 0
     alone = Meter(1000)
     inner.evaluate(VALUES, alone)

@@ -68,8 +68,17 @@ sets.contains([1, 2, 3], [2]) && sets.equivalent([1, 1, 2], [2, 1]) && sets.inte
 "hello".substring(1) == "ello" && "hello".substring(1, 3) == "el"
 " \t x \n".trim() == "x"
 "%s is %d and %.2f".format(["a", 7, 1.005]) == "a is 7 and 1.00"
-"%b %o %x %X %e%%".format([5, 8, 255, 255, 1200.0]) == "101 10 ff FF 1.200000e+03%"
-"%s %s %s".format([[1, "a"], {"b": true, "a": 1.5}, null]) == "[1, a] {a: 1.5, b: true} null"
+"%b %o %x %X %e%%".format([5, 8, 255, 255, 1200.0]) == "101 10 ff FF 1.200000\u00d710⁰³%"
+"%s %s".format([[1, "a"], null]) == '[1, "a"] null'
+"%s".format([{"b": true, "a": 1.5}]) == '{"a":1.500000, "b":true}'
+[3, 1, 3].distinct().sort().reverse() == [3, 1] && lists.range(5).slice(1, 3) == [1, 2]
+[[1], [2, 3]].flatten() == [1, 2, 3] && [[[1]], [[2]]].flatten(2) == [1, 2]
+["ccc", "a", "bb"].sortBy(s, size(s)) == ["a", "bb", "ccc"]
+[[1, 2].first(), [1].slice(0, 0).last(), [3, 4].last()].unwrapOpt() == [1, 4]
+optional.unwrap([optional.of(1)]) == [1] && sign(quantity("-2")) == -1
+!has(dyn(null).metadata) && !dyn(null).?metadata.hasValue() && "abc".indexOf("c", 9) == -1
+url("http://a:080/x%2Fy").getEscapedPath() == "/x%2Fy" && isURL("/a b") && !isURL("/%zz")
+"ab".findAll("a*") == ["a", ""] && string(1234567.0) == "1.234567e+06"
 strings.quote("a\"b\n") == "\"a\\\"b\\n\""
 semver("1.2.3").isLessThan(semver("1.10.0")) && semver("1.0.0-alpha").isLessThan(semver("1.0.0"))
 semver("v1.2", true).minor() == 2

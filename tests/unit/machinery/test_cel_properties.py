@@ -117,7 +117,7 @@ def test_any_token_sequence_is_an_expression_or_a_cel_error(source: str) -> None
 def run(source: str) -> None:
     with contextlib.suppress(CelError):
         program = ENV.compile(source)
-        estimate(program.checked)
+        estimate(program.checked, types.DYN)
         program.evaluate(VALUES, Meter(100_000))
 
 

@@ -34,9 +34,9 @@ def test_required_numbers_default_to_zero_and_pointers_stay_unset() -> None:
     assert "replicas" not in settled({"apiVersion": "v1", "kind": "Pod", "spec": {}})["spec"]
 
 
-def test_an_omitted_header_value_stays_omitted() -> None:
+def test_an_omitted_header_value_is_stored_as_empty() -> None:
     probe = {"httpGet": {"port": 80, "httpHeaders": [{"name": "X-Asked"}]}}
     container = {"name": "c", "image": "i", "livenessProbe": probe}
     pod = settled({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [container]}})
     (found,) = pod["spec"]["containers"]
-    assert found["livenessProbe"]["httpGet"]["httpHeaders"] == [{"name": "X-Asked"}]
+    assert found["livenessProbe"]["httpGet"]["httpHeaders"] == [{"name": "X-Asked", "value": ""}]

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import ipaddress
+import math
 from dataclasses import dataclass
 
 from cluster.machinery.cel.errors import EvaluationError
-from cluster.machinery.cel.functions import Overload, declare, succeeds, traverse
+from cluster.machinery.cel.functions import TRAVERSAL, Overload, declare, succeeds, traverse
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -90,8 +91,8 @@ _T = traverse()
 OVERLOADS: list[Overload] = [
     declare("ip(string): net.IP", parse_ip, _T),
     declare("isIP(string): bool", succeeds(parse_ip), _T),
-    declare("ip.isCanonical(string): bool", _is_canonical, _T),
-    declare("string(net.IP): string", lambda ip: str(ip.address), None, lambda s: 45),
+    declare("ip.isCanonical(string): bool", _is_canonical, lambda s: s[0] * 2 * TRAVERSAL),
+    declare("string(net.IP): string", lambda ip: str(ip.address)),
     declare("net.IP->family(): int", lambda ip: ip.address.version),
     declare("net.IP->isUnspecified(): bool", lambda ip: ip.address.is_unspecified),
     declare("net.IP->isLoopback(): bool", lambda ip: ip.address.is_loopback),
@@ -103,13 +104,19 @@ OVERLOADS: list[Overload] = [
     declare(
         "string(net.CIDR): string",
         lambda c: f"{c.address}/{c.network.prefixlen}",
-        None,
-        lambda s: 50,
     ),
-    declare("net.CIDR->containsIP(net.IP): bool", _contains_ip),
-    declare("net.CIDR->containsIP(string): bool", _contains_ip, traverse(1)),
-    declare("net.CIDR->containsCIDR(net.CIDR): bool", _contains_cidr),
-    declare("net.CIDR->containsCIDR(string): bool", _contains_cidr, traverse(1)),
+    declare("net.CIDR->containsIP(net.IP): bool", _contains_ip, lambda s: 4),
+    declare(
+        "net.CIDR->containsIP(string): bool",
+        _contains_ip,
+        lambda s: 4 + math.ceil(s[1] * TRAVERSAL),
+    ),
+    declare("net.CIDR->containsCIDR(net.CIDR): bool", _contains_cidr, lambda s: 7),
+    declare(
+        "net.CIDR->containsCIDR(string): bool",
+        _contains_cidr,
+        lambda s: 7 + math.ceil(s[1] * TRAVERSAL),
+    ),
     declare("net.CIDR->ip(): net.IP", lambda c: Ip(c.address)),
     declare("net.CIDR->masked(): net.CIDR", _masked),
     declare("net.CIDR->prefixLength(): int", lambda c: c.network.prefixlen),

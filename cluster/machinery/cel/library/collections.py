@@ -8,9 +8,9 @@ from typing import Any
 from cluster.machinery.cel.bounds import checked_duration, checked_int, checked_uint
 from cluster.machinery.cel.errors import EvaluationError
 from cluster.machinery.cel.functions import Overload, declare
+from cluster.machinery.cel.library.lists import ORDERED
 from cluster.machinery.cel.values import Duration, UInt, compare, equal
 
-_ORDERED = ("int", "uint", "double", "bool", "duration", "timestamp", "string", "bytes")
 _ZEROS: dict[str, Any] = {"int": 0, "uint": UInt(0), "double": 0.0, "duration": Duration(0)}
 
 
@@ -33,7 +33,7 @@ def _best(name: str, sign: int) -> Any:
 
 def _sum(kind: str) -> Any:
     def call(items: list[Any]) -> Any:
-        total: Any = _ZEROS[kind]
+        total: Any = Duration(0) if items and isinstance(items[0], Duration) else _ZEROS[kind]
         for item in items:
             total = _add(total, item)
         return total
@@ -79,7 +79,7 @@ def _length(sizes: Any) -> float:
 
 
 def _product(sizes: Any) -> float:
-    return float(sizes[0] * sizes[1])
+    return float(sizes[0] * sizes[1] + 1)
 
 
 def _ordered(kind: str) -> list[Overload]:
@@ -91,11 +91,11 @@ def _ordered(kind: str) -> list[Overload]:
 
 
 OVERLOADS: list[Overload] = [
-    *(overload for kind in _ORDERED for overload in _ordered(kind)),
+    *(overload for kind in ORDERED for overload in _ordered(kind)),
     *(declare(f"list({kind})->sum(): {kind}", _sum(kind), _length) for kind in _ZEROS),
     declare("list(A)->indexOf(A): int", _index_of, _length),
     declare("list(A)->lastIndexOf(A): int", _last_index_of, _length),
     declare("sets.contains(list(A),list(A)): bool", _contains, _product),
-    declare("sets.equivalent(list(A),list(A)): bool", _equivalent, _product),
+    declare("sets.equivalent(list(A),list(A)): bool", _equivalent, lambda s: 2 * s[0] * s[1] + 1),
     declare("sets.intersects(list(A),list(A)): bool", _intersects, _product),
 ]

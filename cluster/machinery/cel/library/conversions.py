@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from decimal import Decimal
 from typing import Any
 
 from cluster.machinery.cel import clock
@@ -70,9 +71,8 @@ def double_text(value: float) -> str:
         return "NaN"
     if math.isinf(value):
         return "+Inf" if value > 0 else "-Inf"
-    if value.is_integer() and abs(value) < 1e21:
-        return str(int(value)) if value or math.copysign(1, value) > 0 else "-0"
-    text = repr(value)
+    number = Decimal(repr(value)).normalize()
+    text = format(number, "f" if -4 <= number.adjusted() < 6 else "e")
     return re.sub(r"e([+-])(\d)$", r"e\g<1>0\2", text)
 
 
@@ -104,15 +104,15 @@ OVERLOADS: list[Overload] = [
     declare("double(int): double", float),
     declare("double(uint): double", float),
     declare("double(string): double", _text_to_double),
-    declare("string(string): string", lambda v: v, None, lambda s: s[0]),
-    declare("string(bool): string", lambda v: "true" if v else "false", None, lambda s: 5),
-    declare("string(int): string", str, None, lambda s: 20),
-    declare("string(uint): string", lambda v: str(int(v)), None, lambda s: 20),
-    declare("string(double): string", double_text, None, lambda s: 25),
+    declare("string(string): string", lambda v: v),
+    declare("string(bool): string", lambda v: "true" if v else "false"),
+    declare("string(int): string", str),
+    declare("string(uint): string", lambda v: str(int(v))),
+    declare("string(double): string", double_text),
     declare("string(bytes): string", _bytes_to_text, _LENGTH, lambda s: s[0]),
-    declare("string(timestamp): string", clock.format_timestamp, None, lambda s: 35),
-    declare("string(duration): string", clock.duration_seconds, None, lambda s: 25),
-    declare("bytes(bytes): bytes", lambda v: v, None, lambda s: s[0]),
+    declare("string(timestamp): string", clock.format_timestamp),
+    declare("string(duration): string", clock.duration_seconds),
+    declare("bytes(bytes): bytes", lambda v: v),
     declare("bytes(string): bytes", str.encode, _LENGTH, lambda s: s[0] * 4),
     declare("bool(bool): bool", lambda v: v),
     declare("bool(string): bool", _text_to_bool),
@@ -122,6 +122,6 @@ OVERLOADS: list[Overload] = [
     declare("duration(duration): duration", lambda v: v),
     declare("duration(string): duration", clock.parse_duration),
     declare("duration(int): duration", Duration),
-    declare("dyn(A): dyn", lambda v: v, None, lambda s: s[0]),
+    declare("dyn(A): dyn", lambda v: v),
     declare("type(A): type(A)", type_of),
 ]

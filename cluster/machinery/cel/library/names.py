@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.machinery.cel.functions import Overload, declare
+from cluster.machinery.cel.functions import REGEX, TRAVERSAL, Overload, declare
 from cluster.machinery.cel.values import NONE, OptionalValue
 from cluster.machinery.structural import formats as openapi
 from cluster.machinery.validators import formats
@@ -67,7 +68,7 @@ def _constant(which: Format) -> Callable[[], Format]:
 
 
 def _cost(sizes: Any) -> float:
-    return float((sizes[1] + 1) * 0.1 * 16)
+    return math.ceil(sizes[1] * TRAVERSAL) * 128 * REGEX
 
 
 _F = "kubernetes.NamedFormat"

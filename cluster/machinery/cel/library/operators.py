@@ -98,7 +98,7 @@ def optional_index(value: Any, key: Any) -> OptionalValue:
     if isinstance(value, dict):
         found = to_key(key)
         return OptionalValue(value[found], True) if found in value else NONE
-    raise EvaluationError("no such overload")
+    return NONE
 
 
 def _in_list(item: Any, items: list[Any]) -> bool:
@@ -106,7 +106,7 @@ def _in_list(item: Any, items: list[Any]) -> bool:
 
 
 def _in_map(key: Any, pairs: dict[Any, Any]) -> bool:
-    return to_key(key) in pairs
+    return isinstance(key, str | int | float) and to_key(key) in pairs
 
 
 def _smaller(sizes: Any) -> float:
@@ -183,6 +183,7 @@ OVERLOADS: list[Overload] = [
     declare("_[?_](map(A,B),A): optional(B)", optional_index),
     declare("_[?_](optional(list(A)),int): optional(A)", optional_index),
     declare("_[?_](optional(map(A,B)),A): optional(B)", optional_index),
+    declare("_[?_](null,dyn): optional(dyn)", optional_index),
     declare("@in(A,list(A)): bool", _in_list, lambda sizes: sizes[1]),
     declare("@in(A,map(A,B)): bool", _in_map),
 ]

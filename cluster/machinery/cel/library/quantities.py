@@ -49,7 +49,8 @@ _T = traverse()
 OVERLOADS: list[Overload] = [
     declare(f"quantity(string): {_Q}", parse, _T),
     declare("isQuantity(string): bool", succeeds(parse), _T),
-    declare(f"{_Q}->sign(): int", lambda q: (q.nano > 0) - (q.nano < 0)),
+    declare(f"sign({_Q}): int", lambda q: q.compare_to(Quantity(0))),
+    declare(f"{_Q}->sign(): int", lambda q: q.compare_to(Quantity(0))),
     declare(f"{_Q}->isInteger(): bool", _is_integer),
     declare(f"{_Q}->asInteger(): int", _as_integer),
     declare(f"{_Q}->asApproximateFloat(): double", lambda q: q.nano / quantity.NANO),

@@ -23,7 +23,11 @@ def _find(text: str, pattern: str) -> str:
 
 def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     found: list[str] = []
+    end = -1
     for match in _compiled(pattern).finditer(text) if limit else ():
+        if match.end() == end:  # Go ignores an empty match right after another match.
+            continue
+        end = match.end()
         found.append(match.group())
         if len(found) == limit:
             break

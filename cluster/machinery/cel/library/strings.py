@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from typing import Any
 
@@ -23,6 +22,8 @@ MAX_SPLIT = 2**31
 MAX_PRECISION = 1000
 MAX_TEXT = 10 << 20
 MAX_PARTS = 100_000
+_LITERAL_FORMS = {str: "{}", bytes: "b{}", Duration: "duration({})", Timestamp: "timestamp({})"}
+_SUPERSCRIPTS = str.maketrans("-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸⁹", "+")
 _LOWER = {code: code + 32 for code in range(ord("A"), ord("Z") + 1)}
 _UPPER = {code: code - 32 for code in range(ord("a"), ord("z") + 1)}
 SPACES = (
@@ -60,17 +61,19 @@ def _char_at(text: str, at: int) -> str:
 
 
 def _index_of(text: str, part: str, start: int = 0) -> int:
-    if not 0 <= start <= len(text):
-        if start == 0 or (part == "" and start == len(text)):
-            return 0
+    if part and start < 0:
         raise EvaluationError(f"index out of range: {start}")
-    return text.find(part, start)
+    return text.find(part, start) if part else start
 
 
 def _last_index_of(text: str, part: str, last: int | None = None) -> int:
-    if last is not None and not 0 <= last <= len(text):
+    if last is None:
+        return text.rfind(part)
+    if not part:
+        return last
+    if last < 0:
         raise EvaluationError(f"index out of range: {last}")
-    return text.rfind(part) if last is None else text.rfind(part, 0, last + len(part))
+    return text.rfind(part, 0, last + len(part)) if last < len(text) else -1
 
 
 def _join(items: list[Any], separator: str = "") -> str:
@@ -178,17 +181,20 @@ def _wrong(verb: str, value: Any, wanted: str) -> EvaluationError:
 
 
 def _verb_s(value: Any, precision: int) -> str:
-    return _shown(value, Room())
+    return _shown(value, Room()) if isinstance(value, list | dict) else _shown_scalar(value)
 
 
 def _shown(value: Any, room: Room) -> str:
+    """Format a value as a CEL literal."""
     room.part()
     if isinstance(value, list):
         return f"[{', '.join(_shown(item, room) for item in value)}]"
     if isinstance(value, dict):
         pairs = sorted((_shown(k, room), value[to_key(k)]) for k in keys_of(value))
-        return "{" + ", ".join(f"{k}: {_shown(v, room)}" for k, v in pairs) + "}"
-    text = _shown_scalar(value)
+        return "{" + ", ".join(f"{k}:{_shown(v, room)}" for k, v in pairs) + "}"
+    text = f"{value:f}" if isinstance(value, float) else _shown_scalar(value)
+    if wrapper := _LITERAL_FORMS.get(type(value)):
+        text = wrapper.format(quote(text))
     room.take(len(text))
     return text
 
@@ -223,11 +229,12 @@ def _verb_d(value: Any, precision: int) -> str:
 
 
 def _fixed(value: Any, precision: int) -> str:
-    return f"{_double('fixed-point', value):.{precision}f}"
+    return f"{_double('fixed-point', value):,.{precision}f}"
 
 
 def _scientific(value: Any, precision: int) -> str:
-    return f"{_double('scientific', value):.{precision}e}"
+    digits, _, exponent = f"{_double('scientific', value):.{precision}e}".partition("e")
+    return f"{digits}\N{MULTIPLICATION SIGN}10{exponent.translate(_SUPERSCRIPTS)}"
 
 
 def _double(verb: str, value: Any) -> float:
@@ -275,27 +282,23 @@ def _same(sizes: Any) -> float:
     return float(sizes[0])
 
 
-def _replaced(sizes: Any) -> float:
-    return float((sizes[0] + 1) * max(sizes[2], 1))
-
-
 def _twice(sizes: Any) -> float:
     """Return the cost of reading and writing the string once each."""
-    return float(2 * math.ceil(sizes[0] * TRAVERSAL))
+    return float(sizes[0] * 2 * TRAVERSAL)
 
 
 OVERLOADS: list[Overload] = [
-    declare("string->charAt(int): string", _char_at, None, lambda s: 1),
+    declare("string->charAt(int): string", _char_at),
     declare("string->indexOf(string): int", _index_of, _T),
     declare("string->indexOf(string,int): int", _index_of, _T),
     declare("string->lastIndexOf(string): int", _last_index_of, _T),
     declare("string->lastIndexOf(string,int): int", _last_index_of, _T),
-    declare("list(string)->join(): string", _join, _same),
-    declare("list(string)->join(string): string", _join, _same),
+    declare("list(string)->join(): string", _join, _same, per_result=2 * TRAVERSAL),
+    declare("list(string)->join(string): string", _join, _same, per_result=2 * TRAVERSAL),
     declare("string->lowerAscii(): string", lambda s: s.translate(_LOWER), _T, _same),
     declare("string->upperAscii(): string", lambda s: s.translate(_UPPER), _T, _same),
-    declare("string->replace(string,string): string", _replace, _twice, _replaced),
-    declare("string->replace(string,string,int): string", _replace, _twice, _replaced),
+    declare("string->replace(string,string): string", _replace, _twice),
+    declare("string->replace(string,string,int): string", _replace, _twice),
     declare("string->split(string): list(string)", _split, _twice, _same),
     declare("string->split(string,int): list(string)", _split, _twice, _same),
     declare("string->substring(int): string", _substring, _T, _same),

@@ -52,7 +52,7 @@ def _normalized(text: str) -> str:
     text = text.removeprefix("v")
     core = re.match(r"[0-9.]*", text)
     assert core is not None
-    parts = [part.lstrip("0") or "0" for part in core.group().split(".")]
+    parts = [part.lstrip("0") or part[:1] for part in core.group().split(".")]
     return ".".join(parts + ["0"] * (3 - len(parts))) + text[core.end() :]
 
 

@@ -1,0 +1,72 @@
+"""Converts cached objects for one request, if their conversion needs a webhook.
+
+A webhook can fail or change at any time, so its results are never cached. The watch cache holds
+such objects in the version in which they are stored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from cluster.machinery.status import ApiError
+from cluster.storage import encoding
+from cluster.storage.cache import ResourceCache
+from cluster.storage.entry import Change, Entry
+from cluster.storage.selection import Selection
+from cluster.storage.stored_form import StoredForm
+
+BATCH = 500
+
+
+class RequestConverter:
+    """Converts the entries of one cache to its API version. Each method can raise ApiError."""
+
+    def __init__(self, cache: ResourceCache, form: StoredForm) -> None:
+        self._cache, self._form = cache, form
+        self._version = cache.resource.api_version.encode()
+
+    def is_foreign(self, entry: Entry) -> bool:
+        """Return whether an entry is in another version than the cache serves."""
+        return self._form.uses_webhook and encoding.api_version(entry.data) != self._version
+
+    async def entry(self, entry: Entry) -> Entry:
+        return (await self._convert([entry]))[entry]
+
+    async def candidates(
+        self, selection: Selection, entries: Iterable[Entry]
+    ) -> dict[Entry, Entry]:
+        """Convert the entries that may match a selection, and return them by their originals.
+
+        A webhook can change labels and selectable fields, so the caller matches the results. If the
+        conversion fails, only the entries whose stored labels match are converted.
+        """
+        named = [entry for entry in entries if selection.matches_name(entry)]
+        try:
+            return await self._convert(named)
+        except ApiError:
+            labelled = [*filter(Selection("", selection.labels).matches, named)]
+            if len(labelled) == len(named):
+                raise
+        return await self._convert(labelled)
+
+    async def changes(self, selection: Selection, changes: Sequence[Change]) -> list[Change]:
+        """Convert the objects that a watch needs in order to classify and send changes."""
+        needed = [change.entry or change.previous for change in changes]
+        if selection.selective:
+            needed += [change.previous for change in changes]
+        converted = await self.candidates(selection, dict.fromkeys(filter(None, needed)))
+
+        def convert(entry: Entry | None) -> Entry | None:
+            return entry and converted.get(entry, entry)
+
+        return [Change(c.key, c.revision, convert(c.entry), convert(c.previous)) for c in changes]
+
+    async def _convert(self, entries: Sequence[Entry]) -> dict[Entry, Entry]:
+        converted = {entry: entry for entry in entries}
+        foreign = [*filter(self.is_foreign, entries)]
+        for start in range(0, len(foreign), BATCH):
+            batch = foreign[start : start + BATCH]
+            loaded = await self._form.load([encoding.unsplice(entry.data) for entry in batch])
+            for entry, data in zip(batch, loaded, strict=True):
+                converted[entry] = self._cache.shown(entry.key, data, entry.revision)
+        return converted
