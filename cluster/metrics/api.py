@@ -113,7 +113,7 @@ class MetricsApi:
                 include_object=request.parameter("includeObject") or "Metadata",
                 found=kinds.PRINTERS[resource.plural],
             )
-            return Response(200, json_codec.encode(table), shape.content_type)
+            return Response(200, json_codec.encode(table), shape.encoding)
         if single:
             return Response(200, json_codec.encode(objects[0]))
         listed = {

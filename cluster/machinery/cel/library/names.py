@@ -68,7 +68,7 @@ def _constant(which: Format) -> Callable[[], Format]:
 
 
 def _cost(sizes: Any) -> float:
-    return math.ceil(sizes[1] * TRAVERSAL) * 128 * REGEX
+    return float(math.ceil(sizes[1] * TRAVERSAL) * 128 * REGEX)
 
 
 _F = "kubernetes.NamedFormat"
