@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import ctypes
 import gc
 import sys
 from collections.abc import Iterator
@@ -37,6 +35,9 @@ async def release_periodically() -> None:
 
     After `calm`, reference cycles of long-lived objects would otherwise stay for months.
     """
+    import asyncio  # `raykube --help` imports this module, and must start quickly.
+    import ctypes
+
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # Only glibc has this function.
     blocks = 0
     while True:

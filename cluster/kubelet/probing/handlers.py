@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import os
+import ssl
+
 from actors.seams import Seams
 from cluster.kubelet.probing import grpc_probe, http_probe
 from cluster.kubelet.runtimes.base import Runtime
+from cluster.machinery.ip_families import host_port
 from cluster.machinery.meta import Object
 from cluster.translation.node_network import real_address
 
@@ -30,6 +34,21 @@ class Handlers:
         timeout_s: float = _HOOK_EXEC_TIMEOUT_S,
     ) -> str:
         """Run an action and return a warning or "". Raises HandlerFailed or OSError."""
+        try:
+            return await self._run(handler, container, container_id, pod_ip, timeout_s)
+        except OSError as error:
+            action = handler.get("httpGet") or handler.get("tcpSocket")
+            if not action or isinstance(error, ssl.SSLError) or (error.errno or 0) <= 0:
+                raise
+            address = host_port(
+                action.get("host") or pod_ip, port_number(action["port"], container)
+            )
+            cause = os.strerror(error.errno or 0).lower()
+            raise HandlerFailed(f"dial tcp {address}: {cause}") from error
+
+    async def _run(
+        self, handler: Object, container: Object, container_id: str, pod_ip: str, timeout_s: float
+    ) -> str:
         if handler.get("exec"):
             await self._exec(handler["exec"], container_id, timeout_s)
         elif handler.get("httpGet"):

@@ -247,7 +247,8 @@ def test_several_versions_show_one_object_and_only_those_served(api: Any) -> Non
     assert older["apiVersion"] == "stable.example.com/v1beta1"
     assert older["spec"]["image"] == "busybox"
     said = api.raw("GET", "/apis/stable.example.com/v1beta1/manys")[1]
-    assert said["warning"] == '299 - "stable.example.com/v1beta1 Many is deprecated"'
+    warning = "stable.example.com/v1beta1 Many is deprecated; use stable.example.com/v1 Many"
+    assert said["warning"] == f'299 - "{warning}"'
     assert api.json("GET", "/apis/stable.example.com/v1alpha1/manys")[0] == 404
     group = api.json("GET", "/apis/stable.example.com")[1]
     assert [v["version"] for v in group["versions"]] == ["v1", "v1beta1"]

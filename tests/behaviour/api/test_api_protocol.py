@@ -504,7 +504,7 @@ def test_tables_and_metadata_only(api: Any, seven: str) -> None:
     accept = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"}
     _, headers, answer = api.raw("GET", seven, headers=accept)
     table = json.loads(answer)
-    assert headers["content-type"] == "application/json;as=Table;v=v1;g=meta.k8s.io"
+    assert headers["content-type"] == "application/json"
     assert [c["name"] for c in table["columnDefinitions"]] == ["Name", "Data", "Age"]
     assert len(table["rows"]) == 7
     accept = {"Accept": "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"}

@@ -2,7 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 sys.path.insert(0, str(Path(__file__).parent))
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+    """Run an API server with default settings."""
+    from api_fixture import RunningApi
+
+    with contextlib.closing(RunningApi(tmp_path_factory.mktemp("api"))) as running:
+        yield running

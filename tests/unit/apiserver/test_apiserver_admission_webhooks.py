@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from api_fixture import RunningApi
 from patience import seconds
 from webhook_fixture import WebhookServer, patch
 
@@ -15,13 +14,6 @@ GROUP = "/apis/admissionregistration.k8s.io/v1"
 PODS = "/api/v1/namespaces/default/pods"
 MAPS = "/api/v1/namespaces/default/configmaps"
 CREATE = {"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"]}
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    running = RunningApi(tmp_path_factory.mktemp("api"))
-    yield running
-    running.close()
 
 
 @pytest.fixture

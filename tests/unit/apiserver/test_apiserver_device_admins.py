@@ -2,20 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from api_fixture import RunningApi
 
 LABEL = "resource.kubernetes.io/admin-access"
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    running = RunningApi(tmp_path_factory.mktemp("api"))
-    yield running
-    running.close()
 
 
 def path(api: Any, namespace: str, labels: dict[str, str]) -> str:

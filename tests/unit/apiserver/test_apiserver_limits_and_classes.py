@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from api_fixture import RunningApi
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -16,13 +14,6 @@ from cryptography.x509.oid import NameOID
 STORAGE = "/apis/storage.k8s.io/v1/storageclasses"
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
 REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    running = RunningApi(tmp_path_factory.mktemp("api"))
-    yield running
-    running.close()
 
 
 @pytest.fixture

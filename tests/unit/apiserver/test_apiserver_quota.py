@@ -2,22 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from api_fixture import RunningApi
 
 from cluster.controllers.policy.resourcequota import status_of
 from cluster.machinery import meta, resources
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    running = RunningApi(tmp_path_factory.mktemp("api"))
-    yield running
-    running.close()
 
 
 @pytest.fixture

@@ -2,22 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
-import pytest
-from api_fixture import RunningApi
 from patience import eventually
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 OF_SERVERS = f"{LEASES}?labelSelector=apiserver.kubernetes.io/identity%3Dkube-apiserver"
-
-
-@pytest.fixture(scope="module")
-def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    running = RunningApi(tmp_path_factory.mktemp("api"))
-    yield running
-    running.close()
 
 
 def found(api: Any) -> list[Any]:
