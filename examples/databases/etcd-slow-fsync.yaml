@@ -5,17 +5,17 @@ kind: Experiment
 metadata: {name: etcd-slow-fsync}
 spec:
   description: etcd's WAL fsync takes less than 0.5 s on average.
-  duration: 8s
+  duration: 11s
   load: {clients: 0}
   workloads:
   - {name: writes, kind: set, namespace: etcd, client: {driver: etcd}, endpoints: [etcd-0.etcd]}
   checks:
   - name: WAL fsync
-    command: [python3, etcd_fsync.py, etcd, etcd-0, "0.5"]
+    command: [python3, etcd_fsync.py, $(etcd-0.etcd.etcd.svc), "0.5"]
     timeout: 20s
   faults:
   - action: IO
     target: {pods: {namespace: etcd, names: [etcd-0]}}
     io: {volumePath: /data, path: /data/etcd/member/wal/*, methods: [fsync], delay: 700ms}
     after: 1s
-    for: 7s
+    for: 10s

@@ -25,6 +25,7 @@ spec:
       containers:
       - name: etcd
         image: quay.io/coreos/etcd:v3.4.23
+        resources: {requests: {cpu: 100m}}
         env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
         command:
         - /usr/local/bin/etcd
@@ -36,7 +37,7 @@ spec:
         - --advertise-client-urls=http://$(POD).etcd:2379
         - --initial-advertise-peer-urls=http://$(POD).etcd:2380
         - --initial-cluster=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
-        readinessProbe: {httpGet: {port: 2379, path: /health}, periodSeconds: 2, timeoutSeconds: 3}
+        readinessProbe: {httpGet: {port: 2379, path: /health}, periodSeconds: 4, timeoutSeconds: 4}
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
   - {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}

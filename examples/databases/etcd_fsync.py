@@ -1,16 +1,17 @@
-"""Usage: etcd_fsync.py NAMESPACE POD SECONDS. Fails if WAL fsyncs now take longer on average."""
+"""Usage: etcd_fsync.py ADDRESS SECONDS. Fails if WAL fsyncs now take longer on average."""
 
-import subprocess
 import sys
 import time
+from http.client import HTTPConnection
 
 METRIC = "etcd_disk_wal_fsync_duration_seconds"
-namespace, pod, limit_s = sys.argv[1:]
+address, limit_s = sys.argv[1:]
 
 
 def scrape():
-    path = f"/api/v1/namespaces/{namespace}/pods/{pod}:2379/proxy/metrics"
-    lines = subprocess.check_output(["kubectl", "get", "--raw", path], text=True).splitlines()
+    connection = HTTPConnection(address, 2379)
+    connection.request("GET", "/metrics")
+    lines = connection.getresponse().read().decode().splitlines()
     values = dict(line.split() for line in lines if line.startswith(METRIC))
     return float(values[f"{METRIC}_sum"]), float(values[f"{METRIC}_count"])
 

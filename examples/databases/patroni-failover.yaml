@@ -5,7 +5,7 @@ kind: Experiment
 metadata: {name: patroni-failover}
 spec:
   description: Patroni keeps commits when its primary fails while replication lags.
-  duration: 25s
+  duration: 40s
   load: {clients: 0}
   workloads:
   - name: commits
@@ -19,5 +19,5 @@ spec:
     target: {pods: {namespace: patroni, selector: role=replica}}
     to: {pods: {namespace: patroni, selector: app=patroni}}
     after: 4s
-    for: 18s
-  - {action: FailPod, target: {pods: {namespace: patroni, selector: role=master}}, after: 7s, for: 20s}
+    for: 32s
+  - {action: FailPod, target: {pods: {namespace: patroni, selector: role=master}}, after: 9s, for: 30s}

@@ -40,6 +40,7 @@ spec:
       containers:
       - name: patroni
         image: ghcr.io/zalando/spilo-15:3.0-p1
+        resources: {requests: {cpu: 100m}}
         command: [patroni]
         env:
         - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -55,9 +56,9 @@ spec:
               dcs:
                 synchronous_mode: false
                 synchronous_mode_strict: true
-                ttl: 10
-                loop_wait: 2
-                retry_timeout: 4
+                ttl: 20
+                loop_wait: 3
+                retry_timeout: 8
                 postgresql: {use_pg_rewind: true}
             postgresql:
               listen: 0.0.0.0:5432
@@ -71,7 +72,7 @@ spec:
               authentication:
                 superuser: {username: postgres, password: example}
                 replication: {username: replicator, password: example}
-        readinessProbe: {httpGet: {port: 8008, path: /read-only}, periodSeconds: 2, timeoutSeconds: 3}
+        readinessProbe: {httpGet: {port: 8008, path: /read-only}, periodSeconds: 4, timeoutSeconds: 4}
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
   - {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}

@@ -1,5 +1,5 @@
-# Fails with G2-item if postgres.yaml has the image postgres:12.3, whose SERIALIZABLE has a bug.
-# Control: passes with postgres:15.
+# Fails with G2-item on postgres12.yaml: SERIALIZABLE has a bug in PostgreSQL 12.3.
+# Control: passes after `kubectl -n postgres12 set image statefulset/postgres postgres=postgres:15`.
 apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: postgres-serializable}
@@ -11,7 +11,7 @@ spec:
   - name: transactions
     kind: list-append
     consistency: serializable
-    namespace: postgres
+    namespace: postgres12
     client: {driver: postgres, options: {password: example, isolation: serializable}}
     endpoints: [postgres]
     clients: 10

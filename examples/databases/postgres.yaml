@@ -21,15 +21,16 @@ spec:
       containers:
       - name: postgres
         image: postgres:15
-        args: [postgres, -c, fsync=$(FSYNC), -c, deadlock_timeout=20ms]
+        resources: {requests: {cpu: 100m}}
+        args: [postgres, -c, fsync=$(FSYNC), -c, recovery_init_sync_method=syncfs]
         env:
         - {name: FSYNC, value: "on"}
         - {name: POSTGRES_PASSWORD, value: example}
         - {name: PGDATA, value: /var/lib/postgresql/data/pgdata}
         volumeMounts: [{name: data, mountPath: /var/lib/postgresql/data}]
         startupProbe:   # With fsync off, a power cut could otherwise destroy the startup files too.
-          exec: {command: [sh, -c, "pg_isready -h 127.0.0.1 && sync -f $PGDATA"]}
-          periodSeconds: 2
+          exec: {command: [sh, -c, "pg_isready -U postgres -h 127.0.0.1 && sync -f $PGDATA"]}
+          periodSeconds: 4
           timeoutSeconds: 10
           failureThreshold: 300
   volumeClaimTemplates:

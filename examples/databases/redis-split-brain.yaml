@@ -5,21 +5,21 @@ kind: Experiment
 metadata: {name: redis-split-brain}
 spec:
   description: Redis keeps acknowledged writes when its primary is cut off from the other servers.
-  duration: 15s
+  duration: 20s
   load: {clients: 0}
   workloads:
   - name: writes
     kind: set
     namespace: redis
     client: {driver: redis, options: {sentinel: main, wait: 0}}
-    endpoints: [redis-0.redis, redis-1.redis, redis-2.redis]
+    endpoints: [redis-0, redis-1, redis-2]
   faults:
   - action: Partition
     target:
       pods:
         namespace: redis
         selector: app=redis
-        where: {exec: [redis-cli, role], contains: master}
+        where: {exec: [redis-cli, info, replication], contains: "connected_slaves:2", timeout: 10s}
     to: {pods: {namespace: redis, selector: app=redis}}
     after: 2s
-    for: 12s
+    for: 18s

@@ -75,6 +75,13 @@ ELSEWHERE = {
         "kubectl rollout status deployment/web --namespace shop",
         "raykube chaos run examples/shop/experiment.yaml --junit shop.xml",
     ],
+    "tests/behaviour/hosts/test_database_examples.py": [
+        "kubectl apply -f examples/databases/redis.yaml",
+        "kubectl rollout status statefulset --namespace redis",
+        "raykube chaos run examples/databases/redis-split-brain.yaml --report redis.html",
+        "sed 's/wait: 0/wait: 1/' examples/databases/redis-split-brain.yaml > fixed.yaml",
+        "raykube chaos run fixed.yaml",
+    ],
     "tests/behaviour/cluster/test_kind_habits.py": [
         "raykube up --config cluster.yaml",
         "raykube up -p 8080:80 -p 8443:443",

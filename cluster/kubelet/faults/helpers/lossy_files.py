@@ -46,6 +46,10 @@ class LossyFiles(Passthrough):
         self._paths[self._sensor] = _SENSOR
         os.ftruncate(self._sensor, 1)
 
+    def init_with_config(self, _connection: Any, config: Any) -> None:
+        super().init_with_config(_connection, config)
+        config.entry_timeout = 1  # Each access to a path still needs a getattr, which can fail.
+
     def await_detector(self) -> bool:
         """Wait until the page is dirty. Return False if the detector has exited."""
         is_alive = bool(self._detector.recv(1))
