@@ -193,6 +193,17 @@ def test_memory_stress_counts_against_the_limit(rig: Rig, runtime: str) -> None:
     with_pod(rig, test, runtime)
 
 
+def test_the_stress_processes_themselves_count_against_the_limit(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        await pod.create(container={"resources": {"limits": {"memory": "32Mi"}}})
+        many = await pod.inject("pod-memory", processes=100, bytes=1 << 20, oom_score_adj=1000)
+        await pod.observes(many, "OOM kills")
+        await pod.heal(many)
+        await pod.nothing_is_left()
+
+    with_pod(rig, test)
+
+
 def test_no_pod_can_fork_while_pids_are_exhausted(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await pod.create()

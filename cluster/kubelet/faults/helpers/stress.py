@@ -1,7 +1,8 @@
 """Runs workers that use CPU or memory in a container's cgroup.
 
 The workers join only the cgroup, so the container cannot see them. The helper itself stays outside
-the cgroup, where neither the limits nor the OOM killer affect it.
+the cgroup, where neither the limits nor the OOM killer affect it. The workers are forked by a
+process inside the cgroup, so that their page tables and PIDs count against the limits too.
 """
 
 from __future__ import annotations
@@ -56,7 +57,8 @@ class _Workers:
 
     def __init__(self, rule: Json) -> None:
         self.rule = rule
-        self.pids: list[int] = []
+        self.group = 0
+        """The workers' process group."""
         self._totals = memoryview(mmap.mmap(-1, 8 * rule["processes"])).cast("d")
         self._reported = 0.0
 
@@ -64,26 +66,36 @@ class _Workers:
         errors, theirs = os.pipe()
         with open(errors, "rb") as failures:
             try:
-                for index in range(self.rule["processes"]):
-                    if (pid := os.fork()) == 0:
-                        self._work(index, members, theirs)
-                    self.pids.append(pid)
+                if (pid := os.fork()) == 0:
+                    self._spawn(members, theirs)
+                self.group = pid
             finally:
                 os.close(theirs)
             if failure := failures.readline():
                 raise OSError(f"failed to start a stress process: {failure.decode().strip()}")
 
-    def _work(self, index: int, members: list[str], errors: int) -> NoReturn:
-        def report(total: float) -> None:
-            self._totals[index] = total
-
+    def _spawn(self, members: list[str], errors: int) -> NoReturn:
+        """Join the cgroup, fork as many of the workers as its limits allow, and exit."""
+        helper, spawner = os.getppid(), os.getpid()
         try:
+            os.setpgid(0, 0)
             _enter(members, self.rule.get("oom_score_adj"), errors)
-            (_use_memory if "bytes" in self.rule else _use_cpu)(self.rule, report)
+            for index in range(self.rule["processes"]):
+                if os.fork() == 0:
+                    self._work(index, helper, spawner)
         except OSError as error:
             os.write(errors, f"{error}\n".encode())
         finally:
             os._exit(1)
+
+    def _work(self, index: int, helper: int, spawner: int) -> NoReturn:
+        def report(total: float) -> None:
+            self._totals[index] = total
+
+        while os.getppid() == spawner:  # The helper adopts the workers.
+            time.sleep(_PERIOD_S / 2)
+        _exit_with(helper)
+        (_use_memory if "bytes" in self.rule else _use_cpu)(self.rule, report)
 
     def take_increase(self) -> float:
         before, self._reported = self._reported, sum(self._totals)
@@ -112,7 +124,11 @@ def _enter(members: list[str], oom_score_adj: int | None, errors: int) -> None:
         os.setuid(_NOBODY)
     linux.set_capabilities(0)
     linux.prctl(linux.PR_SET_DUMPABLE, 0)
-    linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)  # A change of user resets it.
+    _exit_with(parent)  # A change of user resets the signal.
+
+
+def _exit_with(parent: int) -> None:
+    linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:
         os._exit(0)
 
@@ -120,12 +136,14 @@ def _enter(members: list[str], oom_score_adj: int | None, errors: int) -> None:
 class Stress(serving.Effect):
     def __init__(self, target: Target) -> None:
         super().__init__(target)
+        linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
         self._workers: dict[str, _Workers] = {}
         self._oom_kills = self._count_oom_kills()
 
     def apply(self, rules: Rules) -> None:
         for key in self._workers.keys() - rules.keys():
-            _kill(self._workers.pop(key).pids)
+            if group := self._workers.pop(key).group:
+                _kill(group)
         for key in rules.keys() - self._workers.keys():
             self._workers[key] = _Workers(rules[key])
             self._workers[key].start(self.target.record["members"])
@@ -148,14 +166,14 @@ class Stress(serving.Effect):
         self.apply({})
 
 
-def _kill(pids: list[int]) -> None:
+def _kill(group: int) -> None:
     """Kill and reap workers. The wait has a timeout, because a frozen worker cannot exit."""
-    for pid in pids:
-        os.kill(pid, signal.SIGKILL)
     deadline_s = time.monotonic() + _EXIT_TIMEOUT_S
-    for pid in pids:
-        while not os.waitpid(pid, os.WNOHANG)[0] and time.monotonic() < deadline_s:
-            time.sleep(0.005)
+    with contextlib.suppress(ChildProcessError, ProcessLookupError):
+        os.killpg(group, signal.SIGKILL)
+        while time.monotonic() < deadline_s:
+            if not os.waitpid(-group, os.WNOHANG)[0]:
+                time.sleep(0.005)
 
 
 if __name__ == "__main__":
