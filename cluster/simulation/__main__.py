@@ -17,13 +17,13 @@ import click
 
 from cluster.chaos.experiment import read
 from cluster.machinery import config_files
+from cluster.search.shrinking import smallest
 from cluster.simulation import scheduling
 from cluster.simulation.experiments import OfExperiment, refusals
 from cluster.simulation.planted import PLANTED
 from cluster.simulation.planted import planted as plant
 from cluster.simulation.run import Report, run_seed
 from cluster.simulation.schedules import AT_RANDOM, AtRandom, Schedule
-from cluster.simulation.shrinking import smallest
 from cluster.simulation.whole_cluster import WholeCluster
 from cluster.simulation.world import World
 

@@ -1,4 +1,4 @@
-"""Reduces the faults of a failed simulation to a minimal subset that still causes the failure.
+"""Reduces the steps of a failed test to a minimal subset that still causes the failure.
 
 This module does no I/O.
 """

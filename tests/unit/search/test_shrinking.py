@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from cluster.simulation.shrinking import smallest
+from cluster.search.shrinking import smallest
 
 
 @pytest.mark.parametrize("needed", [set(), {7}, {1, 20}, {3, 4, 11, 19}])

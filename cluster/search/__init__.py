@@ -1,0 +1,1 @@
+"""Finds, shrinks and confirms failing test cases, whatever the cases consist of."""
