@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import JUNIT, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond, of_cluster
+from cluster.cli.options import JUNIT, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond, Seconds, of_cluster
 
 
 def _run(verb: str, **options: Any) -> None:
@@ -49,6 +49,32 @@ def run(**options: Any) -> None:
     an observed effect. Otherwise the exit code is 1. Faults expire even if this command is killed.
     """
     _run("run", **options)
+
+
+@chaos.command("explore", epilog=EXIT_CODES)
+@of_cluster
+@click.argument("experiment", type=click.Path(exists=True, dir_okay=False))
+@click.option("-f", "--manifests", required=True, type=click.Path(exists=True),
+              help="The application's manifests: a file or a directory.")  # fmt: skip
+@click.option("-n", "--namespace", default="", help="A new namespace for objects that name none.")
+@click.option("--seed", type=int, help="Draw the same schedules as an earlier exploration.")
+@click.option("--budget", type=Seconds(), default="10m", show_default=True,
+              help="The time for searching and shrinking.")  # fmt: skip
+@click.option("--trials", type=click.IntRange(1), metavar="N", help="Also limit them to N trials.")
+@click.option("--repeat", type=click.IntRange(1, 1000), default=3, show_default=True, metavar="N",
+              help="Run the shrunk schedule N times, to count how often it fails.")  # fmt: skip
+@click.option("--save", type=click.Path(dir_okay=False, writable=True),
+              help="The experiment file to write. Default: EXPERIMENT-SEED.yaml.")  # fmt: skip
+@REPORT
+@TEXT_OUTPUT
+def explore(**options: Any) -> None:
+    """Try random fault schedules until one fails, then shrink it and save it.
+
+    EXPERIMENT has the checks and workloads. Its faults are the ones to draw from; without any, a
+    default set is used. Each trial creates the application's namespaces and deletes them, so they
+    must not exist. The exit code is 1 if a trial failed or none passed.
+    """
+    importlib.import_module("cluster.cli.experiments.explore").explore(**options)
 
 
 @chaos.command("simulate", epilog=EXIT_CODES)

@@ -54,7 +54,7 @@ def run(
 
     Raises CommandError unless all passed.
     """
-    cluster, file = _running(name), files.find(experiment)
+    cluster, file = load_running(name), files.find(experiment)
     found = files.read(file, duration, writes)
     found = replace(found, faults=()) if baseline else found
     _warn_about_services(cluster, found)
@@ -69,12 +69,12 @@ def run(
     command += ["--writes", f"{writes:g}/s"] if writes else []
     command += ["--duration", duration] if duration else []
     results: list[Row] = []
-    with _turn(cluster):
+    with take_turn(cluster):
         volume_preparation.offer(cluster.folder, found, prepare_volumes)
         for each in range(first, first + repeat):
             again = shlex.join([*command, "--seed", str(each)])
             request = execution.Request(found, each, file.read_bytes(), again)
-            results.append(result := _until_stopped(_perform(cluster, request)))
+            results.append(result := until_stopped(_perform(cluster, request)))
             if output == "text":
                 click.echo(lines([*summaries.rows(result)]))
             click.echo(f"report: {cluster.path(runs.DIRECTORY, result['run'], REPORT)}", err=True)
@@ -128,7 +128,7 @@ async def _display(progress: Progress, runner: Runner) -> None:
         await asyncio.sleep(POLL_S)
 
 
-def _until_stopped(work: Awaitable[T]) -> T:
+def until_stopped(work: Awaitable[T]) -> T:
     """Run `work`, and cancel it on Ctrl-C or SIGTERM.
 
     Raises KeyboardInterrupt if the cancellation propagates out of `work`.
@@ -142,10 +142,13 @@ def _until_stopped(work: Awaitable[T]) -> T:
                 asyncio.get_running_loop().add_signal_handler(number, task.cancel)
         return await work
 
+    handler = signal.getsignal(signal.SIGTERM)
     try:
         return asyncio.run(main())
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
+    finally:
+        signal.signal(signal.SIGTERM, handler)
 
 
 def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -> None:
@@ -198,7 +201,7 @@ def simulate(experiment: str, seeds: str) -> None:
         raise CommandError(f"{experiment}: {summary['failed']} seeds did not pass", code=FAILED)
 
 
-def _running(name: str) -> ClusterSpec:
+def load_running(name: str) -> ClusterSpec:
     cluster = clusters.load(name)
     if state.of(cluster) is state.State.STOPPED:
         hint = f"`raykube start --name {name}` first"
@@ -210,7 +213,7 @@ def _running(name: str) -> ClusterSpec:
 
 
 @contextlib.contextmanager
-def _turn(cluster: ClusterSpec) -> Iterator[None]:
+def take_turn(cluster: ClusterSpec) -> Iterator[None]:
     try:
         with runs.turn(cluster.folder):
             yield
@@ -222,7 +225,7 @@ def stop(name: str) -> None:
     """Stop all runs, and clean up the faults and objects of crashed runs. Raises CommandError."""
     if not (unfinished := runs.unfinished(clusters.load(name).folder)):
         raise CommandError(f"no experiment is running on {name}")
-    cluster = _running(name)
+    cluster = load_running(name)
     for each in unfinished:
         each.request_stop()
         click.echo(f"stopping {each.name}")
@@ -295,17 +298,17 @@ def serve(name: str) -> None:
 
     The cluster's own controller pauses during this time.
     """
-    cluster = _running(name)
+    cluster = load_running(name)
     if runs.is_locked(runs.directory(cluster.folder) / controller.SERVING):
         raise CommandError(f"`raykube chaos serve` is already running for {name}")
     click.echo("waiting for experiments: kubectl apply -f EXPERIMENT.yaml", err=True)
     with contextlib.suppress(KeyboardInterrupt):
-        _until_stopped(controller.serve(cluster.folder, partial(click.echo, err=True)))
+        until_stopped(controller.serve(cluster.folder, partial(click.echo, err=True)))
 
 
 def enable(name: str, allow_commands: bool) -> None:
     """Start the experiment controller, or restart it with other options. Raises CommandError."""
-    start_controller(_running(name), allow_commands)
+    start_controller(load_running(name), allow_commands)
     click.echo("Applied experiments now run: kubectl apply -f EXPERIMENT.yaml")
 
 
@@ -325,7 +328,7 @@ def start_controller(cluster: ClusterSpec, allow_commands: bool) -> None:
 
 def disable(name: str) -> None:
     """Stop the experiment controller. Experiment objects and their results are kept."""
-    cluster = _running(name)
+    cluster = load_running(name)
     if not controller.state(cluster.folder):
         _clean_up_after_controller(cluster)  # `chaos serve` may have been killed.
         raise CommandError(f"the experiment controller is not enabled on {name}")

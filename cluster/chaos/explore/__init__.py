@@ -1,0 +1,1 @@
+"""Searches for a fault schedule that breaks an application: `raykube chaos explore`."""

@@ -1,0 +1,236 @@
+"""Implements `raykube chaos explore`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import math
+import random
+import shlex
+import signal
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import click
+
+from actors.seams.randomness import seeded_randomness
+from cluster.chaos import execution, runs
+from cluster.chaos import experiment as experiments
+from cluster.chaos.explore import schedules
+from cluster.chaos.explore.application import Application
+from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.experiments import volume_preparation
+from cluster.cli.experiments.chaos_commands import load_running, take_turn, until_stopped
+from cluster.cli.progress import Progress
+from cluster.cli.tables import lines
+from cluster.client import ClientError
+from cluster.harness.cluster import MANIFESTS, Cluster
+from cluster.machinery import config_files
+from cluster.machinery.codec import yaml_codec
+from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
+from cluster.search.trials import Budget, Finding, Search, Stopped
+
+NOT_STARTED_MAX = 3
+"""The exploration stops after this many trials in a row whose preconditions did not hold."""
+_ERRORS = (ApiError, ClientError, LookupError, RuntimeError, TimeoutError, ValueError)
+
+
+def explore(
+    name: str, experiment: str, manifests: str, namespace: str, seed: int | None, budget: float,
+    trials: int | None, repeat: int, save: str | None, report: str | None, output: str,
+) -> None:  # fmt: skip
+    """Search for a failing schedule. Raises CommandError unless trials passed and none failed."""
+    file = Path(experiment)
+    document, objects = _read_experiment(file), _read_manifests(Path(manifests))
+    if seed is None:
+        seed = document["spec"].get("seed", random.randrange(experiments.SEEDS))
+    target = Path(save) if save else file.with_name(f"{file.stem}-{seed}.yaml")
+    if not target.parent.is_dir() or (target.exists() and not save):
+        raise CommandError(
+            f"cannot create {target}", hint="name another file with --save", code=USAGE
+        )
+    command = ["raykube", "chaos", "explore", experiment, "-f", manifests, "--seed", str(seed)]
+    command += ["--namespace", namespace] * bool(namespace)
+    cluster = load_running(name)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with take_turn(cluster), _application(cluster.folder, objects, namespace) as application:
+        session = _Session(cluster.folder, application, document, file, seed, shlex.join(command))
+        search = Search(session.trial, Budget(time.monotonic, budget, trials or math.inf))
+        finding = search.run(session.schedules(), repeat)
+        summary = session.summary()
+        if finding:
+            summary |= session.save(finding, target, report)
+        click.echo(json.dumps(summary, indent=2) if output == "json" else lines([*_rows(summary)]))
+    if summary["verdict"] != PASSED:
+        raise CommandError(f"{experiment}: {summary['verdict'].lower()}")
+
+
+def _read_experiment(file: Path) -> Object:
+    def complete(document: Object) -> Object:
+        if isinstance(spec := document.get("spec"), dict):
+            defaults = {"duration": schedules.DURATION, "load": {"clients": 0}, "faults": []}
+            spec |= {key: value for key, value in defaults.items() if spec.get(key) is None}
+        experiment = experiments.read(document)
+        if not (experiment.checks or experiment.workloads):
+            raise ValueError("spec: give checks or workloads, or no failure can be detected")
+        return document
+
+    try:
+        return config_files.read(file.read_bytes(), str(file), complete)
+    except (OSError, ValueError) as error:
+        raise CommandError(str(error), code=USAGE) from None
+
+
+def _read_manifests(path: Path) -> list[Object]:
+    files = sorted(f for f in path.iterdir() if f.suffix in MANIFESTS) if path.is_dir() else [path]
+    objects = []
+    try:
+        for file in files:
+            for obj in filter(None, config_files.parse_all(file.read_bytes(), str(file))):
+                match obj:
+                    case {"kind": "Experiment"}:
+                        continue
+                    case {"apiVersion": str(), "kind": str(), "metadata": {"name": str()}}:
+                        objects.append(obj)
+                    case _:
+                        raise ValueError(f"{file}: each document needs apiVersion, kind and a name")
+    except (OSError, ValueError) as error:
+        raise CommandError(str(error), code=USAGE) from None
+    if not objects:
+        raise CommandError(f"{path} has no objects of an application", code=USAGE)
+    return objects
+
+
+@contextlib.contextmanager
+def _application(folder: str, objects: list[Object], namespace: str) -> Iterator[Application]:
+    try:
+        with contextlib.closing(Cluster(Path(folder, "kubeconfig"), None)) as cluster:
+            application = Application(cluster, objects, namespace)
+            try:
+                yield application
+            finally:
+                application.delete()
+    except _ERRORS as error:
+        raise CommandError(f"failed to set up or remove the application: {error}") from error
+
+
+class _Session:
+    """Runs the trials of one exploration, and keeps their results."""
+
+    def __init__(
+        self, folder: str, application: Application, document: Object, file: Path, seed: int,
+        command: str,
+    ) -> None:  # fmt: skip
+        self._folder, self._application, self._document = folder, application, document
+        self._directory, self._seed, self._command = str(file.absolute().parent), seed, command
+        self._progress, self._trials = Progress(), list[Row]()
+        self._is_fresh, self._not_started, self._stopped = False, 0, ""
+
+    def _request(self, faults: Sequence[Object]) -> execution.Request:
+        document = schedules.with_faults(self._document, faults, self._seed)
+        source = yaml_codec.encode(document, sort_keys=False)
+        experiment = experiments.read(document, self._directory)
+        return execution.Request(experiment, self._seed, source, self._command)
+
+    def schedules(self) -> Iterator[list[Object]]:
+        with self._progress.step(f"Creating the application, seed {self._seed}"):
+            self._application.create()
+            self._is_fresh = True
+        for volume in self._application.lasting_volumes():
+            self._progress.say(f"warning: the volume {volume} keeps its data between trials")
+        if not (faults := self._document["spec"]["faults"] or [*self._supported_faults()]):
+            raise CommandError(
+                "no fault can be injected", hint="list the faults to try in spec.faults"
+            )
+        duration_s = self._request([]).experiment.duration_s
+        return schedules.draw(faults, duration_s, seeded_randomness(f"{self._seed}/schedules"))
+
+    def _supported_faults(self) -> Iterator[Object]:
+        problems: dict[str, str] = {}
+        for fault in schedules.default_faults(self._application.workloads()):
+            if (action := fault["action"]) not in problems:
+                experiment = self._request([fault | {"after": "0s"}]).experiment
+                [preview] = asyncio.run(execution.preview(self._folder, experiment))
+                problems[action] = "" if preview["unmatched"] else preview["problem"]
+                if problems[action]:
+                    self._progress.say(f"warning: {action} is not tried: {problems[action]}")
+            if not problems[action]:
+                yield fault
+
+    def trial(self, faults: Sequence[Object], phase: str) -> list[str]:
+        """Run one schedule on a fresh application. After an error, keep what was found so far."""
+        if not self._stopped:
+            try:
+                return self._trial(faults, phase)
+            except KeyboardInterrupt:
+                self._stopped = "the exploration was stopped"
+            except (*_ERRORS, CommandError) as error:
+                self._stopped = f"a trial could not be run: {error}"
+        raise Stopped
+
+    def _trial(self, faults: Sequence[Object], phase: str) -> list[str]:
+        progress, request = self._progress, self._request(faults)
+        with progress.step(f"Trial {len(self._trials) + 1} ({phase})"):
+            if not self._is_fresh:
+                progress.detail("recreating the application")
+                self._application.create()
+            self._is_fresh = False
+            volume_preparation.offer(self._folder, request.experiment, consent=True)
+            result = until_stopped(execution.perform(self._folder, request, progress.detail))
+        if result["interrupted"]:
+            raise KeyboardInterrupt
+        progress.say(f"   {'; '.join(map(schedules.describe, faults)) or 'no faults'}")
+        progress.say(f"   {': '.join([result['verdict'], *result['reasons'][:1]])}")
+        failures = schedules.failures(result)
+        row = {key: result[key] for key in ("run", "verdict", "reasons")}
+        self._trials.append(row | {"phase": phase, "faults": [*faults], "failures": failures})
+        self._not_started = self._not_started + 1 if faults and not result["faults"] else 0
+        if self._not_started >= NOT_STARTED_MAX:
+            self._stopped = result["reasons"][0]
+        return failures
+
+    def summary(self) -> Row:
+        has_passed = any(trial["verdict"] == PASSED for trial in self._trials)
+        reasons = [*filter(None, [self._stopped, "no trial passed" * (not has_passed)])]
+        return {
+            "verdict": UNDECIDED if reasons else PASSED, "reasons": reasons, "seed": self._seed,
+            "seconds": round(self._progress.elapsed_s), "trials": self._trials,
+        }  # fmt: skip
+
+    def save(self, finding: Finding[Object], target: Path, report: str | None) -> Row:
+        """Write the finding as an experiment file, and return its part of the summary."""
+        trials = (each for each in self._trials if each["faults"] == finding.steps)
+        last = [each for each in trials if finding.failure in each["failures"]][-1]
+        rate = f"{finding.reproduced} of {finding.repeats} runs on a fresh application"
+        comments = f"Found by: {self._command}", f"{finding.failure}: reproduced in {rate}."
+        head = "".join(f"# {' '.join(line.split())}\n" for line in comments)
+        target.write_bytes(head.encode() + self._request(finding.steps).source)
+        page = runs.directory(self._folder) / last["run"] / runs.REPORT
+        if report:
+            Path(report).write_bytes(page.read_bytes())
+        return {
+            "verdict": FAILED, "reasons": [*last["reasons"], *filter(None, [self._stopped])],
+            "failure": finding.failure, "faults": finding.steps, "minimal": finding.is_minimal,
+            "reproduced": finding.reproduced, "repeats": finding.repeats, "file": str(target),
+            "report": report or str(page),
+        }  # fmt: skip
+
+
+def _rows(summary: Row) -> Iterator[tuple[str, str]]:
+    yield "verdict", summary["verdict"]
+    yield from (("", reason) for reason in summary["reasons"])
+    verdicts = [trial["verdict"] for trial in summary["trials"]]
+    counts = ", ".join(f"{verdicts.count(v)} {v.lower()}" for v in (PASSED, FAILED, UNDECIDED))
+    yield "trials", f"{counts}, in {summary['seconds']} s"
+    if summary["verdict"] == FAILED:
+        faults = [*map(schedules.describe, summary["faults"])]
+        yield from (("fault", text) for text in faults or ["none: it fails without any fault"])
+        if not summary["minimal"]:
+            yield "", "fewer faults may be enough; raise --budget to shrink further"
+        yield "reproduced", f"in {summary['reproduced']} of {summary['repeats']} runs"
+        yield "experiment", summary["file"]
+        yield "report", summary["report"]
