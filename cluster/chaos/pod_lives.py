@@ -13,13 +13,16 @@ from cluster.verify.history import Change, History
 class PodLives:
     """Tracks the startup times and container restarts of the load's pods.
 
-    The pods' program never exits, so any restart after a pod was ready is unexpected.
+    The pods' program never exits, so any restart is unexpected. The exception is a container that
+    never ran, as when a fault kills the kubelet during its creation.
     """
 
     namespace: str = ""
     slowest_s: float = 0.0
     starts: int = 0
     restarted: list[str] = field(default_factory=list)
+    retried: list[str] = field(default_factory=list)
+    """The pods whose container had to be created again before it first ran."""
     _waiting: dict[str, float] = field(default_factory=dict)
     """The creation times of the pods that were never ready, by UID."""
 
@@ -33,12 +36,9 @@ class PodLives:
             self.starts += 1
         elif change.new is None or uid in history.ready_s:
             self._waited(uid, change.now_s)
-        if (
-            was_ready
-            and change.new is not None
-            and _restarts(change.new) > _restarts(change.old or {})
-        ):
-            self.restarted.append(change.key.rpartition("/")[2])
+        if change.new is not None and _restarts(change.new) > _restarts(change.old or {}):
+            is_retry = not was_ready and _failed_to_start(change.new)
+            (self.retried if is_retry else self.restarted).append(change.key.rpartition("/")[2])
 
     def _waited(self, uid: str, now_s: float) -> None:
         since_s = self._waiting.pop(uid, now_s)
@@ -50,6 +50,14 @@ class PodLives:
         """
         for uid in [*self._waiting]:
             self._waited(uid, now_s)
+
+
+def _failed_to_start(pod: Object) -> bool:
+    last = (
+        each.get("lastState", {}).get("terminated", {})
+        for each in pod["status"]["containerStatuses"]
+    )
+    return all(each.get("reason") in ("StartError", "ContainerStatusUnknown") for each in last)
 
 
 def _restarts(pod: Object) -> int:

@@ -6,6 +6,8 @@ import asyncio
 import json
 from typing import Any
 
+import pytest
+
 from cluster.chaos.workloads import WorkloadChecks
 from raftstore.testing import MemoryStore
 
@@ -101,7 +103,10 @@ def test_pods_that_users_delete_are_not_violations() -> None:
     asyncio.run(scenario())
 
 
-def test_pods_of_the_experiment_are_followed_from_their_creation_until_they_are_ready() -> None:
+@pytest.mark.parametrize(("reason", "restarted"), [("StartError", []), ("Error", ["web-1"])])
+def test_every_restart_of_a_load_pod_counts_unless_its_container_never_ran(
+    reason: str, restarted: list[str]
+) -> None:
     async def scenario() -> None:
         store = Store()
         checks = WorkloadChecks(store, "chaos")
@@ -110,16 +115,20 @@ def test_pods_of_the_experiment_are_followed_from_their_creation_until_they_are_
         await store.write(key, "Pod", **mine, spec={}, status={"phase": "Pending"})
         await checks.complete()
         await asyncio.sleep(0.05)
-        again = {"containerStatuses": [{"restartCount": 1}]}
+        again = {
+            "containerStatuses": [
+                {"restartCount": 1, "lastState": {"terminated": {"reason": reason}}}
+            ]
+        }
         ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
         await store.write(key, "Pod", **mine, spec={}, status=ready | again)
         await checks.complete()
-        assert checks.lives.restarted == []  # It failed to start, but had never run.
+        assert checks.lives.restarted == restarted
         again["containerStatuses"][0]["restartCount"] = 2
         await store.write(key, "Pod", **mine, spec={}, status=ready | again)
         await checks.complete()
         await checks.stop()
         assert (checks.lives.starts, checks.lives.slowest_s > 0) == (1, True)
-        assert checks.lives.restarted == ["web-1"]
+        assert checks.lives.restarted == [*restarted, "web-1"]
 
     asyncio.run(scenario())
