@@ -14,21 +14,19 @@ Statuses = Mapping[str, Mapping[str, Any]]
 class ActiveFault:
     """One occurrence of a fault, which several components may apply."""
 
-    id: str
     action: str
     pods: set[str] = field(default_factory=set)
     """NAMESPACE/NAME. Empty for a fault of components."""
     components: set[str] = field(default_factory=set)
 
     @property
-    def targets(self) -> list[str]:
-        return sorted(self.pods or self.components)
+    def scope(self) -> str:
+        names = sorted(self.pods or self.components)
+        more = len(names) - NAMES_SHOWN
+        return ", ".join(names[:NAMES_SHOWN]) + f" and {more} more" * (more > 0)
 
     def __str__(self) -> str:
-        more = len(self.targets) - NAMES_SHOWN
-        return f"{self.action} {', '.join(self.targets[:NAMES_SHOWN])}" + f" and {more} more" * (
-            more > 0
-        )
+        return f"{self.action} {self.scope}"
 
 
 def collect(statuses: Statuses) -> list[ActiveFault]:
@@ -37,9 +35,9 @@ def collect(statuses: Statuses) -> list[ActiveFault]:
         for report in entry.get("facts", {}).get("faults", ()):
             action = report.get("action", report["fault"])
             key = report.get("id", action)
-            fault = faults.setdefault(key, ActiveFault(key, action))
+            fault = faults.setdefault(key, ActiveFault(action))
             fault.pods.update(report.get("pods", ()))
-            fault.components.add(report.get("target", component))
+            fault.components.add(component if fault.pods else report.get("target", component))
     return [*faults.values()]
 
 

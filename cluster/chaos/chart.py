@@ -10,13 +10,16 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 
-from cluster.chaos import evidence, summaries
+from cluster.chaos import evidence, placements, summaries
 from cluster.chaos.verdict import Row
 
 COLUMNS = 300
 """Longer runs are reduced to this many values in each lane."""
 LABEL_PERCENT = 9.0
 """The width that the label of a marker or an outage needs."""
+LOG_LANES_MAX = 8
+LOG_LEVELS = ("error", "change", "warning", "")
+"""The levels of log lines, most important first."""
 Series = Sequence[tuple[float, float]]
 """Pairs of a second and a value."""
 
@@ -37,10 +40,13 @@ class Chart:
 
         Each entry of `plots` is a (title, unit, series) tuple that is drawn as an additional row.
         """
-        checks = (check for check in self._result["checks"] if check["answers"])
+        checks = (
+            check for check in self._result["checks"] if check["answers"] and not check.get("atEnd")
+        )
         lanes = [*self._fault_lanes(), *map(self._check_lane, checks)]
+        lanes += map(self._workload_lane, self._result.get("histories", ()))
         lanes += (self._plot(title, unit, series, "") for title, unit, series in plots)
-        return self._frame([*lanes, self._event_lane(), self._leader_lane()])
+        return self._frame([*lanes, *self._log_lanes(), self._event_lane(), self._leader_lane()])
 
     def load(self) -> str:
         """Draw the HTML chart of the generated load's response rate, failure rate and p99
@@ -88,8 +94,13 @@ class Chart:
         return [*columns.values()]
 
     def _bands(self) -> str:
-        faults = self._distinct(self._faults)
-        return "".join(self._span("band", f["atSeconds"], f["forSeconds"]) for f in faults)
+        """Shade the periods in which any fault was in force."""
+        merged = placements.union(period for fault in self._faults for period in _in_force(fault))
+        rows = self._distinct({"atSeconds": start_s, "end": end_s} for start_s, end_s in merged)
+        bands = "".join(self._span("band", r["atSeconds"], r["end"] - r["atSeconds"]) for r in rows)
+        if fill_s := self._result.get("fillSeconds"):
+            bands += self._span("fill", 0, fill_s, "Objectives exclude this phase.", "filling")
+        return bands
 
     def _fault_lanes(self) -> Iterator[str]:
         groups: dict[str, list[Row]] = {}
@@ -98,27 +109,84 @@ class Chart:
         for faults in groups.values():
             names = sorted({name for fault in faults for name in fault["targets"]})
             title = ": ".join(filter(None, (faults[0]["action"], faults[0].get("name"))))
-            marks = (
-                self._span(
-                    "fault" if f.get("tookEffect", True) else "fault unproven",
-                    f["atSeconds"], f["forSeconds"], summaries.fault_result(f),
-                    f"{f['forSeconds']:g} s" if f.get("tookEffect", True) else "no evidence",
-                )
-                for f in self._distinct(faults)
-            )  # fmt: skip
-            yield _lane(title, evidence.listed(names, 2) or "no target", "".join(marks), "thin")
+            scope = (
+                summaries.fault_scope(faults[0], 2)
+                if len(faults) == 1
+                else evidence.listed(names, 2)
+            )
+            marks = "".join(map(self._fault_bar, self._distinct(faults)))
+            yield _lane(title, scope or "no target", marks, "thin")
+
+    def _fault_bar(self, fault: Row) -> str:
+        at_s, for_s, result = fault["atSeconds"], fault["forSeconds"], summaries.fault_result(fault)
+        if not (fault.get("tookEffect", True) or fault.get("evidence")):
+            return self._span("fault unproven", at_s, for_s, result, "no evidence")
+        settings = "" if fault["action"] == "Partition" else fault.get("settings", "")
+        text = "".join(
+            f", {part}" for part in ("incomplete" * bool(fault.get("incomplete")), settings) if part
+        )
+        bars = [
+            self._span(
+                "fault", start_s, end_s - start_s, result, f"{round(end_s - start_s, 1):g} s{text}"
+            )
+            for start_s, end_s in _in_force(fault)
+        ]
+        for gap in fault.get("gaps", ())[:COLUMNS]:
+            period = gap["atSeconds"], gap["forSeconds"]
+            bars.append(self._span("unproven", *period, evidence.describe_gap(gap), "not in force"))
+        return "".join(bars)
 
     def _check_lane(self, check: Row) -> str:
-        after_s, for_s = check.get("afterSeconds", 0), check.get("forSeconds") or self._seconds
-        outages = (
-            self._span("outage", o["atSeconds"], o["forSeconds"],
-                       f"{o['forSeconds']:g} s: {o['problem']}", f"{o['forSeconds']:.1f} s")
-            for o in check.get("outages", ())
-        )  # fmt: skip
-        strip = f'<div class="strip">{self._span("up", after_s, for_s)}{"".join(outages)}</div>'
+        after_s = check.get("afterSeconds", 0)
+        healthy = check.get(
+            "healthy", [(after_s, after_s + (check.get("forSeconds") or self._seconds))]
+        )
+        parts = [self._span("up", start_s, end_s - start_s) for start_s, end_s in healthy]
+        for outage in (outages := check.get("outages", ())):
+            at_s, for_s = outage["atSeconds"], outage["forSeconds"]
+            text = f"{for_s:.1f} s"
+            if outage is outages[-1] and (check.get("failing") or check.get("heldAtEnd") is False):
+                for_s, text = self._seconds - at_s, outage["problem"]
+            parts.append(self._span("outage", at_s, for_s, outage["problem"], text))
+        strip = f'<div class="strip">{"".join(parts)}</div>'
         latency = self._bars(check.get("slowestMilliseconds", ()), "", " ms")
         result = check.get("result") or f"check, {summaries.check_result(check)}"
         return _lane(check["name"], result, self._bands() + latency + strip, "check")
+
+    def _workload_lane(self, history: Row) -> str:
+        """Draw the operations of each second, the unsuccessful ones on top, and the anomalies."""
+        seconds = [*enumerate(history["timeline"])]
+        totals, succeeded = (
+            [(n, sum(row.values())) for n, row in seconds],
+            [(n, row["ok"]) for n, row in seconds],
+        )
+        bars = self._bands() + self._bars(totals, "late", "", front=succeeded)
+        lane = _lane(history["name"], "operations per second; orange: no success", bars, "plot")
+        marks = [
+            (a["atSeconds"], "event error", a["kind"], a["explanation"])
+            for a in history["anomalies"]
+        ]
+        return lane + _lane("Anomalies", history["name"], self._markers(marks), "marks") * bool(
+            marks
+        )
+
+    def _log_lanes(self) -> Iterator[str]:
+        by_pod: dict[str, list[Row]] = {}
+        for line in sorted(
+            self._result.get("logs", ()), key=lambda r: LOG_LEVELS.index(r["level"])
+        ):
+            by_pod.setdefault(line["source"].partition("/")[0], []).append(line)
+        for pod in sorted([*by_pod][:LOG_LANES_MAX]):
+            marks = [
+                (
+                    r["atSeconds"],
+                    f"event {r['level'] or 'routine'}",
+                    r["word"],
+                    f"{r['source']}: {r['text']}",
+                )
+                for r in self._distinct(by_pod[pod])
+            ]
+            yield _lane(pod, "log", self._markers(marks), "marks")
 
     def _event_lane(self) -> str:
         events = sorted(self._result.get("events", ()), key=lambda e: e["type"] == "Normal")
@@ -137,33 +205,45 @@ class Chart:
         return _lane("New leaders", "", self._markers(marks), "marks") if marks else ""
 
     def _markers(self, marks: Iterable[tuple[float, str, str, str]]) -> str:
-        """Draw event markers, omitting any label that would overlap the previous label."""
-        parts, free = [], 0.0
-        for at_s, kind, label, title in sorted(marks):
+        """Draw markers, given in order of importance. Labels that would overlap are omitted."""
+        parts, taken, width = [], list[float](), 1.5 * LABEL_PERCENT
+        for at_s, kind, label, title in marks:
             parts.append(self._span(kind, at_s, 0, title))
-            if free <= (x := self._x(at_s)) <= 100 - 2 * LABEL_PERCENT:
-                parts.append(f'<b style="left:{x:.2f}%">{escape(label)}</b>')
-                free = x + 2 * LABEL_PERCENT
-        return "".join(parts)
+            is_near_end = self._x(at_s) > 100 - width
+            x = self._x(at_s) - width * is_near_end
+            if label and all(abs(x - other) >= width for other in taken):
+                side = f"right:{100 - x - width:.2f}" if is_near_end else f"left:{x:.2f}"
+                parts.append(f'<b style="{side}%">{escape(label)}</b>')
+                taken.append(x)
+        return "".join(reversed(parts))
 
     def _plot(self, title: str, unit: str, series: Series, kind: str) -> str:
         return _lane(title, unit, self._bands() + self._bars(series, kind, ""), "plot")
 
-    def _bars(self, series: Series, kind: str, unit: str) -> str:
-        """Draw a bar chart with the highest value in each column, on a linear scale from 0."""
+    def _bars(self, series: Series, kind: str, unit: str, front: Series = ()) -> str:
+        """Draw a bar chart on a linear scale from 0. The lower bars of `front` cover `series`."""
+        if not series:
+            return ""
+        highest = max(1, *(value for _, value in series))
+        top = _round_up(highest, [n * 10 ** int(math.log10(highest)) for n in (1, 2, 4, 6, 8, 10)])
+        paths = "".join(f'<path d="{self._path(each, top)}"/>' for each in (series, front) if each)
+        box = f'viewBox="0 0 {self._seconds:g} {top:g}" preserveAspectRatio="none"'
+        scale = f"<u>{top:,g}{unit}</u><u>{top / 2:,g}{unit}</u><u>0</u>"
+        return f'<div class="bars {kind}"><svg {box}>{paths}</svg>{scale}</div>'
+
+    def _path(self, series: Series, top: float) -> str:
+        """Return an SVG path with a bar for the highest value in each column."""
         width_s = math.ceil(self._seconds / COLUMNS)
         columns: dict[int, float] = {}
         for second, value in series:
             start_s = int(second // width_s) * width_s
             columns[start_s] = max(columns.get(start_s, 0), value)
-        if not columns:
-            return ""
-        highest = max(*columns.values(), 1)
-        top = _round_up(highest, [n * 10 ** int(math.log10(highest)) for n in (1, 2, 4, 6, 8, 10)])
-        path = "".join(f"M{s} {top:g}v{-v:g}h{0.85 * width_s:g}v{v:g}z" for s, v in columns.items())
-        box = f'viewBox="0 0 {self._seconds:g} {top:g}" preserveAspectRatio="none"'
-        scale = f"<u>{top:,g}{unit}</u><u>{top / 2:,g}{unit}</u><u>0</u>"
-        return f'<div class="bars {kind}"><svg {box}><path d="{path}"/></svg>{scale}</div>'
+        return "".join(f"M{s} {top:g}v{-v:g}h{0.85 * width_s:g}v{v:g}z" for s, v in columns.items())
+
+
+def _in_force(fault: Row) -> list[list[float]]:
+    periods = placements.union(p for each in fault.get("inForce", {}).values() for p in each)
+    return periods or [[fault["atSeconds"], fault["atSeconds"] + fault["forSeconds"]]]
 
 
 def leader_changes(result: Row) -> Iterator[Row]:

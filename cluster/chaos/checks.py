@@ -37,6 +37,8 @@ class CheckMonitor:
         self._folder, self._names = folder, names
         self._successes = 1 if check.at_end else successes
         self._finishing, self._done = asyncio.Event(), asyncio.Event()
+        self.expects_reset = False
+        """Set while an HTTP fault begins, which resets open connections. One probe is repeated."""
 
     async def _probe(self) -> str:
         try:
@@ -93,7 +95,7 @@ class CheckMonitor:
                     continue
             counts = check.after_s <= begun_s < check.until_s
             history.waiting_since_s = begun_s if counts else None
-            if (problem := await self._probe_unless_stalled()) is None:
+            if (problem := await self._probe_undisturbed()) is None:
                 history.waiting_since_s = None
                 continue
             if counts:
@@ -109,8 +111,8 @@ class CheckMonitor:
                 is_paced = check.at_end or check.success_percent is not None
                 await asyncio.sleep(check.period_s if is_paced else min(check.period_s, QUICK_S))
 
-    async def _probe_unless_stalled(self) -> str | None:
-        """Run a probe. Return None if its duration says nothing, because this process stalled."""
+    async def _probe_undisturbed(self) -> str | None:
+        """Run a probe. Return None if raykube itself stalled it or reset its connection."""
         has_stalled = False
         async with alongside(self._probe()) as (probing,):
             while not probing.done():
@@ -118,6 +120,9 @@ class CheckMonitor:
                 await asyncio.wait([probing], timeout=QUICK_S)
                 has_stalled |= time.monotonic() - before_s > STALL_S
             problem: str = probing.result()
+        if self.expects_reset and "reset by peer" in problem:
+            self.expects_reset = False
+            return None
         return None if has_stalled else problem
 
     async def _sleep(self, seconds: float) -> None:

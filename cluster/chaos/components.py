@@ -109,7 +109,7 @@ class RunningComponents:
         request = {
             "verb": "inject", "name": name, "fault": injection.fault, "id": injection.id,
             "settings": dict(injection.settings), "for_s": injection.for_s,
-            "dry_run": injection.dry_run,
+            "dry_run": injection.dry_run, "about": dict(injection.about),
         }  # fmt: skip
         if injection.dry_run:
             await self._verify_release(name)

@@ -40,20 +40,23 @@ class Placement:
 
 def intervals(placements: Iterable[Placement]) -> dict[str, list[list[float]]]:
     """Return for each target the disjoint periods in which the fault was in force."""
-    periods = sorted(
-        (round(each.start_s, 2), round(min(each.confirmed_s, each.end_s), 2), target)
-        for each in placements
-        for target in each.targets
-        if each.start_s is not None
-    )
-    by_target: dict[str, list[list[float]]] = {}
-    for start_s, end_s, target in periods:
-        merged = by_target.setdefault(target, [])
+    by_target: dict[str, list[Sequence[float]]] = {}
+    for each in placements:
+        if each.start_s is not None:
+            end_s = max(each.start_s, min(each.confirmed_s, each.end_s))
+            for target in each.targets:
+                by_target.setdefault(target, []).append((round(each.start_s, 2), round(end_s, 2)))
+    return {target: union(periods) for target, periods in by_target.items()}
+
+
+def union(periods: Iterable[Sequence[float]]) -> list[list[float]]:
+    merged: list[list[float]] = []
+    for start_s, end_s in sorted(map(tuple, periods)):
         if merged and start_s <= merged[-1][1]:
             merged[-1][1] = max(merged[-1][1], end_s)
         else:
-            merged.append([start_s, max(start_s, end_s)])
-    return by_target
+            merged.append([start_s, end_s])
+    return merged
 
 
 def gaps(placements: Iterable[Placement]) -> Iterator[Row]:

@@ -121,10 +121,9 @@ class PodActions:
                 raise ActorError(
                     f"pod {name} is on the simulated node {node}, where no process runs"
                 )
+        grows = fault.action in OF_TRAFFIC and not fault.shape
         self._groups = [
-            PodGroup(
-                fault.target, pods, self._selection, self._is_eligible, may_grow=not fault.shape
-            )
+            PodGroup(fault.target, pods, self._selection, self._is_eligible, may_grow=grows)
         ]
         if fault.shape:
             if len(pods) < (fewest := partitions.SIZE_MIN[fault.shape]):

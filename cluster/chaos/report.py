@@ -13,6 +13,7 @@ from typing import Any
 
 from cluster.chaos import comparison, evidence, summaries
 from cluster.chaos.chart import Chart, leader_changes
+from cluster.chaos.consistency import drawing
 from cluster.chaos.verdict import Row
 
 Cards = Sequence[tuple[str, str, str]]
@@ -26,9 +27,12 @@ CARDS: Cards = (
     ("wholeAgainAfterSeconds", "recovery time of components", " s"),
 )
 ROWS_MAX, ROWS_OPEN = 1000, 12
+COLLAPSED = ("Faults", "Events", "Log lines")
+FILL = "The hatched period, in which the cluster was filled, does not count for the objectives."
 LEGEND = (
-    "Each check's strip is green while its probes succeed and red during an outage. The bars above "
-    "it show the slowest successful probe of each second. Shading marks the faults."
+    "A check's strip is green while its probes succeed, red while they fail or hang, and grey "
+    "where no probe shows the state. The bars above it are the slowest successful probe of each "
+    "second. Shading marks the faults."
 )
 LOAD = (
     "These numbers describe the requests that raykube itself sent to the API servers during the "
@@ -46,7 +50,10 @@ def body(result: Row, cards: Cards | None = None) -> str:
     if cards is None:
         sections = [*_application(result), *_load(result, "Control-plane load", LOAD, CARDS)]
     else:
-        sections = [*_load(result, "Load", "", cards), *_application(result)]
+        sections = [
+            *_load(result, "Load", FILL * bool(result.get("fillSeconds")), cards),
+            *_application(result),
+        ]
     origin = f"<h2>How to repeat it</h2>{_origin(result)}"
     return "\n".join(filter(None, (_verdict(result), *sections, origin)))
 
@@ -75,20 +82,40 @@ def comparison_body(one: Row, other: Row) -> str:
 
 
 def style() -> str:
-    return resources.files(__package__).joinpath("report.css").read_text(encoding="utf-8")
+    files = (
+        resources.files(__package__) / name for name in ("report.css", "consistency/drawing.css")
+    )
+    return "".join(file.read_text(encoding="utf-8") for file in files)
 
 
 def _application(result: Row) -> Iterator[str]:
     checks, faults = result["checks"], result["faults"]
     probed = [check for check in checks if check["answers"]]
-    if probed or faults:
-        yield "<h2>Application and faults</h2>" if checks else "<h2>Faults</h2>"
-        yield f'<div class="cards">{"".join(_application_cards(probed, faults))}</div>'
+    for history in (histories := result.get("histories", ())):
+        yield f"<h2>Workload {escape(history['name'])}</h2>"
+        if all(each["explanation"] != history["summary"] for each in history["anomalies"]):
+            yield f"<p>{escape(history['summary'])}</p>"
+        yield drawing.html(history)
+    if probed or faults or histories:
+        yield "<h2>Application and faults</h2>" if checks or histories else "<h2>Faults</h2>"
+        yield f'<div class="cards">{"".join(_application_cards(probed, faults))}</div>' * bool(
+            probed
+        )
         yield Chart(result).application()
-        yield _soft(LEGEND if probed else "The experiment has no checks of an application.")
+        yield _soft(
+            LEGEND * bool(probed)
+            if checks or histories
+            else "The experiment has no checks of an application."
+        )
     head = ("Check", "Result", "Longest outage", "Limit", "Failed probes", "Last problem")
     yield _table("Checks", head, map(_check, checks))
-    yield _table("Faults", ("At", "Action", "Targets", "For", "Evidence"), map(_fault, faults))
+    goals = ((c["name"], *_objective(row)) for c in checks for row in c.get("objectives", ()))
+    yield _table(
+        "Objectives of checks", ("Check", "Objective", "Result", "Measured", "Limit"), goals
+    )
+    head = ("At", "Action", "Targets", "Settings", "For", "Evidence")
+    yield _table("Faults", head, map(_fault, faults))
+    yield from _logs(result)
     leaders = (
         {"atSeconds": row["atSeconds"], "object": row["name"], "reason": "NewLeader", "message": ""}
         for row in leader_changes(result)
@@ -99,16 +126,34 @@ def _application(result: Row) -> Iterator[str]:
         yield _soft(f"{omitted:,} later events were not recorded.")
 
 
+def _logs(result: Row) -> Iterator[str]:
+    lines, head = result.get("logs", ()), ("At", "Container", "Line")
+    notable = [line for line in lines if line["level"] in ("error", "change")][:ROWS_OPEN]
+    yield _table("First fatal errors and role changes in the logs", head, map(_log_line, notable))
+    yield _table("Log lines", head, map(_log_line, lines))
+    if omitted := result.get("omittedLogLines"):
+        yield _soft(f"{omitted:,} later log lines were not recorded.")
+    if incomplete := result.get("incompleteLogs"):
+        yield _soft(f"Too many or too large logs. Not fully read: {evidence.listed(incomplete)}.")
+
+
+def _log_line(line: Row) -> Sequence[str]:
+    repeats = f" (and {line['times'] - 1:,} similar)" * (line["times"] > 1)
+    return f"{line['atSeconds']:.1f} s", line["source"], line["text"] + repeats
+
+
 def _application_cards(checks: Sequence[Row], faults: Sequence[Row]) -> Iterator[str]:
     if checks:
-        held = sum(not check["broken"] for check in checks)
+        held = sum(summaries.check_result(check) == "held" for check in checks)
         yield _card(f"{held} of {len(checks)}", "checks held")
-        longest = max(checks, key=lambda check: check["longestOutageSeconds"])
-        at_least = "" if longest.get("heldAtEnd", True) else "over "
-        yield _card(f"{at_least}{longest['longestOutageSeconds']:g} s", "longest outage of a check")
+    if lost := [check["name"] for check in checks if check.get("heldAtEnd") is False]:
+        yield _card(evidence.listed(lost, 1), "does not hold at the end")
+    elif measured := [*filter(summaries.longest_outage, checks)]:
+        longest = max(measured, key=lambda check: check["longestOutageSeconds"])
+        yield _card(summaries.longest_outage(longest), "longest outage of a check")
     if faults:
         proven = sum(fault.get("tookEffect", False) for fault in faults)
-        yield _card(f"{proven:,} of {len(faults):,}", "faults had an observed effect")
+        yield _card(f"{proven:,} of {len(faults):,}", "faults took full effect")
 
 
 def _load(result: Row, title: str, text: str, cards: Cards) -> Iterator[str]:
@@ -166,7 +211,7 @@ def _table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> st
     )
     names = "".join(f"<th>{escape(name)}</th>" for name in head)
     table = f"<table><thead><tr>{names}</tr></thead>{lines}</table>"
-    if len(found) > ROWS_OPEN and title in ("Faults", "Events"):
+    if len(found) > ROWS_OPEN and title in COLLAPSED:
         count = f"the first {ROWS_MAX:,} of " * (len(found) > ROWS_MAX) + f"{len(found):,}"
         table = f"<details><summary>Show {count} {title.lower()}</summary>{table}</details>"
     return f"<h3>{title}</h3>{table}"
@@ -180,8 +225,15 @@ def _objective(row: Row) -> Sequence[str]:
 def _fault(fault: Row) -> Sequence[str]:
     lasted = f"{fault['forSeconds']:g} s" if fault["forSeconds"] else ""
     action = ": ".join(filter(None, (fault["action"], fault.get("name"))))
-    hit = evidence.listed(fault["targets"], 20)
-    return f"{fault['atSeconds']:.1f} s", action, hit, lasted, summaries.fault_result(fault)
+    hit, settings = summaries.fault_scope(fault, 20), fault.get("settings", "")
+    return (
+        f"{fault['atSeconds']:.1f} s",
+        action,
+        hit,
+        settings,
+        lasted,
+        summaries.fault_result(fault),
+    )
 
 
 def _check(check: Row) -> Sequence[str]:
@@ -189,8 +241,8 @@ def _check(check: Row) -> Sequence[str]:
     return (
         check["name"],
         summaries.check_result(check),
-        f"{check['longestOutageSeconds']:g} s" * is_probed,
-        "none" if limit_s is None else f"{limit_s:g} s",
+        summaries.longest_outage(check),
+        "none" if limit_s is None else f"{limit_s:g} s" if limit_s else "no failures",
         f"{check['failures']:,} of {check['answers']:,}" * is_probed,
         check["lastProblem"],
     )

@@ -35,6 +35,7 @@ from cluster.chaos.events import EventLog
 from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, moments
 from cluster.chaos.names import Names
+from cluster.chaos.pod_logs import PodLogs
 from cluster.chaos.recovery import Recovery
 from cluster.chaos.runs import Run
 from cluster.chaos.verdict import Observations, Row
@@ -92,6 +93,7 @@ class Runner:
         self._unprepared: list[disk_preparation.Unprepared] = []
         self.monitors: list[CheckMonitor] = []
         self.occurrences: list[Occurrence] = []
+        self._logs = PodLogs(self._admin, experiment.namespaces, self._target_pods, self.now)
         self.phase = "preparing"
 
     @property
@@ -125,6 +127,7 @@ class Runner:
             "checks": [monitor.history.summary(now_s) for monitor in self.monitors],
             "leaders": self._seen.leaders,
             "events": self._events.rows,
+            "logs": [row for row in self._logs.lines.rows if row["level"]],
         }
         if self._load:
             begun_s = self._seen.begun_s
@@ -154,6 +157,7 @@ class Runner:
         return verdict.judge(self._experiment, seen) | {
             "begunUnixSeconds": round(time.time() - self.now(), 3),
             "events": self._events.rows if self._events else [],
+            **self._logs.summary(),
             "omittedEvents": self._events.omitted if self._events else 0,
         }
 
@@ -264,6 +268,7 @@ class Runner:
         for monitor in self.monitors:
             self._tasks.run("check", monitor.watch(self.now, self._say), monitor.history.check.name)
         self._tasks.run("leaders", self._follow_components())
+        self._tasks.run("pod logs", self._logs.run())
         replacing = self._pods and self._tasks.run("pods", self._pods.keep_replacing())
         schedule = self._faults.run("schedule", self._start_faults())
         while self._faults.running or self.now() < self._experiment.duration_s:
@@ -313,7 +318,12 @@ class Runner:
     async def _inject(self, occurrence: Occurrence) -> None:
         fault, begun_s = occurrence.fault, time.monotonic()
         try:
+            disturbed = self.monitors if fault.action == "HTTP" else []
+            for monitor in disturbed:
+                monitor.expects_reset = True
             await self._actions.do(occurrence)
+            for monitor in disturbed:
+                monitor.expects_reset = False
             for each in self._unprepared:  # A kubelet that has lost its power cannot warn.
                 if each.fault is fault and each.node in occurrence.targets:
                     occurrence.incomplete.append(f"{each.node}: {each.warning}")
@@ -398,6 +408,9 @@ class Runner:
         workloads.lives.end(seen.ended_s)
         seen.lives = workloads.lives
         seen.crashed = sorted({*self._tasks.failures.counts, *self._faults.failures.counts})
+
+    def _target_pods(self) -> set[str]:
+        return {key for occurrence in self.occurrences for key in occurrence.pods}
 
     def _pods_hit(self) -> set[str]:
         return {uid for occurrence in self.occurrences for uid in occurrence.pod_uids}

@@ -94,7 +94,7 @@ def judge(experiment: Experiment, seen: Observations) -> Row:
         decision = decide(broken, [*excused, *_undecided(experiment, seen), *unmeasured])
     return {
         **decision,
-        "warnings": [*seen.leftovers, *(text for _, text in side_effects[:SHOWN])],
+        "warnings": [*_warnings(seen), *(text for _, text in side_effects[:SHOWN])],
         "interrupted": seen.interrupted,
         "baseline": not experiment.faults,
         "hasLoad": bool(experiment.load.clients) and not seen.not_started,
@@ -107,6 +107,18 @@ def judge(experiment: Experiment, seen: Observations) -> Row:
         "histories": [*seen.histories],
         "timeline": timeline(seen),
     }
+
+
+def _warnings(seen: Observations) -> Iterable[str]:
+    yield from seen.leftovers
+    for name in seen.lives.retried[:SHOWN]:
+        yield f"the container of the load's pod {name} failed to start at first"
+    for check in seen.checks:
+        is_flaky = len(check["outages"]) > len(seen.faults) + 3 and check["limitSeconds"]
+        if is_flaky and not (check["broken"] or check["objectives"]):
+            count = f"{check['failures']} of {check['answers']} probes"
+            advice = "set `successPercent` to limit such failures"
+            yield f"check {check['name']} failed {count} in short outages; {advice}"
 
 
 def unjudged(reason: str) -> Row:

@@ -5,12 +5,12 @@ All times are Unix times. This module does no I/O.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from cluster.chaos import targets
+from cluster.chaos import active_faults, targets
 from cluster.chaos.verdict import Row
 from cluster.dashboard.objects import Objects
 from raftstore.types import MemberStatus
@@ -19,6 +19,8 @@ WINDOW_S = 120
 """The length of the timeline."""
 STALE_S = 3.0
 ENTRIES_MAX = 500
+LANES_MAX = 6
+"""With more subjects than this, a condition gets one shared lane in the timeline."""
 
 
 @dataclass
@@ -105,6 +107,7 @@ class Probe:
         return {
             "name": self.name,
             "answers": self._first_s is not None,
+            "failing": bool(self.problem),
             "result": "down" if self.problem else "up",
             "afterSeconds": (self._first_s or start_s) - start_s,
             "forSeconds": 2 * WINDOW_S + max(0.0, start_s - (self._first_s or start_s)),
@@ -165,8 +168,8 @@ class State:
         for name, entry in self.components.items():
             if not entry["ready"]:
                 holding["Not ready", name] = entry.get("detail") or entry["phase"]
-            for fault in entry.get("facts", {}).get("faults", ()):
-                holding[f"Fault: {fault_name(fault)}", name] = ""
+        for fault in active_faults.collect(self.components):
+            holding[fault.action, fault.scope] = ""
         self._disturbances.update(holding, now_s)
         for kind in ("scheduler", "controller-manager"):
             known = self._leaders[kind].leader if kind in self._leaders else None
@@ -186,6 +189,10 @@ class State:
         self._leaders[kind] = election = Election(now_s, kind, leader, previous, term)
         if previous:
             self.elections.append(election)
+
+    def faults(self, now_s: float) -> list[active_faults.ActiveFault]:
+        """Return the faults that are known to be active now."""
+        return active_faults.collect(self.components if self.supervisor.is_current(now_s) else {})
 
     def store_leader(self, now_s: float) -> MemberStatus | None:
         """Return the status of the responding store leader with the highest term, if there is
@@ -220,15 +227,7 @@ class State:
 
     def _disturbances_since(self, start_s: float) -> Iterable[Row]:
         spans = [each for each in self._disturbances.all if each[2].end_s > start_s]
-        names = {name for condition, name, _ in spans if condition == "Not ready"}
+        lanes = Counter(condition for condition, _ in {each[:2] for each in spans})
         for condition, name, span in spans:
-            has_own_lane = condition == "Not ready" and len(names) <= 6
-            place = condition + name * has_own_lane
+            place = condition + name * (lanes[condition] <= LANES_MAX)
             yield _period(span, start_s) | {"action": condition, "place": place, "targets": [name]}
-
-
-def fault_name(fault: Mapping[str, Any]) -> str:
-    """Return the display name of a fault that a component reports as active."""
-    if fault["fault"] == "links":
-        return "links cut" if fault["cut"] else "links slowed"
-    return str(fault["fault"])

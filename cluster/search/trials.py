@@ -18,7 +18,7 @@ SEARCH, SHRINK, CONFIRM = "search", "shrink", "confirm"
 
 
 class Stopped(Exception):
-    """Ends a phase of the search. A trial may raise it, for example after Ctrl-C."""
+    """Aborts a phase of the search. A trial may raise it, for example after Ctrl-C."""
 
 
 class Budget:

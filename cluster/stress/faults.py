@@ -11,9 +11,11 @@ import json
 import signal
 from collections.abc import Sequence
 
+from cluster.chaos.time_axis import shifted
 from cluster.chaos.verdict import PASSED, UNDECIDED, Row, worst
 
 FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
+TIMED = ("checks", "faults", "leaders", "histories", "logs")
 
 
 async def run(command: Sequence[str]) -> Row:
@@ -60,11 +62,5 @@ def joined(stress: Row, experiment: Row) -> Row:
         "warnings": [*stress["warnings"], *experiment.get("warnings", ())],
         "figures": stress["figures"] | {name: figures.get(name) for name in FIGURES},
         "objectives": [*stress["objectives"], *experiment.get("objectives", ())],
-        "checks": experiment.get("checks", []),
-        "faults": _shifted(experiment.get("faults", ()), later_s),
-        "leaders": _shifted(experiment.get("leaders", ()), later_s),
+        **{name: shifted(experiment.get(name, []), later_s) for name in TIMED},
     }
-
-
-def _shifted(rows: Sequence[Row], later_s: float) -> list[Row]:
-    return [row | {"atSeconds": round(row["atSeconds"] + later_s, 2)} for row in rows]

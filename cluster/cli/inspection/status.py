@@ -10,6 +10,7 @@ import click
 
 from actors import control, discovery, files
 from actors.errors import ActorError, HostUnavailable
+from cluster.chaos import active_faults
 from cluster.cli.errors import NOT_READY, STOPPED, CommandError
 from cluster.cli.inspection import status_warnings
 from cluster.cli.tables import lines
@@ -45,6 +46,8 @@ def run(name: str, output: str) -> None:
         raise CommandError(f"cluster {name} is stopped", hint=hint, code=STOPPED)
     if output != "json":
         click.echo(f"Reported by the supervisor {age_s:.0f} s ago.", err=True)
+    for fault in active_faults.lines(picture):
+        click.echo(f"Active fault: {fault}. `raykube chaos stop` removes it.", err=True)
     for remark in status_warnings.remarks(cluster, picture):
         click.echo(remark, err=True)
     failures = list(problems(picture, is_stale=is_stale, disk_full=files.is_disk_full(folder)))

@@ -35,7 +35,11 @@ def render(page: Page) -> Html:
     )
     name = tag("span.name", tag("b", "raykube"), " ", page.settings.cluster)
     header = tag("header", name, tag("nav", tabs), tag("span.sources", _sources(page)))
-    return join(header, tag("aside", _actions(page)), tag("main", view(page), tabindex=-1))
+    return join(
+        header,
+        tag("aside", experiments.banners(page), _actions(page)),
+        tag("main", view(page), tabindex=-1),
+    )
 
 
 def _sources(page: Page) -> Iterator[Html]:

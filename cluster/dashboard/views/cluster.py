@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from cluster.chaos import targets
+from cluster.chaos import active_faults, targets
 from cluster.chaos.chart import Chart, Series
 from cluster.dashboard import actions
-from cluster.dashboard.state import WINDOW_S, Member, fault_name
-from cluster.dashboard.views import drawings, workloads
+from cluster.dashboard.state import WINDOW_S, Member
+from cluster.dashboard.views import drawings, experiments, workloads
 from cluster.dashboard.views.markup import (
     Content,
     Html,
@@ -27,7 +27,7 @@ from cluster.dashboard.views.markup import (
 )  # fmt: skip
 from cluster.dashboard.views.page import Page, facts, log
 
-ELECTIONS_SHOWN = 20
+ELECTIONS_SHOWN, FAULTS_SHOWN = 20, 6
 Entry = Mapping[str, Any]
 
 
@@ -99,6 +99,7 @@ def _find_problems(page: Page) -> Iterator[Content]:
     state, now_s = page.state, page.now_s
     if state.supervisor.is_current(now_s):
         yield from _active_faults(page)
+        yield from experiments.failing_checks(page)
         for name, entry in sorted(state.components.items()):
             if not entry["ready"]:
                 yield _component(name), f" is not ready: {entry.get('detail') or entry['phase']}"
@@ -115,18 +116,15 @@ def _find_problems(page: Page) -> Iterator[Content]:
 
 
 def _active_faults(page: Page) -> Iterator[Content]:
-    """Yield one line for each kind of active fault, naming the components that it affects."""
-    affected: dict[str, list[str]] = defaultdict(list)
-    for name, entry in sorted(page.state.components.items()):
-        for fault in _faults(entry):
-            affected[fault].append(name)
-    for fault, names in sorted(affected.items()):
-        others = f" and {len(names) - 1} more" if len(names) > 1 else ""
-        yield f"A fault is active ({fault}) in ", _component(names[0]), others
-
-
-def _faults(entry: Entry) -> list[str]:
-    return sorted({*map(fault_name, entry.get("facts", {}).get("faults", ()))})
+    faults = page.state.faults(page.now_s)
+    for fault in faults[:FAULTS_SHOWN]:
+        component = link(fault.scope, "component", name=min(fault.components))
+        yield (
+            f"Active fault: {fault.action} ",
+            link(fault.scope, "workloads") if fault.pods else component,
+        )
+    if len(faults) > FAULTS_SHOWN:
+        yield f"{len(faults) - FAULTS_SHOWN} more faults are active"
 
 
 def _component(name: str) -> Html:
@@ -149,7 +147,7 @@ def _hosts(page: Page) -> Iterator[Content]:
         yield tag("h3", host, tag("span.soft", usage))
         rows = (
             (_component(name), (page.health(name), [badge("leader", "note")] * (name in leaders)),
-             entry.get("restarts", 0), *_usage(entry), _detail(entry))
+             entry.get("restarts", 0), *_usage(entry), _detail(name, entry))
             for name, entry in entries.items()
         )  # fmt: skip
         yield table(("Component", "State", "Restarts", "CPU", "Memory", "Detail"), rows)
@@ -165,9 +163,9 @@ def _usage(entry: Entry) -> tuple[str, str]:
     return "" if cpu is None else f"{cpu} %", "" if memory is None else size(memory)
 
 
-def _detail(entry: Entry) -> Content:
-    faults = ", ".join(_faults(entry))
-    return badge(faults, "warn") if faults else None, entry.get("detail", "")
+def _detail(name: str, entry: Entry) -> Content:
+    faults = active_faults.lines({name: entry})[:FAULTS_SHOWN]
+    return [badge(fault, "note") for fault in faults], entry.get("detail", "")
 
 
 def _disturb(page: Page, name: str) -> Html:
@@ -186,7 +184,7 @@ def component(page: Page) -> Content:
     impaired = drawings.impaired_links(page.state.components, page.state.peer_addresses)
     links = (f"{min(pair - {name})}: {how}" for pair, how in impaired.items() if name in pair)
     rows: list[tuple[str, Content]] = [
-        ("State", (page.health(name), _detail(entry))),
+        ("State", (page.health(name), _detail(name, entry))),
         ("Impaired links", ", ".join(sorted(links))),
         ("Host", entry.get("host", "").partition("=")[2]),
         ("Address", ", ".join(entry.get("addresses", ()))),

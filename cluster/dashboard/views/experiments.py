@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from cluster.chaos import report, runs
 from cluster.chaos.verdict import Row
@@ -15,6 +15,7 @@ from cluster.dashboard.views.markup import (
     address,
     badge,
     button,
+    folded,
     link,
     soft,
     table,
@@ -24,14 +25,42 @@ from cluster.dashboard.views.page import Page
 from cluster.stress import verdict as stress
 
 RUN_S = 60
+BANNERS_MAX, RUNS_OPEN = 3, 10
+_GROUPS = {
+    "Store": ("store-",),
+    "API servers and their clients": ("api-",),
+    "Schedulers and controllers": ("scheduler-", "controller-"),
+    "Nodes, pods and DNS": ("node", "pod", "dns-"),
+    "Hosts, Ray and the whole cluster": ("",),
+}
+"""The groups of the catalogue, by the prefixes of their experiments' names."""
 _TONES = {"Passed": "good", "Failed": "bad", "Running": "note"}
 _ABANDONED = "The process of this run exited before the run was judged."
 
 
 def overview(page: Page) -> Content:
-    state, text = page.state, page.parameter("q").strip().lower()
-    running = [row for row in state.runs if row["verdict"] == "Running"]
+    state = page.state
     past = [row for row in state.runs if row["verdict"] != "Running"]
+    live = (
+        (tag("h3", link(row["experiment"], "run", id=row["id"])), _progress(page, row))
+        for row in _running(page)
+    )
+    older = folded("Older runs", len(past[RUNS_OPEN:]), _past_runs(past[RUNS_OPEN:]))
+    return (
+        tag("h1", "Experiments"),
+        page.section("Running", [*live] or soft("No experiment or stress test is running."),
+                     source=state.supervisor),
+        page.section("Past runs", _past_runs(past[:RUNS_OPEN]) or soft("None."), older,
+                     _comparison_form(past), source=state.supervisor),
+        page.section("Catalogue", page.filter("Filter"), tag("div", _catalogue(page))),
+    )  # fmt: skip
+
+
+def _running(page: Page) -> list[Row]:
+    return [row for row in page.state.runs if row["verdict"] == "Running"]
+
+
+def _past_runs(past: list[Row]) -> Html:
     rows = (
         (
             link(row["experiment"], "run", id=row["id"]),
@@ -41,24 +70,46 @@ def overview(page: Page) -> Content:
         )
         for row in past[:ROWS_MAX]
     )
-    catalogue = (
-        (name, description, page.action("Run", "run", name, RUN_S))
-        for name, description in page.settings.catalogue.items()
-        if text in f"{name} {description}".lower()
-    )
-    live = (
-        (tag("h3", link(row["experiment"], "run", id=row["id"])), _progress(page, row))
-        for row in running
-    )
-    return (
-        tag("h1", "Experiments"),
-        page.section("Running", [*live] or soft("No experiment or stress test is running."),
-                     source=state.supervisor),
-        page.section("Past runs", table(("Run", "Verdict", "Started", "Command"), rows, len(past))
-                     or soft("None."), _comparison_form(past), source=state.supervisor),
-        page.section("Catalogue", page.filter("Filter"),
-                     table(("Experiment", "Description", ""), catalogue) or soft("No match.")),
-    )  # fmt: skip
+    return table(("Run", "Verdict", "Started", "Command"), rows, len(past))
+
+
+def _catalogue(page: Page) -> Content:
+    text, head = page.parameter("q").strip().lower(), ("Experiment", "Description", "")
+    groups: dict[str, list[tuple[Content, ...]]] = {title: [] for title in _GROUPS}
+    for name, description in page.settings.catalogue.items():
+        if text in f"{name} {description}".lower():
+            title = next(title for title, prefixes in _GROUPS.items() if name.startswith(prefixes))
+            groups[title].append((name, description, page.action("Run", "run", name, RUN_S)))
+    if text:
+        return table(head, (row for rows in groups.values() for row in rows)) or soft("No match.")
+    return [folded(title, len(rows), table(head, rows)) for title, rows in groups.items()]
+
+
+def banners(page: Page) -> Iterator[Html]:
+    """Announce the running experiments on every view that does not show them anyway."""
+    is_shown = page.parameter("view") in ("run", "experiments")
+    if page.state.supervisor.is_current(page.now_s) and not is_shown:
+        for row in _running(page)[:BANNERS_MAX]:
+            failing = [badge(f"{check['name']} fails", "bad") for check in _failing(page, row)]
+            name = link(row["experiment"], "run", id=row["id"])
+            yield tag("p", badge("experiment", "note"), name, " ", _phase(page, row), failing)
+
+
+def failing_checks(page: Page) -> Iterator[Content]:
+    for row in _running(page):
+        for check in _failing(page, row):
+            problem = check["outages"][-1]["problem"]
+            yield "Check ", link(check["name"], "run", id=row["id"]), f" fails: {problem}"
+
+
+def _failing(page: Page, row: Row) -> list[Row]:
+    checks = (page.state.progress.get(row["id"]) or {}).get("checks", ())
+    return [check for check in checks if check.get("failing")]
+
+
+def _phase(page: Page, row: Row) -> str:
+    progress = page.state.progress.get(row["id"])
+    return f"{progress['phase']}, {progress['figures']['seconds']:.0f} s " if progress else ""
 
 
 def _verdict(row: Row) -> Html:
@@ -86,7 +137,7 @@ def _progress(page: Page, row: Row) -> Content:
     progress = page.state.progress.get(row["id"])
     is_experiment = row["id"].startswith(f"{runs.DIRECTORY}/")
     stop = page.action("Stop", "stop") if is_experiment else None
-    phase = f"{progress['phase']}, {progress['figures']['seconds']:.0f} s " if progress else None
+    phase = _phase(page, row)
     lanes = Html(report.progress_body(progress)) if progress else None
     return soft(row["description"]), tag("p", _verdict(row), phase, stop), tag("div.report", lanes)
 

@@ -86,6 +86,11 @@ def table(head: Sequence[str], rows: Iterable[Sequence[Content]], total: int = 0
     return join(tag("table", names, tag("tbody", lines)), more)
 
 
+def folded(title: str, count: int, content: Content) -> Html:
+    """Return a collapsed section, or nothing if `count` is 0."""
+    return tag("details", tag("summary", f"{title} ({count:,})"), content) if count else Html()
+
+
 def cards(*pairs: tuple[Content, str]) -> Html:
     return tag(
         "div.cards", (tag("div", tag("b", value), tag("span", name)) for value, name in pairs)

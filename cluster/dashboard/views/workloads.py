@@ -17,6 +17,7 @@ from cluster.dashboard.views.markup import (
     address,
     ago,
     badge,
+    folded,
     join,
     link,
     meter,
@@ -29,6 +30,7 @@ from cluster.dashboard.views.page import Page, facts, log
 from cluster.machinery.meta import Object
 
 NODES_LISTED, WARNINGS_SHOWN = 24, 30
+RECENT_S = 120
 _WORKLOADS = ("Deployment", "StatefulSet", "DaemonSet", "Job")
 
 
@@ -79,10 +81,28 @@ def _cause(page: Page, pod: Pod, warnings: dict[str, Event]) -> Content:
     return pod.cause or (warning.message if warning and warning.at_s >= pod.created_s else "")
 
 
+def _faults_by_pod(page: Page) -> dict[str, set[str]]:
+    actions: dict[str, set[str]] = {}
+    for fault in page.state.faults(page.now_s):
+        for key in fault.pods & page.state.objects.pods.keys():
+            actions.setdefault(key, set()).add(fault.action)
+    return actions
+
+
+def _fault_badges(actions: Collection[str]) -> Content:
+    return [badge(f"fault: {action}", "injected") for action in sorted(actions)]
+
+
+def _status(pod: Pod, faults: dict[str, set[str]]) -> Content:
+    """Render a pod's status, which does not prove that a pod under a fault is healthy."""
+    tone = "unknown" if pod.healthy and pod.key in faults else _tone(pod)
+    return badge(pod.status, tone), _fault_badges(faults.get(pod.key, ()))
+
+
 def _pods(page: Page, pods: Collection[Pod]) -> Html:
-    warnings = page.state.objects.newest_warnings()
+    warnings, faults = page.state.objects.newest_warnings(), _faults_by_pod(page)
     rows = (
-        (_object(f"Pod/{pod.key}"), badge(pod.status, _tone(pod)), pod.restarts,
+        (_object(f"Pod/{pod.key}"), _status(pod, faults), pod.restarts,
          pod.node and _object(f"Node/{pod.node}"), ago(pod.created_s, page.now_s),
          _cause(page, pod, warnings))
         for pod in heapq.nsmallest(ROWS_MAX, pods, key=_urgency)
@@ -97,36 +117,49 @@ def _tone(pod: Pod) -> str:
 def overview(page: Page) -> Content:
     found, text, api = page.state.objects, page.parameter("q").strip().lower(), page.state.api
     matching = [pod for pod in found.pods.values() if text in pod.key]
-    pods = matching if text else _unhealthy(matching)
+    faults = _faults_by_pod(page)
+    pods = [pod for pod in matching if text or not pod.healthy or pod.key in faults]
     rollouts = [each for each in found.all_workloads() if text in each.key.lower()]
     warnings = [each for each in found.warnings.values() if text in each.about.lower()]
-    newest = heapq.nlargest(WARNINGS_SHOWN, warnings, key=lambda each: each.at_s)
-    events = (
-        (ago(e.at_s, page.now_s), _object(e.about), e.reason, e.times, e.message) for e in newest
-    )
+    recent = [each for each in warnings if page.now_s - each.at_s < RECENT_S]
+    older = [each for each in warnings if page.now_s - each.at_s >= RECENT_S]
     return (
         tag("h1", "Workloads"),
         page.filter("Filter by namespace or name"),
-        page.section("Pods" if text else "Pods that are not healthy",
+        page.section("Pods" if text else "Pods that are not healthy or under a fault",
                      _pods(page, pods) or soft("None."), source=api),
         page.section("Rollouts", _rollouts(page, rollouts) or soft("None."), source=api),
-        page.section("Warnings", table(("When", "Object", "Reason", "Times", "Message"), events,
-                                       len(warnings)) or soft("None."), source=api),
+        page.section("Warnings", _warnings(page, recent) or soft("No recent warnings."),
+                     folded("Older warnings", len(older), _warnings(page, older)), source=api),
     )  # fmt: skip
+
+
+def _warnings(page: Page, warnings: Collection[Event]) -> Html:
+    newest = heapq.nlargest(WARNINGS_SHOWN, warnings, key=lambda each: each.at_s)
+    rows = (
+        (ago(e.at_s, page.now_s), _object(e.about), e.reason, e.times, e.message) for e in newest
+    )
+    return table(("When", "Object", "Reason", "Times", "Message"), rows, len(warnings))
 
 
 def _rollouts(page: Page, rollouts: Collection[Workload]) -> Html:
     unhealthy = sorted(_unhealthy(page.state.objects.pods.values()), key=_urgency, reverse=True)
     first_pods = {pod.owner: pod for pod in unhealthy}
+    faults: dict[str, set[str]] = {}
+    for key, actions in _faults_by_pod(page).items():
+        faults.setdefault(page.state.objects.pods[key].owner, set()).update(actions)
 
     def row(each: Workload) -> tuple[Content, ...]:
         updated = None if each.updated is None else _share(each.updated, each.desired)
         pod = None if each.done else first_pods.get(each.key)
         cause = each.cause, pod and (" Pod ", _object(f"Pod/{pod.key}"), f" is {pod.status}.")
         ready = _share(each.ready, each.desired)
-        return _object(each.key), _rollout_state(each), ready, updated, cause
+        state = _rollout_state(each), _fault_badges(faults.get(each.key, ()))
+        return _object(each.key), state, ready, updated, cause
 
-    first = heapq.nsmallest(ROWS_MAX, rollouts, key=lambda w: (w.done, not w.cause, w.key))
+    first = heapq.nsmallest(
+        ROWS_MAX, rollouts, key=lambda w: (w.done, not w.cause, w.key not in faults, w.key)
+    )
     head = ("Workload", "State", "Ready", "Up to date", "Cause")
     return table(head, map(row, first), len(rollouts))
 
@@ -171,7 +204,7 @@ def pod(page: Page) -> Content:
     if (found := page.state.objects.pods.get(key)) is None:
         return title, page.section("", soft("This pod does not exist."), source=api)
     rows: list[tuple[str, Content]] = [
-        ("Status", badge(found.status, _tone(found))),
+        ("Status", _status(found, _faults_by_pod(page))),
         ("Cause", _cause(page, found, page.state.objects.newest_warnings())),
         ("Node", found.node and _object(f"Node/{found.node}")),
         ("Owner", found.owner and _object(found.owner)),

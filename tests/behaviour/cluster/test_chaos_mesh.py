@@ -86,6 +86,10 @@ def test_applied_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> Non
         assert reason in status["reasons"][0]
         assert {condition["status"] for condition in status["conditions"]} == {"False"}
 
+    shop.kubectl("patch", "podchaos/foreign", "--type=merge", '--patch={"spec": {"mode": "one"}}')
+    shop.wait("jsonpath={.status.observedGeneration}=2", "podchaos/foreign")
+    assert shop.status("podchaos/foreign")["verdict"] == "Invalid"
+
     shop.kubectl("annotate", "podchaos/a", f"{PAUSE}=true")
     shop.kubectl("delete", "podchaos/b", timeout())
     shop.wait("condition=AllRecovered", "podchaos/a")

@@ -187,6 +187,7 @@ def test_an_experiment_is_followed_to_its_verdict_and_its_cut_links_are_drawn(
 def test_runs_from_the_catalogue_pass_and_are_compared(url: str, page: Page) -> None:
     for _ in range(2):
         visit(page, f"{url}#experiments")
+        page.locator("summary", has_text="Store").click()
         page.get_by_role("link", name="Run store-follower-killed").click()
         confirm(page, 8, "chaos run store-follower-killed --duration 8s")
         expect(page.locator(".verdict")).to_have_text("Passed")

@@ -63,6 +63,7 @@ ELSEWHERE = {
     ],
     "tests/behaviour/cluster/test_verdicts.py": [
         "raykube chaos stop",
+        "raykube chaos explore mine.yaml -f app.yaml",
         "raykube chaos run mine.yaml --dry-run",
         "raykube chaos run mine.yaml --baseline",
         "raykube chaos run mine.yaml --repeat 5 --junit results.xml -o json",

@@ -68,8 +68,8 @@ def document(*faults: dict[str, Any], **spec: Any) -> dict[str, Any]:
     return {**head, "metadata": {"name": "mine"}, "spec": {**usual, "faults": timed, **spec}}
 
 
-def start_pods(cluster: Cluster, *names: str) -> None:
-    """Start a pod without a controller, and its Service, for each name."""
+def manifests(*names: str) -> str:
+    """Return a pod without a controller, and its Service, for each name."""
     objects: list[dict[str, Any]] = []
     for name in names:
         metadata = {"name": name, "labels": {"app": name}}
@@ -78,7 +78,11 @@ def start_pods(cluster: Cluster, *names: str) -> None:
         objects.append(
             {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service}
         )
-    cluster.kubectl("apply", "-n", SHOP, "-f", "-", stdin=yaml.safe_dump_all(objects))
+    return yaml.safe_dump_all(objects)
+
+
+def start_pods(cluster: Cluster, *names: str) -> None:
+    cluster.kubectl("apply", "-n", SHOP, "-f", "-", stdin=manifests(*names))
     cluster.kubectl("wait", "-n", SHOP, "--for=condition=Ready", "pod", *names, timeout())
 
 
@@ -127,6 +131,46 @@ def test_an_application_that_never_returns_fails_and_the_users_namespace_is_unto
     failed = [c.get("name") for c in ElementTree.parse(junit).findall(".//testcase[failure]")]
     assert failed == ["verdict", "check doomed"]
     assert "chaos" not in shop.out("get", "namespaces")
+
+
+def test_a_frozen_pod_that_a_probe_selected_fails_although_no_request_times_out(
+    shop: Cluster,
+) -> None:
+    where = {"exec": ["sh", "-c", "echo FATAL: hello >/proc/1/fd/1; hostname"], "contains": "web"}
+    where["timeout"] = f"{seconds():g}s"
+    pause = {"action": "Pause", "target": {"pods": {"namespace": SHOP, "where": where}}}
+    last = {"name": "last", "atEnd": True, "command": ["test", "-n", f"$(web.{SHOP}.svc)"]}
+    checks = [check("web", longestOutage="1s", timeout="10m"), last]
+    [result] = perform(shop, document(pause | {"for": f"{seconds(3):g}s"}, checks=checks))
+    assert (result["verdict"], result["faults"][0]["targets"]) == ("Failed", ["web"])
+    assert "a probe hung" in result["reasons"][0]
+    assert (result["checks"][1]["answers"], result["checks"][1]["broken"]) == (1, False)
+    assert ("web", "FATAL: hello") in [(line["source"], line["text"]) for line in result["logs"]]
+
+
+def test_an_exploration_never_takes_over_an_existing_namespace(
+    shop: Cluster, tmp_path: Path
+) -> None:
+    (app := tmp_path / "app.yaml").write_text(manifests("web"))
+    file = written(tmp_path, document(checks=[check("web")]))
+    done = shop.raykube("chaos", "explore", file, "-f", str(app), "-n", SHOP, check=False)
+    assert f"Namespace {SHOP} exists already" in done.stderr
+    assert "deletionTimestamp" not in shop.get("pod", "web", "-n", SHOP)["metadata"]
+
+
+@pytest.mark.more
+def test_an_exploration_saves_only_the_fault_that_matters(shop: Cluster, tmp_path: Path) -> None:
+    (app := tmp_path / "app.yaml").write_text(manifests("web"))
+    target = {"target": {"pods": {"namespace": "explored"}}}
+    probe = check("web", http={"url": "http://web.explored.svc/"}, timeout="3s")
+    faults = IN_PODS["cut"] | target | {"for": "8s"}, IN_PODS["slow"] | target
+    file = written(tmp_path, document(*faults, checks=[probe], duration="4s"))
+    options = ("-f", str(app), "-n", "explored", "--seed=1", "--repeat=1", "-o", "json")
+    done = shop.raykube("chaos", "explore", file, *options, check=False)
+    assert (done.returncode, json.loads(done.stdout)["reproduced"]) == (1, 1)
+    saved = experiment.read(yaml.safe_load((tmp_path / "mine-1.yaml").read_text()))
+    assert [fault.action for fault in saved.faults] == ["Partition"]
+    assert "explored" not in shop.out("get", "namespaces")
 
 
 NODE = {"name": "node-2"}
@@ -303,6 +347,8 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
             running.send_signal(number)
             if number == signal.SIGKILL:
                 running.wait(seconds())
+                shown = f"Active fault: Partition {SHOP}/web"
+                eventually(lambda: shown in shop.raykube("status", check=False).stderr)
             if number != signal.SIGINT:
                 assert "mine: Undecided" in shop.raykube("chaos", "stop").stdout
             assert running.wait(seconds(120)) != 0

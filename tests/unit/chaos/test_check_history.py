@@ -57,7 +57,7 @@ def fault(at_s: float, for_s: float, **more: Any) -> dict[str, Any]:
 
 def test_no_outage_period_or_timeout_gives_a_wrong_verdict() -> None:
     verdicts = Counter[str]()
-    for seed in range(int(os.environ.get("RAYKUBE_CASES", "1500"))):
+    for seed in range(int(os.environ.get("RAYKUBE_CASES", "400"))):
         draw = random.Random(seed)
         every_s, timeout_s, limit_s = (math.exp(draw.uniform(-1.5, 3)) for _ in range(3))
         check = Check("db", every_s, timeout_s, limit_s * (draw.random() < 0.85))

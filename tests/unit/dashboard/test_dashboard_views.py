@@ -104,11 +104,34 @@ def test_the_dns_address_that_all_nodes_share_does_not_spread_a_fault() -> None:
 
 
 def test_a_fault_in_many_components_is_one_problem(state: State) -> None:
-    cut = {"fault": "links", "cut": True, "to": []}
+    cut = {"fault": "links", "cut": True, "to": [], "action": "Partition", "id": "run/0"}
     state.components = {f"node-{n}": component("node", f"{n}:1", faults=[cut]) for n in range(20)}
     page = render(state, view="cluster")
-    assert page.count("A fault is active (links cut)") == 1
-    assert "and 19 more" in page
+    assert page.count("Active fault: Partition") == 1
+    assert "and 15 more" in page
+
+
+def test_faults_are_shown_on_their_pods_each_in_its_own_lane(state: State) -> None:
+    ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    state.objects.pods = {f"shop/{name}": pod(name, ready) for name in "abc"}
+    faults = [
+        {"fault": "pod-pause", "action": "Pause", "id": n, "pods": [f"shop/{n}"]} for n in "ab"
+    ]
+    state.components["node-0"] = component("node", faults=faults)
+    state.record_components(NOW)
+    assert render(state, view="workloads").count("fault: Pause") == 2
+    assert "fault: Pause" not in render(state, NOW + 60, view="workloads")
+    lanes = re.findall(r"<strong>Pause</strong> ([\w/]+)<", render(state, view="cluster"))
+    assert lanes == ["shop/a", "shop/b"]
+
+
+def test_a_running_experiment_has_a_banner_and_its_failing_check_is_a_problem(state: State) -> None:
+    check = {"name": "db", "failing": True, "outages": [{"problem": "refused"}]}
+    state.runs = [{"id": "experiments/x", "experiment": "mine", "verdict": "Running"}]
+    state.progress = {"experiments/x": progress.observations("running", 3, checks=[check])}
+    banner, _, main = render(state, view="cluster").partition("<main")
+    assert "mine</a> running, 3 s" in banner
+    assert "db</a> fails: refused" in main
 
 
 def test_a_pod_that_no_scheduler_has_tried_names_its_scheduler() -> None:
