@@ -5,6 +5,7 @@ restart.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -57,6 +58,6 @@ def drop(folder: str, name: str) -> None:
     files.replace_json(Path(folder) / FILE_NAME, others)
 
 
-def forget(folder: str) -> None:
-    """Delete all saved specs."""
-    (Path(folder) / FILE_NAME).unlink(missing_ok=True)
+def write(folder: str, specs: Iterable[ActorSpec]) -> None:
+    """Replace all saved specs atomically."""
+    files.replace_json(Path(folder) / FILE_NAME, [to_dict(spec) for spec in specs])

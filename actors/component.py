@@ -25,6 +25,11 @@ class Health:
     facts: Mapping[str, Any] = field(default_factory=dict)
     failed: bool = False
 
+    @property
+    def reason(self) -> str:
+        """Return the fact `reason`, a stable code for why the component is not ready."""
+        return str(self.facts.get("reason", ""))
+
 
 class Component(Protocol):
     """The interface of a long-running part of raykube, such as an API server or a kubelet.

@@ -6,7 +6,7 @@ start and requires a local raylet. Only the owner of the cluster's directory can
 The verbs are `picture`, `status`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
 `configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
 `replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on the actor's
-host) and `stop`.
+host), `spec {name}`, `update {actor}` (for its next start) and `stop`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Any
 
 from actors.errors import ActorError, HostUnavailable
 
-REQUEST_SIZE_MAX = 64 * 1024
+REQUEST_SIZE_MAX = 4 << 20
 LOCK = "supervisor.lock"
 """The supervisor locks this file. Unlike the socket, the lock is visible to other hosts."""
 Handler = Callable[[dict[str, Any]], Awaitable[Any]]

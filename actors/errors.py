@@ -4,6 +4,9 @@
 class ActorError(Exception):
     """The base class of this layer's errors."""
 
+    failure_reason = ""
+    """A stable code that selects a repair. Any exception of a component may have this attribute."""
+
 
 class ComponentFailed(ActorError):
     """A component raised an exception while starting, or was unhealthy for too long."""
@@ -24,6 +27,13 @@ class HostUnavailable(ActorError):
 class MachineAway(HostUnavailable):
     """The host that an actor is pinned to is not currently in the Ray cluster."""
 
+    failure_reason = "HostLost"
+
 
 class JoinRefused(HostUnavailable):
     """The Ray cluster rejected this process because of a missing token or a version mismatch."""
+
+
+def reason_of(error: BaseException) -> str:
+    """Return an exception's `failure_reason`, or "" if it has none."""
+    return str(getattr(error, "failure_reason", ""))

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from actors.component import ActorSpec, Component, ComponentSpec, Health, call, create
-from actors.errors import ComponentFailed
+from actors.errors import ComponentFailed, reason_of
 from actors.failures import Failures
 from actors.injection import Evidence, Injection, inject
 from actors.seams import Seams, system_seams
@@ -49,7 +49,9 @@ class ComponentGroup:
             await component.start(self.seams, spec.config)
         except Exception as error:
             await self.stop()
-            raise ComponentFailed(f"{spec.class_path}: {_told(error)}") from error
+            failure = ComponentFailed(f"{spec.class_path}: {_told(error)}")
+            failure.failure_reason = reason_of(error)
+            raise failure from error
 
     async def stop(self) -> None:
         """Stop every component even if some raise, and then raise the first error."""
@@ -106,7 +108,7 @@ KEPT = ".kept"
 def write_files(files: Sequence[tuple[str, bytes]]) -> None:
     """Write certificates and keys atomically, readable only by their owner.
 
-    A file is not overwritten if a marker file with the suffix KEPT shows that it has been renewed.
+    A file is not overwritten if an older release has renewed it and left a marker file (KEPT).
     """
     for path, content in files:
         if os.path.exists(path) and os.path.exists(path + KEPT):

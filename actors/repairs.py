@@ -16,8 +16,6 @@ from actors.tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-AWAY = "is not in the Ray cluster"
-"""Error messages use this phrase for a lost host, and repairs match it."""
 PAUSE_S = 60.0
 """The minimum time between two runs of the same command, even if the first did not help."""
 FORGOTTEN_S = 60.0
@@ -28,9 +26,9 @@ FORGOTTEN_S = 60.0
 class Repair:
     """A repair command, and the conditions under which it runs.
 
-    It runs when an actor whose kind is in `kinds` has been failing with one of `errors` for
-    `after_s` seconds. `arguments` are passed to the Python interpreter, with `{name}` replaced by
-    the actor's name and `{machine}` by its host.
+    It runs when an actor whose kind is in `kinds` (any kind if empty) has been reported with one of
+    the reasons in `errors` for `after_s` seconds. `arguments` are passed to the Python interpreter,
+    with `{name}` replaced by the actor's name and `{machine}` by its host.
     """
 
     kinds: Sequence[str]
@@ -39,8 +37,8 @@ class Repair:
     environment: Mapping[str, str] = field(default_factory=dict)
     after_s: float = 0.0
 
-    def fits(self, kind: str, error: str) -> bool:
-        return kind in self.kinds and any(text in error for text in self.errors)
+    def fits(self, kind: str, reason: str) -> bool:
+        return reason in self.errors and (not self.kinds or kind in self.kinds)
 
     def command(self, spec: ActorSpec) -> tuple[str, ...]:
         machine = spec.host.partition("=")[2]
@@ -60,10 +58,10 @@ class Repairs:
         """The times of the first and the latest failure, by command."""
         self._next_s: dict[tuple[str, ...], float] = {}
 
-    def ended(self, spec: ActorSpec, error: str) -> None:
-        """Record that an actor has exited or is not ready, and start any repair that is due."""
+    def report(self, spec: ActorSpec, reason: str) -> None:
+        """Record an actor's problem, and start any repair that is due."""
         for repair in self._known:
-            if repair.fits(spec.kind, error):
+            if repair.fits(spec.kind, reason):
                 self._due(repair, repair.command(spec))
 
     def _due(self, repair: Repair, command: tuple[str, ...]) -> None:

@@ -16,6 +16,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Protocol
 
+from actors import certificates
 from actors.component import ActorSpec, Health
 from actors.errors import ActorError, MachineAway, NotFound
 from actors.injection import Evidence, Injection
@@ -79,10 +80,14 @@ class _Charge:
     """Setting this event cuts the delay before the next start short."""
     care: asyncio.Task[None] | None = None
     """The task that starts and restarts the actor."""
+    certificates_expire_s: float | None = None
+    is_restarting: bool = False
 
 
 NO_RESPONSE = "does not answer"
 """The published detail of an actor whose health probe has timed out."""
+HELD_DOWN, UNRESPONSIVE = "HeldDown", "Unresponsive"
+"""Published reasons: see `Health.reason`."""
 _LATE_S = 0.5
 """After a probe has taken this long, the actor's wait for a CPU is measured."""
 _UNREADY_PERIOD_S = 0.05
@@ -91,7 +96,7 @@ _EARLY_S = 0.01
 _LOOK_S = 5.0
 """How often to check whether a starting actor waits for a CPU."""
 Publish = Callable[[dict[str, Any]], None]
-Ended = Callable[[ActorSpec, str], None]
+Report = Callable[[ActorSpec, str], None]
 
 
 class Supervisor:
@@ -106,15 +111,14 @@ class Supervisor:
         clock: Clock,
         *,
         publish: Publish | None = None,
-        ended: Ended | None = None,
-        unready: Ended | None = None,
+        report: Report | None = None,
         policy: Policy | None = None,
         permitted: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         """Create a supervisor.
 
-        `ended` is called with an actor and its exit cause before each restart. `unready` is called
-        in the same way after each probe that finds an actor not ready. `permitted` is awaited
+        `report` is called with an actor and the reason of its problem, before each restart and
+        after each probe that finds a problem (see `actors.repairs`). `permitted` is awaited
         before an actor is started, or is killed for failing its probes (see `actors.fencing`).
         """
         self._permitted = permitted
@@ -122,8 +126,7 @@ class Supervisor:
         self._clock = clock
         self._policy = policy or Policy()
         self._publisher = Publisher(clock, self.picture, publish or (lambda _picture: None))
-        self._ended = ended or (lambda _spec, _error: None)
-        self._unready = unready or (lambda _spec, _detail: None)
+        self._report = report or (lambda _spec, _reason: None)
         self._stopping = False
         self._tasks = Tasks(clock)
         self._charges = {spec.name: _Charge(spec, SupervisionState(self._policy)) for spec in specs}
@@ -143,10 +146,6 @@ class Supervisor:
     def picture(self) -> dict[str, Any]:
         """Return every actor's kind, host, pid, addresses, phase, readiness and restart count."""
         return {name: _describe(charge) for name, charge in self._charges.items()}
-
-    def host(self, name: str) -> str:
-        """Return the host that an actor is pinned to: see `ActorSpec`."""
-        return self._charge(name).spec.host
 
     async def kill(self, name: str, *, hold_s: float = 0.0) -> int:
         """Kill an actor and return its pid. It restarts with back-off, but not before `hold_s`."""
@@ -173,7 +172,15 @@ class Supervisor:
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
+        charge.is_restarting = True
         await charge.handle.stop()
+
+    def spec(self, name: str) -> ActorSpec:
+        return self._charge(name).spec
+
+    def update(self, spec: ActorSpec) -> None:
+        """Set the spec with which an actor starts next time."""
+        self._charge(spec.name).spec = spec
 
     async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
         """Inject a fault into one actor: see `actors.injection.inject`."""
@@ -252,10 +259,13 @@ class Supervisor:
                 if charge.health.failed:
                     error = charge.health.detail
                 delay_s = charge.state.exited(self._clock.now(), error)
+                reason = charge.health.reason if charge.health.failed else ""
             except MachineAway as away:
                 error, delay_s = str(away), charge.state.missed(str(away))
-            self._ended(charge.spec, error)
-            charge.handle, charge.health = None, Health(False, self._why_down(charge, error))
+                reason = away.failure_reason
+            self._report(charge.spec, reason)
+            charge.is_restarting = False
+            charge.handle, charge.health = None, self._health_while_down(charge, error, reason)
             if not was_away or charge.state.phase is not Phase.AWAY:
                 text = "%s exited (%s); restarting it in %.1f s"
                 log.warning(text, charge.spec.name, error, delay_s)
@@ -264,12 +274,12 @@ class Supervisor:
             await charge.wake.wait()
             timer.cancel()
 
-    def _why_down(self, charge: _Charge, error: str) -> str:
+    def _health_while_down(self, charge: _Charge, error: str, reason: str) -> Health:
         held_s = charge.state.held_until - self._clock.now()
         if held_s <= 0:
-            return error
+            return Health(False, error, {"reason": reason} if reason else {})
         until = datetime.fromtimestamp(self._clock.wall() + held_s)
-        return f"held down until {until:%Y-%m-%d %H:%M:%S}"
+        return Health(False, f"held down until {until:%Y-%m-%d %H:%M:%S}", {"reason": HELD_DOWN})
 
     async def _run_once(self, charge: _Charge) -> str:
         """Spawn and start an actor, wait for its exit, and return the cause."""
@@ -288,7 +298,10 @@ class Supervisor:
             raise
         except ActorError as error:
             await self._discard(charge)
+            charge.health = Health(False, str(error), {"reason": error.failure_reason}, failed=True)
             return str(error)
+        if in_use := charge.facts.get("certificates"):
+            charge.certificates_expire_s = certificates.first_expiry_s(in_use)
         charge.state.started(self._clock.now())
         self._publisher.changed()
         probe = partial(self._probe, charge, charge.handle)
@@ -324,7 +337,8 @@ class Supervisor:
                     charge.health = await handle.health()
                 answered = True
             except (ActorError, TimeoutError) as error:
-                charge.health = Health(False, str(error) or NO_RESPONSE)
+                facts = {"reason": UNRESPONSIVE} if isinstance(error, TimeoutError) else {}
+                charge.health = Health(False, str(error) or NO_RESPONSE, facts)
                 answered = False
             late.cancel()
             self._publisher.probed(vars(before), vars(charge.health))
@@ -337,7 +351,10 @@ class Supervisor:
                 await handle.kill()
                 return
             if not (ready := charge.health.ready):
-                self._unready(charge.spec, charge.health.detail)
+                self._report(charge.spec, charge.health.reason)
+            expire_s = charge.certificates_expire_s
+            if expire_s and expire_s - self._clock.wall() < certificates.RENEWAL_S:
+                self._report(charge.spec, certificates.EXPIRING)
             # Probing all actors at the same moment saves wake-ups.
             period_s = self._policy.probe_period_s if ready else _UNREADY_PERIOD_S
             await self._clock.sleep(period_s - (self._clock.now() + _EARLY_S) % period_s + _EARLY_S)
@@ -386,7 +403,9 @@ def _describe(charge: _Charge) -> dict[str, Any]:
         "pid": handle.pid if handle and state.phase is Phase.RUNNING else None,
         "addresses": list(charge.facts.get("addresses", ())),
         "phase": str(state.phase),
-        "ready": charge.health.ready,
+        "ready": charge.health.ready and not charge.is_restarting,
+        "reason": charge.health.reason,
+        "certificates_expire_s": charge.certificates_expire_s,
         "detail": charge.health.detail,
         "facts": dict(charge.health.facts),
         "restarts": state.restarts,

@@ -1,17 +1,28 @@
 """The failures after which a member must not serve its state.
 
-The supervisor sees only an error's text, so each text starts with a stable code.
+An error's text starts with a code for searching logs. Its `failure_reason` selects a repair.
 """
 
 from __future__ import annotations
+
+from enum import StrEnum
 
 APPLY_FAILED = "APPLY_FAILED:"
 CORRUPT = "CORRUPT:"
 UNKNOWN_OPERATION = "UNKNOWN_OPERATION:"
 
 
+class Reason(StrEnum):
+    DATA_DAMAGED = "DataDamaged"
+    ENTRY_NOT_APPLIED = "EntryNotApplied"
+    REMOVED = "MemberRemoved"
+    NO_LEADER = "NoLeader"
+
+
 class CorruptState(Exception):
     """The member's state differs from that of a majority."""
+
+    failure_reason = Reason.DATA_DAMAGED
 
 
 class UnknownOperation(Exception):
@@ -20,6 +31,12 @@ class UnknownOperation(Exception):
 
 class ApplyFailed(BaseException):
     """A committed entry could not be applied, and the state may contain a part of its effect."""
+
+
+class EntryNotApplied(ApplyFailed):
+    """The cause may be this member's state, so a copy from its peers may help."""
+
+    failure_reason = Reason.ENTRY_NOT_APPLIED
 
 
 def apply_failure(index: int, cause: Exception) -> ApplyFailed:
@@ -31,7 +48,7 @@ def apply_failure(index: int, cause: Exception) -> ApplyFailed:
         )
     if isinstance(cause, MemoryError | OSError):
         return ApplyFailed(f"cannot apply entry {index}: {cause!r}. Check the host's resources")
-    return ApplyFailed(
+    return EntryNotApplied(
         f"{APPLY_FAILED} cannot apply entry {index}: {cause!r}. If a restart does not help, run "
         "`raykube store replace-member`. If all members fail, restore a backup"
     )

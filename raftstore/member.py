@@ -10,6 +10,7 @@ from typing import Any
 
 from actors import tls
 from actors.component import Config, Health
+from actors.errors import reason_of
 from actors.seams import Seams
 from actors.seams.clock import TimerHandle
 from actors.seams.network import Listener
@@ -18,6 +19,7 @@ from raftstore import wire
 from raftstore.batcher import Batcher
 from raftstore.compaction import CompactionPolicy, Compactions
 from raftstore.errors import InvalidRequest, NoSpace, NotLeader, StoreError, Unavailable
+from raftstore.failures import Reason
 from raftstore.hash_check import HashCheck
 from raftstore.identity import Organizations, own_organizations
 from raftstore.lease import Lessor
@@ -169,7 +171,12 @@ class Member:
         entries.
         """
         if self._failure is not None:
-            return Health(False, f"stopped: {self._failure}", failed=True)
+            return Health(
+                False,
+                f"stopped: {self._failure}",
+                {"reason": reason_of(self._failure)},
+                failed=True,
+            )
         if self._node is None or self._address is None:
             return Health(False, "starting")
         status = self._status()
@@ -177,7 +184,7 @@ class Member:
         facts["hash_confirmed_index"] = self._hash_check.confirmed_index if self._hash_check else 0
         self._ready = bool(status.leader) and self._has_caught_up(self._node.raft)
         if not status.leader:
-            return Health(False, "no leader is known", facts)
+            return Health(False, "no leader is known", facts | {"reason": Reason.NO_LEADER.value})
         return Health(self._ready, f"leader is {status.leader}" if self._ready else "behind", facts)
 
     def _has_caught_up(self, raft: Raft) -> bool:

@@ -9,10 +9,9 @@ from raykube import _shadowing
 
 def main() -> None:
     _shadowing.prefer_own()
-    # Under `uv run`, Ray would upload the working directory and start our actors inside it.
-    os.environ["RAY_ENABLE_UV_RUN_RUNTIME_ENV"] = "0"
-    # A Ray job passes on its working_dir. The cluster outlives the job and must not use it.
-    os.environ.pop("RAY_JOB_CONFIG_JSON_ENV_VAR", None)
+    from actors.hosts.ray_job import leave_ray_job
+
+    leave_ray_job(os.environ)
     from cluster.cli.main import main as run
 
     run()

@@ -8,8 +8,10 @@ from typing import Any, Literal
 
 from actors.version import VERSION
 from cluster.harness.cluster import Cluster
-from cluster.harness.commands import NO_CLUSTER, STOPPED, CommandFailed, Commands
+from cluster.harness.commands import CommandFailed, Commands
+from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import AlreadyExists
 from cluster.machinery.status import ApiError
 
 __all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]
@@ -25,17 +27,28 @@ def up(
     nodes: int | Literal["auto"] | None = None,
     members: Literal[1, 3, 5] | None = None,
     ray_address: str | None = None,
+    exist_ok: bool = False,
 ) -> Cluster:
     """Start a cluster as `raykube up` does, and wait until it is ready. Raises CommandFailed.
 
     `options` are passed to that command. The cluster outlives this process, and runs on the Ray
     cluster of the calling driver, task or job. Outside of Ray, or with `ray_address=""`, it runs on
     a private Ray head.
+
+    With `exist_ok`, a running cluster of this name is returned as it is, whatever its options.
     """
     commands = _commands(name, ray_address)
     counts = {"nodes": nodes, "members": members}
     given = [f"--{option}={value}" for option, value in counts.items() if value is not None]
-    commands.run("up", "--quiet", *given, *options)
+    try:
+        commands.run("up", "--quiet", *given, *options)
+    except CommandFailed as error:
+        if error.code != AlreadyExists.code:
+            raise
+        if not exist_ok:
+            error.add_note("raykube.up(exist_ok=True) and raykube.connect() use a running cluster")
+            raise
+        commands.perform(requests.Start())
     return _handle(commands)
 
 
@@ -45,12 +58,7 @@ def connect(name: str = "default", *, ray_address: str | None = None) -> Cluster
     Raises CommandFailed.
     """
     commands = _commands(name, ray_address)
-    try:
-        commands.run("status")
-    except CommandFailed as error:
-        if error.code in (NO_CLUSTER, STOPPED) or not error.output:
-            raise  # A cluster that is only degraded prints its status, and can still be used.
-    return _handle(commands)
+    return _handle(commands, commands.perform(requests.Connect()))
 
 
 def runtime_env() -> dict[str, Any]:
@@ -65,10 +73,10 @@ def runtime_env() -> dict[str, Any]:
     return ray_shipping.runtime_env()
 
 
-def _handle(commands: Commands) -> Cluster:
+def _handle(commands: Commands, kubeconfig: str = "") -> Cluster:
     if (local := commands.directory / "kubeconfig").exists():
         return Cluster(local, commands)
-    return Cluster.from_text(commands.run("kubeconfig"), commands)
+    return Cluster.from_text(kubeconfig or commands.perform(requests.Connect()), commands)
 
 
 def _commands(name: str, ray_address: str | None) -> Commands:

@@ -52,6 +52,7 @@ ORDER = (
     "tests/unit/",
     "tests/fuzz/",
     "tests/behaviour/cluster/",
+    "tests/behaviour/lifecycle/",
     "tests/behaviour/nodes/",
     "tests/behaviour/raftstore/",
     "tests/behaviour/kubectl/",

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import io
+import os
 import zipfile
 from collections.abc import Iterator
 from importlib import metadata
@@ -37,6 +38,18 @@ def digest() -> str:
         total.update(name.encode() + path.read_bytes())
     for each in distributions("raykube", _EXTRAS, without="ray"):
         total.update(f"{each.name}=={each.version}".encode())
+    return total.hexdigest()[:16]
+
+
+def code_digest() -> str:
+    """Return a hash of raykube's Python files. Two builds with one version number can differ."""
+    total = hashlib.sha256()
+    for package in PACKAGES:
+        for directory, children, names in os.walk(ROOT / package):
+            children[:] = sorted(set(children) - {"__pycache__"})
+            for name in sorted(name for name in names if name.endswith(".py")):
+                with open(os.path.join(directory, name), "rb") as file:
+                    total.update(file.read())
     return total.hexdigest()[:16]
 
 

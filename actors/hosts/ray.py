@@ -12,6 +12,7 @@ from actors.hosts.ray_calls import _call_by_name, ask, ask_apart, ask_each, foll
 from actors.hosts.ray_connection import connect, disconnect, machines, namespace, own_machine
 from actors.hosts.ray_launch import (
     ask_supervisor,
+    end_actor,
     end_namespace,
     end_supervisor,
     has_actors,
@@ -34,6 +35,7 @@ __all__ = [
     "ask_supervisor",
     "connect",
     "disconnect",
+    "end_actor",
     "end_namespace",
     "end_supervisor",
     "follow",

@@ -23,7 +23,6 @@ from actors.hosts.ray_process import Place
 from actors.hosts.ray_shell import ActorShell
 from actors.injection import Evidence, Injection, inject
 from actors.placement import Machine, find
-from actors.repairs import AWAY
 from actors.tasks import Tasks
 
 log = logging.getLogger(__name__)
@@ -41,6 +40,7 @@ class RayActor:
     def __init__(self, handle: Any, place: Place) -> None:
         self._handle = handle
         self._place = place
+        self._is_stopping = False
         self.pid = place.pid
         self._waits = CpuWait(self.pid) if place.is_here else None
         self._asked_s = time.monotonic()
@@ -57,6 +57,8 @@ class RayActor:
             return str(error)
         finally:
             self._pause_probes()
+        if not self._is_stopping:  # An earlier supervisor was killed while it stopped the actor.
+            await self.kill()
         return "stopped"
 
     async def health(self) -> Health:
@@ -81,6 +83,7 @@ class RayActor:
         return (now_s - asked_s) * _PERHAPS_STARVED
 
     async def stop(self) -> None:
+        self._is_stopping = True
         self._pause_probes()
         try:
             async with asyncio.timeout(25):
@@ -168,4 +171,4 @@ async def _look_for(pin: str) -> None:
     if not await ray_cluster.has_head():
         raise HostUnavailable("Ray's head does not respond")
     if pin and find(Machine.pinned(pin), await asyncio.to_thread(machines)) is None:
-        raise MachineAway(f"{pin.partition('=')[2]} {AWAY}")
+        raise MachineAway(f"{pin.partition('=')[2]} is not in the Ray cluster")

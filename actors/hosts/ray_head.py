@@ -21,6 +21,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from actors import files
 from actors.errors import HostUnavailable
 from actors.hosts import ray_lean, ray_version, ray_worker
 
@@ -171,7 +172,7 @@ def _profile(preload: Sequence[str]) -> dict[str, str]:
 
 
 def save(head: RayHead) -> None:
-    (Path(head.folder) / "ray.json").write_text(json.dumps(asdict(head)))
+    files.replace_json(Path(head.folder) / "ray.json", asdict(head))
 
 
 def load(folder: str) -> RayHead | None:
@@ -219,6 +220,22 @@ def processes(head: RayHead) -> list[int]:
         if name.isdigit() and _session(name) == head.session_id and marker in _environment(name):
             found.append(int(name))
     return found
+
+
+def end_idle_zygotes(head: RayHead) -> None:
+    """Kill the zygotes without workers. Those of older releases never exit by themselves."""
+    zygotes, parents = set(), {}
+    for pid in processes(head):
+        with contextlib.suppress(OSError):
+            parents[pid] = int(
+                Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]
+            )
+            if b"/ray_zygote.py\0" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                zygotes.add(pid)
+    for pid in zygotes - set(parents.values()):
+        if parents[pid] not in zygotes:  # A new worker still has its zygote's command line.
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
 
 
 def installation(head: RayHead) -> str:

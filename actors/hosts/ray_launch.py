@@ -43,10 +43,15 @@ def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
         raise HostUnavailable(f"the supervisor did not start: {summary(error)}") from error
 
 
+def end_actor(cluster: str, name: str) -> None:
+    """Kill an actor for good, if it exists."""
+    with contextlib.suppress(RayError, ValueError):
+        ray.kill(ray.get_actor(name, namespace=namespace(cluster)), no_restart=True)
+
+
 def end_supervisor(cluster: str, timeout_s: float) -> None:
     """Kill the supervisor so that Ray does not restart it, and wait until its name is free."""
-    with contextlib.suppress(ValueError):
-        ray.kill(ray.get_actor(SUPERVISOR, namespace=namespace(cluster)), no_restart=True)
+    end_actor(cluster, SUPERVISOR)
     deadline_s = time.monotonic() + timeout_s
     while is_running(cluster) and time.monotonic() < deadline_s:
         time.sleep(0.05)
@@ -66,9 +71,7 @@ def end_namespace(cluster: str) -> None:
     """Kill all of a cluster's actors directly, for use when the supervisor cannot stop them."""
     for entry in ray.util.list_named_actors(all_namespaces=True):
         if entry["namespace"] == namespace(cluster):
-            with contextlib.suppress(RayError, ValueError):  # The actor may have exited meanwhile.
-                handle = ray.get_actor(entry["name"], namespace=entry["namespace"])
-                ray.kill(handle, no_restart=True)
+            end_actor(cluster, entry["name"])
 
 
 async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:

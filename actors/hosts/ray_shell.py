@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from actors import collector
+from actors import certificates, collector
 from actors.component import ActorSpec, Health
 from actors.group import ComponentGroup, seams_for
 from actors.hosts import priority, ray_lean, ray_process
@@ -68,7 +68,8 @@ class ActorShell:
         self._group = ChildGroup(spec) if spec.launcher else ComponentGroup(spec, seams_for(spec))
         facts = await self._group.start()
         await self._probes.start()
-        return facts
+        # A later supervisor may have newer certificates than this process has loaded.
+        return facts | {"certificates": [*certificates.of_actor(spec).values()]}
 
     def _reduce_wakeups(self) -> None:
         ray_process.when_idle(partial(self._probes.wait_while_connected, _DISPATCH_DELAY_MAX_S))

@@ -37,7 +37,7 @@ from actors.tasks import Tasks
 log = logging.getLogger(__name__)
 
 SUPERVISOR = "supervisor"
-_CHANGES = ("configure", "add", "replace", "remove")
+_CHANGES = ("configure", "add", "update", "replace", "remove")
 """The requests that change a cluster's set of actors or their settings."""
 _FENCED_S = 20.0
 _SUPERVISOR_DELAY_S = 0.2
@@ -85,8 +85,7 @@ class SupervisorShell:
             _overridden(plan),
             clock,
             publish=self._publish,
-            ended=self._repair,
-            unready=self._repair,
+            report=self._repair,
             permitted=partial(self._fence.until, Verdict.ACT) if self._fence else None,
         )
         self._task = self._tasks.run(SUPERVISOR, self._run())
@@ -120,9 +119,9 @@ class SupervisorShell:
         log.warning("stopping all components: a supervisor in another Ray cluster has taken over")
         await self._serve({"verb": "stop"})
 
-    def _repair(self, spec: ActorSpec, error: str) -> None:
+    def _repair(self, spec: ActorSpec, reason: str) -> None:
         if self._may_act:
-            self._repairs.ended(spec, error)
+            self._repairs.report(spec, reason)
 
     def _status(self) -> dict[str, Any]:
         """Return the state of all actors, including the supervisor."""
@@ -160,8 +159,8 @@ class SupervisorShell:
             return replica.read(folder, names) if has_changed else None, self._status()
         return await self._serve(request)
 
-    async def _check_fence(self, verb: object) -> None:
-        if self._fence is not None and verb in _CHANGES:
+    async def _check_fence(self) -> None:
+        if self._fence is not None:
             try:
                 async with asyncio.timeout(_FENCED_S):
                     await self._fence.until(Verdict.ACT)
@@ -170,7 +169,9 @@ class SupervisorShell:
                 raise HostUnavailable(text) from None
 
     async def _serve(self, request: dict[str, Any]) -> Any:
-        await self._check_fence(request.get("verb"))
+        if request.get("verb") in _CHANGES:
+            await self._check_fence()
+            return await self._change(request)
         match request.get("verb"):
             case "status":
                 return self._status()
@@ -191,28 +192,11 @@ class SupervisorShell:
                 )  # fmt: skip
                 return await self._supervisor.inject(str(request["name"]), injection)
             case "call":
-                machine = Machine.pinned(self._supervisor.host(str(request["name"])))
+                machine = Machine.pinned(self._supervisor.spec(str(request["name"])).host)
                 function, arguments = str(request["function"]), list(request["arguments"])
                 return await asyncio.to_thread(ask, machine, function, *arguments)
-            case "configure":
-                name, settings = str(request["name"]), dict(request["settings"])
-                overrides.add(self._plan.folder, name, settings)
-                await self._supervisor.configure(name, settings)
-                return None
-            case "add":
-                spec = added.from_dict(request["actor"])
-                if spec.name not in self._supervisor.picture():
-                    added.keep(self._plan.folder, spec)
-                    self._supervisor.add(spec)
-                return None
-            case "replace":
-                spec, settings = added.from_dict(request["actor"]), dict(request["settings"])
-                added.keep(self._plan.folder, spec)
-                overrides.add(self._plan.folder, spec.name, settings)
-                return await self._supervisor.replace(with_settings(spec, settings))
-            case "remove":
-                await self._supervisor.remove(str(request["name"]))
-                return added.drop(self._plan.folder, str(request["name"]))
+            case "spec":
+                return added.to_dict(self._supervisor.spec(str(request["name"])))
             case "stop":
                 await self._repairs.stop()
                 await self._supervisor.stop()
@@ -220,6 +204,30 @@ class SupervisorShell:
                 return None
             case verb:
                 raise ActorError(f"unknown request {verb!r}")
+
+    async def _change(self, request: dict[str, Any]) -> None:
+        match request["verb"]:
+            case "configure":
+                name, settings = str(request["name"]), dict(request["settings"])
+                overrides.add(self._plan.folder, name, settings)
+                await self._supervisor.configure(name, settings)
+            case "add":
+                spec = added.from_dict(request["actor"])
+                if spec.name not in self._supervisor.picture():
+                    added.keep(self._plan.folder, spec)
+                    self._supervisor.add(spec)
+            case "replace":
+                spec, settings = added.from_dict(request["actor"]), dict(request["settings"])
+                added.keep(self._plan.folder, spec)
+                overrides.add(self._plan.folder, spec.name, settings)
+                await self._supervisor.replace(with_settings(spec, settings))
+            case "remove":
+                await self._supervisor.remove(str(request["name"]))
+                added.drop(self._plan.folder, str(request["name"]))
+            case "update":
+                spec = added.from_dict(request["actor"])
+                self._supervisor.update(spec)
+                added.keep(self._plan.folder, spec)
 
 
 def _overridden(plan: Plan) -> tuple[ActorSpec, ...]:

@@ -42,7 +42,7 @@ CHECK_PERIOD_S = 2.0
 
 
 def serve(path: str) -> None:
-    """Fork a worker for each request, for as long as the raylet lives."""
+    """Fork a worker for each request, for as long as the raylet and any worker live."""
     lock = os.open(path + ".lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
     if not _is_first(lock):
         return
@@ -56,7 +56,7 @@ def serve(path: str) -> None:
         gc.disable()
         for name in filter(None, os.environ.get(PRELOAD, "").split(",")):
             importlib.import_module(name)
-        _answer(listener, lock)
+        _serve_fork_requests(listener, lock)
 
 
 def _is_first(lock: int) -> bool:
@@ -67,11 +67,13 @@ def _is_first(lock: int) -> bool:
     return True
 
 
-def _answer(listener: socket.socket, lock: int) -> None:
+def _serve_fork_requests(listener: socket.socket, lock: int) -> None:
     raylet, may_fork = "", False
     ends_s = time.monotonic() + FIRST_REQUEST_S
     while os.path.exists(raylet) if raylet else time.monotonic() < ends_s:
         if not select.select([listener], [], [], CHECK_PERIOD_S)[0]:
+            if may_fork and not _has_workers():
+                return  # Its job is over. Otherwise the job's next worker starts a new zygote.
             continue
         connection, _ = listener.accept()
         with connection, contextlib.suppress(OSError, ValueError):
@@ -85,6 +87,14 @@ def _answer(listener: socket.socket, lock: int) -> None:
                 _become_worker(connection, request, descriptors, (listener.fileno(), lock))
             for descriptor in descriptors:
                 os.close(descriptor)
+
+
+def _has_workers() -> bool:
+    try:
+        os.waitpid(-1, os.WNOHANG)
+    except ChildProcessError:
+        return False
+    return True
 
 
 def _receive(connection: socket.socket) -> tuple[dict[str, Any], list[int]]:

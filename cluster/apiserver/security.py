@@ -113,6 +113,18 @@ def compose(
     )
 
 
+def check(seams: Seams, settings: ApiServerSettings, issuer: str) -> None:
+    """Load the files that the settings name, without a store. Raises OSError or ValueError."""
+    AuthenticationState(seams, settings, issuer)
+    if settings.token_file:
+        StaticTokens(settings.token_file)
+    if settings.token_webhook:
+        WebhookTokens(seams, settings.token_webhook)
+    _authorizers(seams, settings, {"Node": Superusers(), "RBAC": Superusers()}, AuthorizerChain(()))
+    if webhook := (settings.audit or {}).get("webhook"):
+        Backends(seams, {"webhook": webhook})
+
+
 FIRST = (AlwaysAllowedPaths(), Superusers())
 """These authorizers always run first, regardless of the configuration."""
 

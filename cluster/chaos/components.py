@@ -14,6 +14,8 @@ from actors.errors import ActorError
 from actors.injection import Evidence, Injection, process_faults
 from actors.injection.inject import EVIDENCE
 from actors.ports import is_this_host
+from actors.supervision import Phase
+from actors.supervisor import HELD_DOWN
 from cluster.chaos.targets import Picture
 from cluster.compose import per_host, store_access
 from cluster.compose.adding import EXPERIMENT_CONTROLLER, LOAD_GENERATOR
@@ -80,7 +82,9 @@ class RunningComponents:
 
     async def release(self, name: str) -> None:
         """Start a component now if a fault is keeping it stopped."""
-        if "held down" in self.picture().get(name, {}).get("detail", ""):
+        entry = self.picture().get(name, {})
+        # An older release's supervisor publishes no reason.
+        if entry.get("phase") == Phase.WAITING and entry.get("reason", HELD_DOWN) == HELD_DOWN:
             await self._ask({"verb": "release", "name": name})
 
     async def resume(self, name: str) -> None:
@@ -112,26 +116,21 @@ class RunningComponents:
             "dry_run": injection.dry_run, "about": dict(injection.about),
         }  # fmt: skip
         if injection.dry_run:
-            await self._verify_release(name)
+            self._verify_release(name)
         is_poll = injection.fault == EVIDENCE
         evidence: dict[str, Evidence] | None = await self._ask(
             request, EVIDENCE_TIMEOUT_S if is_poll else REQUEST_TIMEOUT_S
         )
         return evidence or {}
 
-    async def _verify_release(self, name: str) -> None:
+    def _verify_release(self, name: str) -> None:
         """Raise ActorError if a component runs a release that is too old for experiments.
 
-        Older releases cannot report a fault's effects, and would treat a dry run as a real
-        injection.
+        Such releases do not report their faults, and would treat a dry run as a real injection.
         """
-        request = {"verb": "inject", "name": name, "fault": EVIDENCE, "settings": {}, "for_s": 0}
-        try:
-            await self._ask(request | {"id": "/"})
-        except ActorError as error:
-            if f"no fault named {EVIDENCE!r}" in str(error) or "TypeError" in str(error):
-                raise ActorError(f"{name} runs an older release; run `raykube upgrade`") from None
-            raise
+        entry = self.picture().get(name, {})
+        if entry.get("ready") and "faults" not in entry.get("facts", {}):
+            raise ActorError(f"{name} runs an older release; run `raykube upgrade`")
 
     async def break_links(
         self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool

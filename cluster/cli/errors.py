@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from cluster.lifecycle.errors import LifecycleError
+
 OK, FAILED, USAGE, NO_CLUSTER, EXISTS, NOT_READY, STOPPED, INTERRUPTED = 0, 1, 2, 3, 4, 5, 6, 130
 
 EXIT_CODES = """\b
@@ -16,10 +18,9 @@ Exit codes:
   130  interrupted"""
 
 
-class CommandError(Exception):
-    """An error that ends a command. It is printed as `raykube: message`, followed by a hint."""
+class CommandError(LifecycleError):
+    """An error of the command itself. It is printed as `raykube: message`, followed by a hint."""
 
     def __init__(self, message: str, *, hint: str = "", code: int = FAILED) -> None:
-        super().__init__(message)
-        self.hint = hint
+        super().__init__(message, hint=hint)
         self.code = code

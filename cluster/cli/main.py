@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-import os
 import signal
 import sys
 from pathlib import Path
@@ -16,7 +15,7 @@ from actors.hosts import helper_programs
 from actors.version import VERSION
 from cluster.cli import kind_verbs
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK, CommandError
+from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK
 from cluster.cli.experiments.chaos import chaos
 from cluster.cli.images.commands import image
 from cluster.cli.inspection.dashboard import dashboard, dashboard_feed
@@ -36,16 +35,20 @@ from cluster.cli.options import (
     REPORT,
     TEXT_OUTPUT,
     WAIT,
+    ComponentSetting,
     NodeOption,
     NumberOrAuto,
     PerSecond,
     Seconds,
+    ServerName,
     of_cluster,
     of_copy,
     of_ending,
 )
+from cluster.cli.progress import Progress
 from cluster.cli.store.commands import store
 from cluster.lifecycle import timeouts
+from cluster.lifecycle.errors import LifecycleError
 
 PROXY_MODES = sorted(
     each.stem for each in (Path(__file__).parents[1] / "proxy/modes").glob("[a-z]*.py")
@@ -56,7 +59,7 @@ _OF_THE_KERNEL = ", ".join(mode for mode in PROXY_MODES if mode != "userspace")
 
 def _run(module: str, **options: Any) -> None:
     with collector.paused():  # Imports create many objects and almost no garbage.
-        command = importlib.import_module(f"cluster.{module}")
+        command = importlib.import_module(f"cluster.cli.{module}")
     command.run(**options)
 
 
@@ -213,6 +216,12 @@ def cli() -> None:
               help="Write an audit log with this policy to the cluster directory.")  # fmt: skip
 @click.option("--scheduler-config", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
               help="A KubeSchedulerConfiguration: profiles, plugins, extenders.")  # fmt: skip
+@click.option("--set", "--settings", "settings", type=ComponentSetting(), multiple=True,
+              metavar="COMPONENT.SETTING=YAML", help="A setting of a component, such as OIDC: "
+              "api-server.enable_admission_plugins=[AlwaysPullImages]. null restores the "
+              "default.")  # fmt: skip
+@click.option("--tls-san", "tls_sans", type=ServerName(), multiple=True, metavar="NAME",
+              help="Add a DNS name or IP address to the API servers' certificates.")  # fmt: skip
 @WAIT
 @click.option("--ray-address", default="", metavar="ADDRESS",
               help="Run on this Ray cluster (`auto`: the one on this host) "
@@ -247,7 +256,7 @@ def start(**options: Any) -> None:
     Objects, volumes, images and addresses are preserved. Pods start again as they do after a node
     restart.
     """
-    _run("lifecycle.start", **options)
+    _run("lifecycle.starting", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -255,35 +264,46 @@ def start(**options: Any) -> None:
 @ALL
 @FORCE
 @QUIET
-def stop(**options: Any) -> None:
+def stop(name: str, everything: bool, force: bool, quiet: bool) -> None:
     """Stop a cluster and keep its data, for `raykube start`."""
-    _run("cli.lifecycle.stop", **options)
+    from cluster.lifecycle import shutdown
+    from cluster.lifecycle.directory import clusters
+
+    progress = Progress(quiet=quiet)
+    for cluster in map(clusters.load, clusters.names() if everything else [name]):
+        with progress.step(f"Stopping cluster {cluster.name}"):
+            shutdown.stop(cluster, progress, force=force)
+    progress.say("All data is kept. Run `raykube start` to resume.")
 
 
 @cli.command(epilog=EXIT_CODES)
 @of_cluster
 @WAIT
 @QUIET
-def upgrade(**options: Any) -> None:
+def upgrade(name: str, wait: float, quiet: bool) -> None:
     """Restart a cluster's components, one at a time, on the currently installed version.
 
     Pods keep running, and no write is lost.
     """
-    _run("lifecycle.upgrade", **options)
+    from cluster.lifecycle.upgrade import upgrade
+
+    progress = Progress(quiet=quiet)
+    upgrade(name, wait, progress)
+    progress.say(f"Cluster {name} runs the code that is installed now.")
 
 
 @cli.command(epilog=EXIT_CODES)
 @NAME
 def unit(**options: Any) -> None:
     """Print a systemd unit that starts a cluster at boot."""
-    _run("cli.lifecycle.systemd_unit", **options)
+    _run("lifecycle.systemd_unit", **options)
 
 
 @cli.command()
 @OUTPUT
 def clusters(**options: Any) -> None:
     """List the current user's clusters and whether they are running."""
-    _run("cli.inspection.list_clusters", **options)
+    _run("inspection.list_clusters", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -291,9 +311,15 @@ def clusters(**options: Any) -> None:
 @ALL
 @FORCE
 @QUIET
-def down(**options: Any) -> None:
+def down(name: str, everything: bool, force: bool, quiet: bool) -> None:
     """Stop a cluster and remove its processes, files and kubeconfig entries."""
-    _run("cli.lifecycle.down", **options)
+    from cluster.lifecycle import shutdown
+    from cluster.lifecycle.directory import clusters
+
+    progress = Progress(quiet=quiet)
+    for cluster in map(clusters.load, clusters.names() if everything else [name]):
+        with progress.step(f"Removing cluster {cluster.name}"):
+            shutdown.delete(cluster, progress, force=force)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -304,14 +330,14 @@ def status(**options: Any) -> None:
 
     The exit code is 5 if the store is down, a disk is full or the supervisor does not respond.
     """
-    _run("cli.inspection.status", **options)
+    _run("inspection.status", **options)
 
 
 @cli.command()
 @of_copy
 def kubeconfig(**options: Any) -> None:
     """Print the administrator's kubeconfig."""
-    _run("cli.inspection.show_kubeconfig", **options)
+    _run("inspection.show_kubeconfig", **options)
 
 
 @cli.command()
@@ -321,7 +347,7 @@ def kubeconfig(**options: Any) -> None:
 @click.option("--tail", type=click.IntRange(0), default=200, show_default=True, metavar="LINES")
 def logs(**options: Any) -> None:
     """Print a component's log, e.g. `raykube logs store-0`."""
-    _run("cli.inspection.logs", **options)
+    _run("inspection.logs", **options)
 
 
 @cli.command()
@@ -332,22 +358,31 @@ def logs(**options: Any) -> None:
 @click.option("--release", is_flag=True, help="Start a component that is kept down.")
 @click.option("--power-off", is_flag=True,
               help="For a node, also kill its pods, as a power failure would.")  # fmt: skip
-def kill(**options: Any) -> None:
+def kill(name: str, component: str, hold_s: float, release: bool, power_off: bool) -> None:
     """Send SIGKILL to a component, e.g. `raykube kill store-0`. The supervisor restarts it."""
-    _run("cli.lifecycle.kill", **options)
+    from cluster.lifecycle import killing
+
+    if release:
+        killing.release(name, component)
+        click.echo(f"{component} is started")
+    else:
+        pid = killing.kill(name, component, hold_s, power_off=power_off)
+        click.echo(f"{component} killed (process {pid})")
 
 
 @cli.command("replace-machine", epilog=EXIT_CODES)
 @of_cluster
 @click.argument("machine")
 @WAIT
-def replace_machine(**options: Any) -> None:
+def replace_machine(name: str, machine: str, wait: float) -> None:
     """Move the components of MACHINE, a permanently lost host, to the remaining hosts.
 
     Store members copy their data from the other members. Nodes are not replaced, but their pods
     are.
     """
-    _run("lifecycle.hosts.replace_machine", **options)
+    from cluster.lifecycle.hosts.replace_machine import replace_host
+
+    replace_host(name, machine, wait, Progress())
 
 
 @cli.command()
@@ -366,7 +401,7 @@ def doctor(**options: Any) -> None:
 
     The exit code is 1 if a finding is an error. Warnings name features that are unavailable.
     """
-    _run("cli.inspection.doctor", **options)
+    _run("inspection.doctor", **options)
 
 
 @cli.command("install-helpers", epilog=EXIT_CODES)
@@ -378,7 +413,7 @@ def install_helpers(**options: Any) -> None:
     The programs come from the signed packages of Debian or Ubuntu, and are kept in
     ~/.local/share/raykube. Other hosts of a Ray cluster receive them from this host.
     """
-    _run("cli.creation.install_helpers", **options)
+    _run("creation.install_helpers", **options)
 
 
 @cli.command()
@@ -400,8 +435,10 @@ def completion(shell: str) -> None:
 @cli.command("take-over", hidden=True)
 @NAME
 def take_over(name: str) -> None:
-    """Start the supervisor on this host if its own host is lost. Standbys run this command."""
-    importlib.import_module("cluster.lifecycle.supervisors").take_over(name)
+    """Start the supervisor on this host if its own host is lost. Older standbys run this."""
+    from cluster.lifecycle import supervisors
+
+    supervisors.take_over(name, Progress())
 
 
 cli.add_command(certificates)
@@ -453,7 +490,7 @@ def stress(**options: Any) -> None:
     The profile `faults` allows 10 s, 30 s, and 1 % of failed requests. If an objective was not
     measured, the verdict is Undecided.
     """
-    _run("cli.experiments.stress", **options)
+    _run("experiments.stress", **options)
 
 
 def main() -> None:
@@ -461,19 +498,9 @@ def main() -> None:
     try:
         _main()
     except SystemExit as stop:
-        _exit_if_blocked(stop.code if isinstance(stop.code, int) else FAILED)
+        timeouts.exit_if_blocked(stop.code if isinstance(stop.code, int) else FAILED)
         raise
-    _exit_if_blocked(OK)
-
-
-def _exit_if_blocked(code: int) -> None:
-    """Exit immediately if a Ray call has timed out, because Ray's exit handlers could block on
-    it.
-    """
-    if timeouts.abandoned.is_set():
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os._exit(code)
+    timeouts.exit_if_blocked(OK)
 
 
 def _main() -> None:
@@ -489,7 +516,7 @@ def _main() -> None:
     except (KeyboardInterrupt, click.Abort):
         click.echo("raykube: interrupted", err=True)
         sys.exit(INTERRUPTED)
-    except CommandError as error:
+    except LifecycleError as error:
         click.echo(f"raykube: {error}", err=True)
         if error.hint:
             click.echo(f"  {error.hint}", err=True)

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import functools
+import ipaddress
 import os
 import re
 import sys
+import textwrap
 from collections.abc import Callable, Mapping
 from typing import Any
 
 import click
+
+PROGRAM = "cluster.cli"
+"""The module that runs this command again, on another host or in namespaces."""
 
 
 def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
@@ -17,7 +22,7 @@ def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
     if os.geteuid() != 0 and not context.resilient_parsing:
         from cluster.lifecycle.hosts import reexec
 
-        reexec.enter(name)
+        reexec.enter(name, PROGRAM)
     return name
 
 
@@ -45,7 +50,7 @@ def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
             name, paths = options["name"], _paths(options)
             if (
                 code := host_selection.route(
-                    name, ray_address, host_selection.HostRequirement[need], paths
+                    name, ray_address, host_selection.HostRequirement[need], paths, PROGRAM
                 )
             ) is not None:
                 sys.exit(code)
@@ -123,6 +128,42 @@ class NodeOption(click.ParamType):  # type: ignore[type-arg,unused-ignore]
             return getattr(node_options, self.name).parse(value)
         except ValueError as error:
             self.fail(str(error), param, ctx)
+
+
+class ComponentSetting(click.ParamType):  # type: ignore[type-arg,unused-ignore]
+    """`COMPONENT.SETTING=YAML`, converted to `{component: {setting: value}}`."""
+
+    name = "setting"
+
+    def convert(self, value: Any, param: Any, ctx: Any) -> Any:
+        if not isinstance(value, str):
+            return value
+        from cluster.lifecycle import component_settings
+        from cluster.machinery import config_files
+
+        if not (match := re.fullmatch(r"([^.=]+)\.([^=]+)=(.*)", value, re.DOTALL)):
+            self.fail(f"expected COMPONENT.SETTING=VALUE, found {value!r}", param, ctx)
+        component, setting, text = match.groups()
+        try:
+            document = "value:\n" + textwrap.indent(text, " ")
+            parsed = config_files.parse(document.encode(), setting).get("value")
+            return component_settings.parse({component: {setting: parsed}})
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+class ServerName(click.ParamType):  # type: ignore[type-arg,unused-ignore]
+    """A DNS name or IP address for a certificate, or "" for none."""
+
+    name = "name"
+
+    def convert(self, value: Any, param: Any, ctx: Any) -> str:
+        if value and not re.fullmatch(r"(\*\.)?[-\w]{1,63}(\.[-\w]{1,63})*", value, re.ASCII):
+            try:
+                ipaddress.ip_address(value)
+            except ValueError:
+                self.fail(f"{value!r} is neither a DNS name nor an IP address", param, ctx)
+        return str(value)
 
 
 def _load_config(context: click.Context, _option: click.Parameter, path: str | None) -> None:

@@ -2,62 +2,60 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import os
 import sys
 import threading
 import time
-from collections.abc import Iterator
+
+from cluster.lifecycle import progress
+
+_CLEAR = "\r\033[K"
 
 
-class Progress:
-    """Reports steps on standard error, so that standard output stays usable in scripts."""
+class Progress(progress.Progress):
+    """Prints events on standard error, so that standard output stays usable in scripts."""
 
     def __init__(self, *, quiet: bool = False) -> None:
+        super().__init__(self._show)
         self._quiet = quiet
-        self._started = time.monotonic()
-        self._spins = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
-        self._detail = ""
+        self._spins = not quiet and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+        self._steps: list[tuple[str, float]] = []
+        """The title and start time of each running step, innermost last."""
+        self._detail, self._lock = "", threading.Lock()
 
-    def detail(self, text: str) -> None:
-        """Set the text that shows what the current step is waiting for."""
-        self._detail = text
+    def _show(self, event: progress.Event) -> None:
+        with self._lock:
+            line = self._apply(event)
+            if line is not None and (event.kind == "warning" or not self._quiet):
+                print(_CLEAR * self._spins + line, file=sys.stderr, flush=True)
 
-    def say(self, text: str) -> None:
-        """Print a line, above the current step if there is one."""
-        if not self._quiet:
-            print(self._clear() + text, file=sys.stderr, flush=True)
+    def _apply(self, event: progress.Event) -> str | None:
+        """Update the spinner's state, and return the line to print."""
+        match event.kind:
+            case "started":
+                self._steps.append(step := (event.text, time.monotonic()))
+                self._detail = ""
+                if self._spins:
+                    threading.Thread(target=self._spin, args=(step,), daemon=True).start()
+            case "detail":
+                self._detail = event.text
+            case "finished" | "failed":
+                mark = "*" if event.kind == "finished" else "x"
+                return f" {mark} {event.text}  {time.monotonic() - self._steps.pop()[1]:.1f} s"
+            case "warning":
+                return f"warning: {event.text}"
+            case "message":
+                return event.text
+        return None
 
-    @contextlib.contextmanager
-    def step(self, title: str) -> Iterator[None]:
-        """Show a step's title while it runs, and then its duration or a failure mark."""
-        begun, self._detail = time.monotonic(), ""
-        done = threading.Event()
-        spinner = threading.Thread(target=self._spin, args=(title, begun, done), daemon=True)
-        if self._spins and not self._quiet:
-            spinner.start()
-        mark = "x"
-        try:
-            yield
-            mark = "*"
-        finally:
-            done.set()
-            if spinner.is_alive():
-                spinner.join()
-            self.say(f" {mark} {title}  {time.monotonic() - begun:.1f} s")
-
-    def _spin(self, title: str, begun: float, done: threading.Event) -> None:
+    def _spin(self, step: tuple[str, float]) -> None:
+        title, started_s = step
         for frame in itertools.cycle("|/-\\"):
-            if done.wait(0.1):
-                return
-            elapsed_s = time.monotonic() - begun
-            line = f" {frame} {title}  {elapsed_s:.1f} s  {self._detail}"
-            print(self._clear() + line[:100], end="", file=sys.stderr, flush=True)
-
-    def _clear(self) -> str:
-        return "\r\033[K" if self._spins else ""
-
-    @property
-    def elapsed_s(self) -> float:
-        return time.monotonic() - self._started
+            time.sleep(0.1)
+            with self._lock:
+                if step not in self._steps:
+                    return
+                if step == self._steps[-1]:
+                    line = f" {frame} {title}  {time.monotonic() - started_s:.1f} s  {self._detail}"
+                    print(_CLEAR + line[:100], end="", file=sys.stderr, flush=True)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
+from cluster.compose import user_settings
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.keys import Keys
 from cluster.compose.layout import Instance, Layout, own_port
@@ -73,6 +74,7 @@ class ActorSpecBuilder:
         log_file = self.cluster.path("logs", f"{placed.name}.log")
         files += self._about()
         network = network_to_pods(self.cluster) if kind in _DIAL_PODS else ()
+        components = [user_settings.applied(each, self.cluster.settings) for each in components]
         host = placed.machine.pin
         return ActorSpec(placed.name, kind, tuple(components), host, files, log_file, network)
 

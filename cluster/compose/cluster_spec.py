@@ -50,6 +50,10 @@ class ClusterSpec:
     feature_gates: dict[str, bool] = field(default_factory=dict)
     runtime_config: list[str] = field(default_factory=list)
     """The optional resources that the API servers serve."""
+    tls_sans: list[str] = field(default_factory=list)
+    """Additional DNS names and IP addresses in the API servers' certificates."""
+    settings: dict[str, dict[str, Any]] = field(default_factory=dict)
+    """Component settings: see `user_settings`."""
     ports: dict[str, int] = field(default_factory=dict)
     """Ports of instances that share a host's address with other programs, keyed by
     `NAME@ADDRESS:USUAL_PORT`. Clusters that predate port allocation use the default ports.

@@ -18,6 +18,7 @@ from actors.replica import Replica, Version
 from cluster.compose.actor_spec_builder import HOME
 
 SPEC, PLAN, MACHINES = "cluster.json", "plan.json", "machines.json"
+OPERATIONS, CODE = "operations.json", "code-digest"
 _KEYS = (
     "ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "service-account.key",
     "encryption.yaml", "store-client.crt", "store-client.key",
@@ -26,7 +27,7 @@ FILES = (
     *(f"pki/{name}" for name in _KEYS),
     PLAN, MACHINES, added.FILE_NAME, overrides.FILE_NAME, "actors", "store-members", "ray-address",
     "aux-store-members", "ray-head", "kubeconfig", "kubeconfig-path", "etcd.env", replica.TERM,
-    SPEC,
+    OPERATIONS, CODE, SPEC,
 )  # fmt: skip
 """SPEC is written last, because it makes a directory valid."""
 LOCK = "replica.lock"

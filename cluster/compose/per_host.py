@@ -24,12 +24,12 @@ def actors(cluster: ClusterSpec, layout: Layout) -> Iterator[ActorSpec]:
 
     def actor(kind: str, pin: str, class_path: str, settings: Mapping[str, Any]) -> ActorSpec:
         name = f"{kind}-{hosts[pin]}" if is_spread else kind
-        component = ComponentSpec(f"cluster.compose.{class_path}", settings)
+        component = ComponentSpec(class_path, settings)
         return ActorSpec(name, kind, (component,), pin, (), cluster.path("logs", f"{name}.log"))
 
     for pin, address in hosts.items():
         if is_spread:
-            yield actor(STANDBY, pin, "standby:Standby", config)
+            yield actor(STANDBY, pin, "cluster.lifecycle.standby:Standby", config)
         if cluster.backup_every_s:
             schedule = {
                 "every_s": cluster.backup_every_s,
@@ -37,4 +37,4 @@ def actors(cluster: ClusterSpec, layout: Layout) -> Iterator[ActorSpec]:
                 "directory": cluster.backup_dir or cluster.path("backups"),
                 "host": address if is_spread else "",
             }
-            yield actor(BACKUP, pin, "backups:ScheduledBackups", config | schedule)
+            yield actor(BACKUP, pin, "cluster.compose.backups:ScheduledBackups", config | schedule)

@@ -8,7 +8,6 @@ from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
-from actors.repairs import Repair
 from cluster.compose import translation
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, network_to_pods
 from cluster.compose.cluster_spec import ClusterSpec
@@ -16,7 +15,6 @@ from cluster.compose.control import manager_actor, scheduler_actor
 from cluster.compose.keys import Keys, new_keys
 from cluster.compose.layout import Layout, layout, node_ip
 from cluster.compose.nodes import fleet_actor, node_actor
-from cluster.compose.repairs import repairs
 from cluster.compose.servers import api_server_actor
 from cluster.compose.store import member_actor
 from cluster.kubelet.network.pod_networks import gateway
@@ -31,7 +29,6 @@ class Plan:
 
     layout: Layout
     actors: tuple[ActorSpec, ...]
-    repairs: tuple[Repair, ...]
     keys: Keys
     admin: KeyPair
     store_client: KeyPair
@@ -65,7 +62,7 @@ def plan(cluster: ClusterSpec, machines: Sequence[Machine], keys: Keys | None = 
     builder = ActorSpecBuilder(cluster, placed, keys)
     admin = builder.authority.issue("kubernetes-admin", ["system:masters"])
     store_client = builder.authority.issue("root", ["raykube:store"])
-    return Plan(placed, _actors(builder), tuple(repairs(cluster)), keys, admin, store_client)
+    return Plan(placed, _actors(builder), keys, admin, store_client)
 
 
 def _actors(builder: ActorSpecBuilder) -> tuple[ActorSpec, ...]:

@@ -19,6 +19,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         *([endpoint.rpartition(":")[0]] if endpoint else []),
         server.address, for_pods, builder.cluster.api_service, "localhost", "kubernetes",
         "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{DOMAIN}",
+        *builder.cluster.tls_sans,
     ]  # fmt: skip
     tls, files = builder.identity(
         server.name, builder.authority.issue("kube-apiserver", names=names)
@@ -52,6 +53,10 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         "event_ttl_s": 3600,
         "cluster_info": builder.layout.api_url,
     }
+    if "signing_endpoint" in builder.cluster.settings.get("api-server", {}).get(
+        "service_account", {}
+    ):
+        config["service_account"] = {"issuer": ISSUER}
     front, front_files = builder.front_proxy()
     config |= front
     if builder.cluster.aux_store:

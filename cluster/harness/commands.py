@@ -1,7 +1,7 @@
-"""Runs the `raykube` command for one cluster.
+"""Runs operations on one cluster, in child processes.
 
-The command runs in a subprocess, so it does not affect the caller's Ray connection or signal
-handlers.
+Calls whose arguments are command-line options (`up`, `chaos run`) run the `raykube` command. All
+others are requests to `cluster.lifecycle`.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ from pathlib import Path
 
 from actors import control, discovery
 from actors.injection import Evidence, Injection
+from cluster.lifecycle import child, requests
+from cluster.lifecycle.errors import LifecycleError, NoCluster
+from cluster.lifecycle.progress import Event
 
-HELD_DOWN = "1h"
+HELD_DOWN_S = 3600.0
 """A stopped component restarts after this time, in case the test process has died."""
-NO_CLUSTER, STOPPED = 3, 6
-"""Exit codes of the command."""
 
 
 class CommandFailed(RuntimeError):
@@ -45,10 +46,21 @@ class Commands:
     def directory(self) -> Path:
         return Path(self.home, self.name)
 
+    @property
+    def _is_here(self) -> bool:
+        return (self.directory / "cluster.json").exists()
+
+    def perform(self, request: requests.Request) -> str:
+        """Return a request's result. Raises CommandFailed, caused by the LifecycleError."""
+        ray_address = "" if self._is_here else self.ray_address
+        try:
+            return child.run(self.home, self.name, request, ray_address, _print_warning)
+        except LifecycleError as error:
+            raise CommandFailed(f"raykube: {error}\n  {error.hint}".strip(), error.code) from error
+
     def run(self, *words: str) -> str:
         """Run a `raykube` command and return its standard output. Raises CommandFailed."""
-        is_here = (self.directory / "cluster.json").exists()
-        if self.ray_address and (words[0] == "up" or not is_here):
+        if self.ray_address and (words[0] == "up" or not self._is_here):
             words = (*words, f"--ray-address={self.ray_address}")
         done = subprocess.run(
             [sys.executable, "-P", "-m", "raykube", *words],
@@ -68,16 +80,16 @@ class Commands:
     def down(self) -> None:
         """Remove the cluster, unless it has been removed already."""
         try:
-            self.run("down", "--quiet")
+            self.perform(requests.Delete())
         except CommandFailed as error:
-            if error.code != NO_CLUSTER:
+            if error.code != NoCluster.code:
                 raise
 
     def take(self, component: str) -> None:
-        self.run("kill", component, "--hold", HELD_DOWN)
+        self.perform(requests.Kill(component, HELD_DOWN_S))
 
     def give_back(self, component: str) -> None:
-        self.run("kill", component, "--release")
+        self.perform(requests.Release(component))
 
     def inject(self, injection: Injection) -> list[Evidence]:
         folder = str(self.directory)
@@ -93,3 +105,8 @@ class Commands:
         for name in servers:
             found += (control.call(folder, {**request, "name": name}) or {}).values()
         return found
+
+
+def _print_warning(event: Event) -> None:
+    if event.kind == "warning":
+        print(f"warning: {event.text}", file=sys.stderr)

@@ -1,152 +1,148 @@
-"""`raykube certificates`: lists and renews the cluster's certificates.
+"""Renews the certificates of a running cluster, on all its hosts.
 
-A renewed certificate keeps its names and user, and is signed by the CA in the cluster directory.
-Components whose certificates were renewed restart one at a time. Kubelets rotate their own
-certificates; only a node's bootstrap certificates are renewed here.
+A renewed certificate keeps its user and names. Each component reports the expiry of the
+certificates that it has loaded, so a repeated run continues with the components that are left.
 """
 
 from __future__ import annotations
 
-import datetime
-import os
-from collections.abc import Sequence
-from dataclasses import dataclass
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
+from typing import Any
 
-import click
-from cryptography import x509
-from cryptography.x509.oid import NameOID
-
-from actors.group import KEPT
-from cluster.cli.errors import CommandError
-from cluster.cli.progress import Progress
-from cluster.compose import ClusterSpec
-from cluster.lifecycle import rolling_restart
-from cluster.lifecycle.directory import clusters, kubeconfig
-from cluster.lifecycle.startup import Deadline
+from actors import added, certificates, control, files
+from actors.component import ActorSpec
+from cluster import pki
+from cluster.compose import ClusterSpec, per_host
+from cluster.compose.actor_spec_builder import FRONT_PROXY
+from cluster.compose.adding import EXPERIMENT_CONTROLLER
+from cluster.lifecycle import intents, rolling_restart, startup, status, supervisors, upgrade
+from cluster.lifecycle.deadline import Deadline
+from cluster.lifecycle.directory import certificate_files, client_files, clusters, kubeconfig
+from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.hosts import reexec
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
 from cluster.pki import Authority, KeyPair
 
-ADMIN = "kubeconfig"
-WAIT_S = 300.0
+WAIT_S, RESTART_S = 300.0, 10.0
+"""The time limit of a renewal, and the additional time for each component."""
+_READERS_OF_CLIENT_FILES = (EXPERIMENT_CONTROLLER, per_host.BACKUP)
+Reissue = Callable[[bytes], KeyPair]
 
 
-def show(name: str) -> None:
-    """Print the certificates, ordered by expiry date. Raises CommandError."""
-    now = datetime.datetime.now(datetime.UTC)
-    for each in sorted(found(clusters.load(name)), key=lambda one: one.ends):
-        days = (each.ends - now).days
-        click.echo(f"{each.ends:%Y-%m-%d}  {days:>5} days  {each.user:<36} {each.name}")
+def renew(name: str, within_s: float, progress: Progress) -> bool:
+    """Renew the certificates that expire within this time, and return whether there were any."""
+    with intents.exclusive(clusters.load(name).folder, progress):
+        cluster = clusters.load(name)
+        upgrade.ensure_supervisor(cluster, Deadline(WAIT_S), progress)
+        limit_s = time.time() + within_s
+        if pending := intents.find(cluster.folder, Operation.RENEW):
+            limit_s = max(limit_s, pending.details["limit_s"])
+        local = [
+            each.name
+            for each in certificate_files.issued(cluster)
+            if each.ends.timestamp() <= limit_s
+        ]
+        picture = startup.components(cluster.folder)
+        if not (pending or local or status.with_certificates_until(picture, limit_s)):
+            return False
+        if not picture:
+            hint = "if the cluster is stopped, `raykube start` issues new certificates"
+            raise LifecycleError("the supervisor does not respond", hint=hint)
+        if all("certificates_expire_s" in entry for entry in picture.values()):
+            # A repeated run skips the certificates that this run issues.
+            resumed_s = min(limit_s, math.floor(time.time()) + pki.VALID.total_seconds() - 1)
+            intent = Intent(Operation.RENEW, "certificates renew", {"limit_s": resumed_s})
+            with intents.running(cluster.folder, intent), supervisors.reporting_errors(name):
+                _renew(cluster, local, picture, limit_s, progress)
+            return True
+    progress.say("The cluster runs an older release. An upgrade renews all its certificates.")
+    upgrade.upgrade(name, WAIT_S, progress)
+    return True
 
 
-def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
-    """Renew the certificates that are due. Raises CommandError."""
-    cluster, progress = clusters.load(name), Progress(quiet=quiet)
-    limit = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=within_days)
-    due = [each for each in found(cluster) if everything or each.ends <= limit]
-    if not due:
-        progress.say(f"No certificate expires within {within_days} days.")
-        return
-    authority = authority_of(cluster)
-    with progress.step(f"Renewing {len(due)} certificates"):
-        for each in due:
-            _renew(cluster, authority, each)
-    for actor in using(_actors(cluster), due):
-        with progress.step(f"Starting {actor} again"):
-            rolling_restart.restart(cluster, actor, Deadline(WAIT_S))
+def _renew(
+    cluster: ClusterSpec,
+    local: Sequence[str],
+    picture: Mapping[str, Any],
+    limit_s: float,
+    progress: Progress,
+) -> None:
+    due = status.with_certificates_until(picture, limit_s)
+    reissue = cache(partial(_reissue, cluster))  # Actors that share a file get the same content.
+    with progress.step(f"Renewing the certificates of {len(due)} components"):
+        specs = [
+            added.from_dict(control.call(cluster.folder, {"verb": "spec", "name": actor}))
+            for actor in picture
+        ]
+        in_specs = {Path(stem).name for spec in specs for stem in certificates.of_actor(spec)}
+        _renew_admin(cluster, reissue, progress)
+        for name in sorted({*local, "store-client"} - in_specs - {certificate_files.ADMIN}):
+            _renew_file(cluster, name, reissue)
+        for spec in specs:  # This includes the actors whose hosts are down.
+            expire_s = certificates.first_expiry_s(certificates.of_actor(spec).values())
+            if expire_s and expire_s <= limit_s:
+                actor = added.to_dict(with_new_certificates(spec, reissue))
+                control.call(cluster.folder, {"verb": "update", "actor": actor})
+    due += [name for name, entry in picture.items() if entry["kind"] in _READERS_OF_CLIENT_FILES]
+    # A certificate that expires during a rolling restart would block it too.
+    has_expired = bool(status.with_certificates_until(picture, time.time() + WAIT_S))
+    deadline = Deadline(WAIT_S + RESTART_S * len(due))
+    rolling_restart.restart_all(cluster, due, deadline, progress, together=has_expired)
+    reexec.connect_to_host(cluster)
 
 
-@dataclass(frozen=True)
-class Certificate:
-    """A certificate issued by the cluster CA.
-
-    `name` is the stem of its files in pki/, or `kubeconfig`. `names` are a server's subject
-    alternative names.
-    """
-
-    name: str
-    user: str
-    groups: tuple[str, ...]
-    names: tuple[str, ...]
-    ends: datetime.datetime
+def with_new_certificates(spec: ActorSpec, reissue: Reissue) -> ActorSpec:
+    contents = dict(spec.files)
+    for stem, pem in certificates.of_actor(spec).items():
+        if certificates.first_expiry_s([pem]):  # It is not a CA.
+            pair = reissue(pem)
+            contents |= {f"{stem}.crt": pair.certificate, f"{stem}.key": pair.key}
+    return replace(spec, files=tuple(contents.items()))
 
 
-def found(cluster: ClusterSpec) -> list[Certificate]:
-    """Return the certificates that the cluster CA issued, excluding CA certificates."""
-    authority = x509.load_pem_x509_certificate(Path(cluster.path("pki", "ca.crt")).read_bytes())
-    texts = {p.stem: p.read_bytes() for p in sorted(Path(cluster.path("pki")).glob("*.crt"))}
-    listed = [_read(name, pem) for name, pem in texts.items() if _is_issued(pem, authority)]
-    admin = kubeconfig.certificate_of(Path(cluster.path("kubeconfig")))
-    return [*listed, _read(ADMIN, admin)]
+def _reissue(cluster: ClusterSpec, pem: bytes) -> KeyPair:
+    old = certificate_files.parse("", pem)
+    authority = authority_of(cluster, "front-proxy-ca" if old.user == FRONT_PROXY else "ca")
+    return authority.issue(old.user, old.groups, names=old.names)
 
 
-def _is_issued(pem: bytes, authority: x509.Certificate) -> bool:
-    found = x509.load_pem_x509_certificate(pem)
-    return found.issuer == authority.subject and found.subject != authority.subject
-
-
-def _read(name: str, pem: bytes) -> Certificate:
-    cert = x509.load_pem_x509_certificate(pem)
-    users = cert.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    groups = cert.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+def authority_of(cluster: ClusterSpec, name: str = "ca") -> Authority:
+    """Load a CA of the cluster. Raises LifecycleError if its key is not on this host."""
     try:
-        extension = cert.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-        names = tuple(str(each.value) for each in extension.value)
-    except x509.ExtensionNotFound:
-        names = ()
-    return Certificate(
-        name,
-        str(users[0].value),
-        tuple(str(group.value) for group in groups),
-        names,
-        cert.not_valid_after_utc,
-    )
-
-
-def authority_of(cluster: ClusterSpec) -> Authority:
-    """Load the cluster CA. Raises CommandError if its key is not on this host."""
-    try:
-        parts = [Path(cluster.path("pki", part)).read_bytes() for part in ("ca.crt", "ca.key")]
+        parts = [
+            Path(cluster.path("pki", part)).read_bytes() for part in (f"{name}.crt", f"{name}.key")
+        ]
     except FileNotFoundError as error:
         hint = "run this on the host of a controller manager"
-        raise CommandError(f"the CA key is not on this host: {error.filename}", hint=hint) from None
+        raise LifecycleError(
+            f"the CA key is not on this host: {error.filename}", hint=hint
+        ) from None
     return Authority(KeyPair(*parts))
 
 
-def _renew(cluster: ClusterSpec, authority: Authority, old: Certificate) -> None:
-    pair = authority.issue(old.user, old.groups, names=old.names)
-    if old.name == ADMIN:
-        _renew_admin(cluster, authority, pair)
-        return
-    for ending, content in ((".key", pair.key), (".crt", pair.certificate)):
-        path = cluster.path("pki", old.name + ending)
-        # Stops the supervisor from overwriting the file with its old copy.
-        Path(path + KEPT).touch()
-        descriptor = os.open(f"{path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-        os.replace(f"{path}.new", path)
+def _renew_file(cluster: ClusterSpec, name: str, reissue: Reissue) -> None:
+    path = Path(cluster.path("pki", f"{name}.crt"))
+    pair = reissue(path.read_bytes())
+    files.replace(path.with_suffix(".key"), pair.key)
+    files.replace(path, pair.certificate)
 
 
-def _renew_admin(cluster: ClusterSpec, authority: Authority, pair: KeyPair) -> None:
+def _renew_admin(cluster: ClusterSpec, reissue: Reissue, progress: Progress) -> None:
     """Update the kubeconfig in the cluster directory and the copy that `raykube up` wrote."""
-    own = Path(cluster.path("kubeconfig"))
-    config = kubeconfig.build(
-        cluster.name, kubeconfig.server_of(own), authority.pair.certificate, pair
-    )
+    own, recorded = Path(cluster.path("kubeconfig")), client_files.recorded(cluster)
+    ca, admin = authority_of(cluster).pair.certificate, reissue(kubeconfig.certificate_of(own))
+    config = kubeconfig.build(cluster.name, kubeconfig.server_of(own), ca, admin)
     kubeconfig.write(own, config)
-    noted = Path(cluster.path("kubeconfig-path"))
-    if noted.exists() and Path(noted.read_text(encoding="utf-8")).exists():
-        kubeconfig.merge(Path(noted.read_text(encoding="utf-8")), config)
-
-
-def _actors(cluster: ClusterSpec) -> list[str]:
-    return Path(cluster.path("actors")).read_text(encoding="utf-8").split("\n")
-
-
-def using(actors: Sequence[str], due: Sequence[Certificate]) -> list[str]:
-    """Return the actors that use these certificates, in the given order.
-
-    The name of a certificate file starts with the name of its actor.
-    """
-    names = [each.name for each in due]
-    return [a for a in actors if any(n == a or n.startswith(f"{a}-") for n in names)]
+    try:
+        if recorded.exists() and (copy := Path(recorded.read_text(encoding="utf-8"))).exists():
+            kubeconfig.replace_user(copy, config)
+    except (LifecycleError, OSError) as error:  # The user's file must not block the renewal.
+        progress.warn(
+            f"failed to update your kubeconfig ({error}): run `raykube export kubeconfig`"
+        )

@@ -1,44 +1,89 @@
-"""Stops a cluster's components on all its hosts, for `stop` and `down`."""
+"""Stops and deletes a cluster in any state, on all its hosts."""
 
 from __future__ import annotations
 
 import contextlib
-import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from actors import control, placement, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec, copies
-from cluster.lifecycle import startup, timeouts
-from cluster.lifecycle.directory import host_records, state
+from cluster.lifecycle import intents, startup, timeouts
+from cluster.lifecycle.directory import client_files, clusters, host_records, kubeconfig, state
 from cluster.lifecycle.directory.host_records import HostRecord
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import host_cleanup, shared_home
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
 
 STOP_S, FORCED_STOP_S = 180.0, 30.0
 """How long the supervisor may take to stop all actors. The remaining ones are killed."""
 ELSEWHERE_S, FORCED_ELSEWHERE_S = 600.0, 120.0
 """How long the cleanup on all other hosts may take."""
+_COMPLETED_BY_A_RESTART = (Operation.UPGRADE, Operation.RENEW, Operation.REPLACE_SUPERVISOR)
 
 EndPods = Callable[[str, Sequence[str]], None]
 """Stops the pods of some nodes of a cluster's directory: a function of `host_cleanup`."""
 
 
-def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool = False) -> None:
-    """Stop the actors, the private Ray head if there is one, and the pods on all hosts.
+def stop(cluster: ClusterSpec, progress: Progress, *, force: bool = False) -> None:
+    """Stop the cluster's processes and keep its data."""
+    with _ending(cluster, Intent(Operation.STOP, "stop"), force=force):
+        _end(cluster, host_cleanup.halt_pods, host_cleanup.halt_pods, progress, force=force)
+        with contextlib.suppress(OSError):
+            intents.discard(cluster.folder, Operation.STOP, *_COMPLETED_BY_A_RESTART)
 
-    This is idempotent. Raises CommandError if a host cannot be reached, unless `force` is set.
+
+def delete(cluster: ClusterSpec, progress: Progress, *, force: bool = False) -> None:
+    """Stop the cluster's processes, then remove its files and kubeconfig entries.
+
+    Raises LifecycleError if a process may still be running. The directory is then kept for a retry.
     """
+    intent = intents.find(cluster.folder, Operation.DELETE) or _deletion(has_removed_data=False)
+    with _ending(cluster, intent, force=force):
+        _end(cluster, host_cleanup.end_pods, host_cleanup.remove_cluster, progress, force=force)
+        if (recorded := client_files.recorded(cluster)).exists():
+            kubeconfig.remove(Path(recorded.read_text()), cluster.name)
+        _record_removal(cluster)
+    clusters.forget(cluster.name)
+
+
+def _deletion(*, has_removed_data: bool) -> Intent:
+    return Intent(Operation.DELETE, "down", {"has_removed_data": has_removed_data})
+
+
+def _record_removal(cluster: ClusterSpec) -> None:
+    with contextlib.suppress(OSError):
+        intents.record(cluster.folder, _deletion(has_removed_data=True))
+
+
+@contextlib.contextmanager
+def _ending(cluster: ClusterSpec, intent: Intent, *, force: bool) -> Iterator[None]:
     if not force and state.runs_elsewhere(cluster.folder):
         text = f"cluster {cluster.name} runs on {Machine.pinned(cluster.home).address}"
-        raise CommandError(
+        raise LifecycleError(
             f"{text}, which Ray does not reach from here", hint="run the command there"
         )
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):  # A full disk must not prevent a stop or a deletion.
+            stack.enter_context(intents.active(cluster.folder, intent.operation))
+            intents.record(cluster.folder, intent)
+        yield
+
+
+def _end(
+    cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, progress: Progress, *, force: bool
+) -> None:
+    """Stop the actors, the private Ray head if there is one, and the pods on all hosts.
+
+    This is idempotent. Raises LifecycleError if a host cannot be reached, unless `force` is set.
+    """
     with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
         control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
     known = host_records.recall(cluster.folder)
@@ -56,14 +101,14 @@ def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool 
         if missing and not force:
             raise _unreachable(cluster, missing)
         if missing:
-            print(f"warning: {_unreachable(cluster, missing)}", file=sys.stderr)
+            progress.warn(str(_unreachable(cluster, missing)))
         host_cleanup.kill_actors(cluster.folder)
     try:
         for each in known:
             if each.here:
                 here(cluster.folder, each.nodes)
     except OSError as error:
-        raise CommandError(str(error), hint="then try again") from error
+        raise LifecycleError(str(error), hint="then try again") from error
     _release_reservations(cluster)
 
 
@@ -99,7 +144,7 @@ def _end_elsewhere(
         ray_host.connect(address, cluster.name)
     except HostUnavailable as error:
         if isinstance(error, JoinRefused) and others and not force:
-            raise CommandError(str(error), hint="then try again") from error
+            raise LifecycleError(str(error), hint="then try again") from error
         return others  # The Ray cluster is gone, and all actors with it.
     try:
         ray_host.end_namespace(cluster.name)
@@ -107,6 +152,8 @@ def _end_elsewhere(
         if not force and any(placement.find(each.machine, live) is None for each in others):
             # Keep the files, so that a retry works on every host.
             end_pods = host_cleanup.halt_pods
+        if others and end_pods is host_cleanup.remove_cluster:
+            _record_removal(cluster)
         for each in came:
             _end_on(cluster, each, live, host_cleanup.remove_cluster, force)
         return [each for each in others if not _end_on(cluster, each, live, end_pods, force)]
@@ -135,13 +182,13 @@ def _end_on(
     except (ActorError, OSError) as error:
         if force:
             return False
-        raise CommandError(f"{machine.address}: {error}", hint="then try again") from error
+        raise LifecycleError(f"{machine.address}: {error}", hint="then try again") from error
     return True
 
 
-def _unreachable(cluster: ClusterSpec, missing: Sequence[HostRecord]) -> CommandError:
+def _unreachable(cluster: ClusterSpec, missing: Sequence[HostRecord]) -> LifecycleError:
     names = ", ".join(each.machine.host or each.machine.address for each in missing)
-    return CommandError(
+    return LifecycleError(
         f"{names} cannot be reached: pods and keys of cluster {cluster.name} may still be there",
         hint="try again once Ray runs there; --force skips those hosts",
     )

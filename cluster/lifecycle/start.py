@@ -1,27 +1,34 @@
-"""`raykube start`: starts a cluster again after a stop or a reboot."""
+"""Starts a cluster again after a stop, a reboot or an interrupted start."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
-import sys
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 from urllib.request import getproxies_environment
 
-from actors import added, files
+from actors import control, files
 from actors.errors import ActorError
 from actors.hosts import ray_head
-from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
-from cluster.lifecycle import startup
-from cluster.lifecycle.directory import client_files, clusters, kubeconfig, spec_file, state
-from cluster.lifecycle.hosts import host_ports, host_selection, pod_networks, reexec
-from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle import component_settings, intents, shutdown, startup, upgrade
+from cluster.lifecycle.deadline import Deadline
+from cluster.lifecycle.directory import (
+    added_actors,
+    client_files,
+    clusters,
+    spec_file,
+    state,
+)
+from cluster.lifecycle.errors import InvalidRequest, LifecycleError, NotReady
+from cluster.lifecycle.hosts import host_ports, pod_networks, reexec
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.setup import Setup, apply
 from cluster.rootless import namespaces
 
 FIXED = (
@@ -29,70 +36,78 @@ FIXED = (
     "service_cluster_ip_range", "api_port", "aux_store", "translated_network", "node_namespaces",
 )  # fmt: skip
 """Fields that cannot change after the cluster is created."""
-_FIELDS = {
-    "backup_every": "backup_every_s",
-    "kubelet_config": "kubelet",
-    "machine_grace_period": "machine_grace_period_s",
-    "node_network": "node_namespaces",
-    "pod_network": "pod_networks",
-    "scheduler_config": "scheduler_configuration",
-}
-"""Maps option names to field names where they differ."""
+_BEGINNINGS = (Operation.CREATE, Operation.START)
+_ENDINGS = (Operation.STOP, Operation.DELETE)
 _POD_RECORDS = ("nodes/*/pods/*/mounted/*.json", "nodes/*/pods/*/containers/*/*/spec.json")
 
 
-def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
-    """Start the cluster unless it is already running. Raises CommandError."""
-    if (
-        code := host_selection.route(name, ray_address, host_selection.HostRequirement.START, {})
-    ) is not None:
-        sys.exit(code)
-    cluster, progress = clusters.load(name), Progress(quiet=quiet)
-    if state.of(cluster) is state.State.STOPPED:
+@dataclass(frozen=True)
+class Started:
+    cluster: ClusterSpec
+    kubeconfig: Path | None
+    """The user's kubeconfig, or None for kubectl's default file."""
+
+
+def start(name: str, wait_s: float, progress: Progress, *, ray_address: str = "") -> Started | None:
+    """Start the cluster with its saved settings. Return None if it is running already."""
+    cluster = clusters.load(name)
+    if can_start(cluster) and not intents.is_active(cluster.folder, Operation.CREATE):
         # Without these variables, as under systemd, the saved proxies stay in effect.
         if {"http", "https"} & set(proxies := getproxies_environment()):
             cluster = replace(cluster, proxies=proxies)
-        _start(cluster, ray_address, Deadline(wait), progress, pod_networks.Fallbacks())
-        return
+        return _start(cluster, ray_address, Setup(), pod_networks.Fallbacks(), wait_s, progress)
+    is_starting = any(intents.find(cluster.folder, each) for each in _BEGINNINGS)
+    if state.lost_its_supervisor(cluster) or (wait_s and is_starting):
+        with intents.exclusive(cluster.folder, progress):
+            upgrade.ensure_supervisor(clusters.load(name), Deadline(wait_s), progress)
     progress.say(f"Cluster {name} is running already.")
-    if wait > 0:
-        startup.wait_ready(cluster, Deadline(wait), progress)
+    if wait_s > 0:
+        startup.wait_ready(cluster, Deadline(wait_s), progress)
+    return None
 
 
-def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
-    """Restart a stopped cluster for `raykube up`, applying the options that the user has given."""
-    if options.restore:
-        raise CommandError(
-            f"cluster {options.name} exists, with a store of its own",
-            hint="start from the backup under another --name",
-            code=USAGE,
-        )
-    cluster = requested(options, settings)
-    fallbacks = pod_networks.Fallbacks(proxy_mode=options.proxy_mode == pod_networks.AUTO)
-    if options.kubeconfig:
-        client_files.recorded(cluster).write_text(str(Path(options.kubeconfig).absolute()))
-    _start(
-        cluster,
-        options.ray_address,
-        Deadline(options.wait),
-        Progress(quiet=options.quiet),
-        fallbacks,
-    )
+def start_changed(
+    name: str,
+    changes: Mapping[str, Any],
+    wait_s: float,
+    progress: Progress,
+    *,
+    ray_address: str,
+    setup: Setup,
+    fallbacks: pod_networks.Fallbacks,
+    restore: str | None = None,
+) -> Started:
+    """Start a stopped cluster with new values for fields of its spec.
+
+    `restore` is accepted only in order to finish an interrupted start from that backup.
+    """
+    former = clusters.load(name)
+    pending = intents.find(former.folder, Operation.START)
+    if restore and not (pending and pending.details["restore"] == restore):
+        hint = "start from the backup under another --name"
+        raise InvalidRequest(f"cluster {name} exists, with a store of its own", hint=hint)
+    if not can_start(former):
+        raise clusters.exists_error(name)
+    cluster = changed(former, changes)
+    for operation in (Operation.ADD_NODES, Operation.REMOVE_NODES):
+        if cluster.nodes != former.nodes and (change := intents.find(former.folder, operation)):
+            raise change.refusal(name)
+    if setup.kubeconfig:
+        files.replace(client_files.recorded(cluster), setup.kubeconfig.encode())
+    return _start(cluster, ray_address, setup, fallbacks, wait_s, progress)
 
 
-def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
-    """Return a stopped cluster's spec with the given options applied. Raises CommandError."""
-    fields = {_FIELDS.get(option, option) for option in (*options.given, "proxies")} & set(settings)
-    if "pod_networks" in fields:
-        fields |= {"translated_network"} & set(settings)
-    if "nodes" in fields:
-        fields = fields - {"nodes"} if settings["each_machine"] else fields
-        fields.add("each_machine")
-    return changed(clusters.load(options.name), {field: settings[field] for field in fields})
+def can_start(cluster: ClusterSpec) -> bool:
+    """Return whether the cluster is stopped, or its start or stop was interrupted."""
+    if state.of(cluster) is state.State.STOPPED:
+        return True
+    pending = {each.operation for each in intents.unfinished(cluster.folder)}
+    pending &= {*_BEGINNINGS, *_ENDINGS}
+    return bool(pending) and not any(intents.is_active(cluster.folder, each) for each in pending)
 
 
 def changed(cluster: ClusterSpec, wanted: Mapping[str, Any]) -> ClusterSpec:
-    """Apply changed options to the spec. Raises CommandError if a change would lose state."""
+    """Apply changed options to the spec. Raises LifecycleError if a change would lose state."""
     for field in FIXED:
         if wanted.get(field, getattr(cluster, field)) != getattr(cluster, field):
             raise _refusal(cluster, field, wanted[field])
@@ -101,7 +116,7 @@ def changed(cluster: ClusterSpec, wanted: Mapping[str, Any]) -> ClusterSpec:
     return replace(cluster, **wanted)
 
 
-def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
+def _refusal(cluster: ClusterSpec, field: str, value: Any) -> LifecycleError:
     text = f"cluster {cluster.name} was created with {field}={getattr(cluster, field)}, not {value}"
     if field == "each_machine":
         text = f"cluster {cluster.name} was created with{'out' * value} --nodes auto"
@@ -110,67 +125,115 @@ def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
     )
     if field == "nodes":
         hint = f"`raykube start --name {cluster.name}`, then `raykube nodes remove NODE`"
-    return CommandError(text, hint=hint, code=USAGE)
+    return InvalidRequest(text, hint=hint)
 
 
 def _start(
     cluster: ClusterSpec,
     ray_address: str,
-    deadline: Deadline,
-    progress: Progress,
+    setup: Setup,
     fallbacks: pod_networks.Fallbacks,
-) -> None:
-    """Start a stopped cluster. A failure leaves its directory unchanged. Raises CommandError."""
+    wait_s: float,
+    progress: Progress,
+) -> Started:
+    directory, deadline = cluster.folder, Deadline(wait_s)
+    if (incomplete := intents.incomplete_data(directory)) and not intents.is_active(
+        directory, Operation.CREATE
+    ):
+        raise incomplete.refusal(cluster.name)
+    component_settings.check(cluster)
     clusters.reserve(cluster)
+    earlier = pending.details if (pending := intents.find(directory, Operation.START)) else {}
+    setup = setup.over(Setup.from_dict(earlier.get("setup", {})))
+    _finish_stop(cluster, progress)
+    if not (is_launched := control.is_served(directory)):
+        _prepare_host(cluster)
+    try:
+        with (
+            intents.exclusive(directory, progress),
+            recorded(cluster, setup, earlier.get("restore")),
+        ):
+            if not is_launched:
+                cluster = _launch(cluster, ray_address, fallbacks, deadline, progress)
+            return finish(cluster, setup, deadline, progress)
+    except ActorError as error:
+        raise deadline.failure(error, "nothing is lost: `raykube start` tries again") from error
+    finally:
+        clusters.release(cluster.network)
+
+
+def _finish_stop(cluster: ClusterSpec, progress: Progress) -> None:
+    """Stop what an interrupted stop, or an interrupted start with other settings, left running."""
+    former = clusters.load(cluster.name)
+    was_ending = any(intents.find(cluster.folder, each) for each in _ENDINGS)
+    has_changed = replace(cluster, proxies=former.proxies) != former
+    if (was_ending or has_changed) and state.of(former) is not state.State.STOPPED:
+        with progress.step("Stopping the remaining components"):
+            shutdown.stop(former, progress, force=True)
+    intents.discard(cluster.folder, *_ENDINGS)
+
+
+def _prepare_host(cluster: ClusterSpec) -> None:
+    """Check the cluster's addresses and ports. Raises LifecycleError or NamespacesRequired."""
     if (head := ray_head.load(cluster.folder)) is not None:
         ray_head.end(head)  # Stop its remaining processes.
     clusters.check_addresses(cluster)
     host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
     is_whole = cluster.pod_networks and not (cluster.node_namespaces or cluster.home)
     if is_whole and reexec.is_for_this_user():
-        sys.exit(reexec.begin(cluster.name, (cluster.network, cluster.api_port), _namespaces()))
+        addresses = cluster.network, cluster.api_port
+        raise reexec.NamespacesRequired(cluster.name, addresses, _namespaces())
+
+
+def _launch(
+    cluster: ClusterSpec,
+    ray_address: str,
+    fallbacks: pod_networks.Fallbacks,
+    deadline: Deadline,
+    progress: Progress,
+) -> ClusterSpec:
     relocate_pod_records(cluster)
     is_inside = namespaces.INSIDE in os.environ
-    cluster = clusters.save(replace(with_added_fleets(cluster), in_namespaces=is_inside))
+    cluster = clusters.save(replace(added_actors.with_fleets(cluster), in_namespaces=is_inside))
     ray_address = ray_address or startup.ray_address_of(cluster)
-    try:
-        cluster = startup.start(cluster, ray_address, None, deadline, progress, fallbacks=fallbacks)
-    except ActorError as error:
-        raise deadline.failure(error, "nothing is lost: `raykube start` tries again") from error
-    target = refresh_kubeconfig(cluster)
-    if deadline.wait_s > 0:
+    return startup.start(cluster, ray_address, None, deadline, progress, fallbacks=fallbacks)
+
+
+@contextlib.contextmanager
+def recorded(cluster: ClusterSpec, setup: Setup, restore: str | None) -> Iterator[None]:
+    """Record a start until the block completes."""
+    intent = Intent(Operation.START, "start", {"setup": asdict(setup), "restore": restore})
+    with intents.running(cluster.folder, intent):
+        yield
+
+
+def finish(cluster: ClusterSpec, setup: Setup, deadline: Deadline, progress: Progress) -> Started:
+    """Run the steps that follow the supervisor's start. This is idempotent."""
+    reexec.connect_to_host(cluster)
+    if client_files.recorded(cluster).exists():
+        target = client_files.refresh_kubeconfig(cluster)
+    else:
+        target = Path(setup.kubeconfig) if setup.kubeconfig else None
+        client_files.write_kubeconfig(cluster, target)
+    if setup.needs_api:
         startup.wait_ready(cluster, deadline, progress)
-    startup.greet(cluster, target, progress)
+        apply(cluster, setup, deadline, progress)
+    elif deadline.wait_s > 0:
+        try:
+            startup.wait_ready(cluster, deadline, progress)
+        except NotReady:
+            intents.discard(cluster.folder, Operation.START)  # The supervisor does the rest.
+            raise
+    return Started(cluster, target)
 
 
 def _namespaces() -> namespaces.Namespaces:
     try:
         return namespaces.make()
     except namespaces.NoNamespaces as error:
-        raise CommandError(
+        raise LifecycleError(
             str(error), hint="the cluster was created in namespaces and needs them"
         ) from None
-
-
-def with_added_fleets(cluster: ClusterSpec) -> ClusterSpec:
-    """Return the cluster spec with its fleet count raised to include fleets added at runtime.
-
-    A fleet is an actor that runs many simulated nodes.
-    """
-    fleets = [spec for spec in added.read(cluster.folder) if spec.kind == "fleet"]
-    return replace(cluster, fleets=max(cluster.fleets, len(fleets)))
-
-
-def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
-    """Merge the cluster's new certificates into the user's kubeconfig file.
-
-    Returns the file's path, or None if it is the default kubeconfig.
-    """
-    noted = client_files.recorded(cluster)
-    path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
-    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
-    kubeconfig.merge(path, config)
-    return None if path == kubeconfig.default_path().absolute() else path
 
 
 def relocate_pod_records(cluster: ClusterSpec) -> None:

@@ -6,56 +6,34 @@ import importlib
 import os
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
-from actors import discovery
+from actors import control, files
+from actors.errors import ActorError
 from actors.group import KEPT
 from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.cli.errors import EXISTS, NOT_READY, CommandError
-from cluster.cli.inspection import status_warnings
-from cluster.cli.progress import Progress
 from cluster.kubelet.cgroups import detection
-from cluster.lifecycle import supervisors
+from cluster.lifecycle import component_settings, installation, intents, supervisors
+from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (
     added_actors,
     client_files,
     clusters,
     host_records,
     key_files,
-    kubeconfig,
+    state,
 )
-from cluster.lifecycle.hosts import pod_networks, reexec, shared_home, shared_hosts
+from cluster.lifecycle.errors import AlreadyExists, NotReady
+from cluster.lifecycle.hosts import pod_networks, shared_home, shared_hosts
+from cluster.lifecycle.intents import Operation
+from cluster.lifecycle.progress import Progress
 from cluster.rootless import namespaces
-
-_LONGER = "try again with a longer --wait, or with --retain to see what runs"
-LONGEST_S = 600.0
-"""Timeout with `--wait 0` for the steps that the command cannot skip."""
-
-
-class Deadline:
-    """The `--wait` timeout, which all startup phases share.
-
-    With a timeout of 0, the command waits only for steps that it cannot skip.
-    """
-
-    def __init__(self, wait_s: float) -> None:
-        self.wait_s = wait_s
-        self._ends_s = time.monotonic() + (wait_s or LONGEST_S)
-
-    def left_s(self) -> float:
-        return max(0.0, self._ends_s - time.monotonic())
-
-    def failure(self, error: Exception, hint: str) -> CommandError:
-        """Return the error to show for a phase that failed with `error`."""
-        if self.left_s() > 0:
-            return CommandError(str(error), hint=hint)
-        text = f"not ready after {self.wait_s:.0f} s: {error}"
-        return CommandError(text, hint=f"{_LONGER}; {hint}" if hint else _LONGER, code=NOT_READY)
 
 
 def start(
@@ -67,7 +45,7 @@ def start(
     *,
     fallbacks: pod_networks.Fallbacks,
 ) -> compose.ClusterSpec:
-    """Start the cluster and return its updated spec. Raises HostUnavailable or CommandError."""
+    """Start the cluster and return its updated spec. Raises HostUnavailable or LifecycleError."""
     namespaces.record(cluster.folder, os.environ)
     private = not ray_address
     if private:
@@ -115,14 +93,15 @@ def _launch(
     """Launch the cluster on the Ray cluster that this process is connected to."""
     from actors.hosts import ray as ray_host
 
-    if ray_host.is_running(cluster.name):
-        raise CommandError(
-            f"the Ray cluster at {address} already runs a raykube cluster named {cluster.name}",
-            hint="choose another --name",
-            code=EXISTS,
-        )
     live = ray_host.machines()
     own = ray_host.own_machine(live)  # The host of the cluster directory.
+    if _has_started(cluster):
+        supervisors.end_own(cluster, own)
+    if ray_host.is_running(cluster.name):
+        raise AlreadyExists(
+            f"the Ray cluster at {address} already runs a raykube cluster named {cluster.name}",
+            hint="choose another --name",
+        )
     cluster, used = shared_home.hosts_for_start(cluster, live, progress)
     there = [machine for machine in used if not machine.away]
     is_new = not _has_started(cluster)
@@ -134,15 +113,22 @@ def _launch(
     cluster = clusters.save(located(cluster, own, address))
     plan = compose.plan(cluster, used, _keys(cluster, restore, there))
     host_records.check(plan)
+    if cluster.home:
+        servers = [each.machine for each in (*plan.layout.api_servers, *plan.layout.schedulers)]
+        component_settings.check_hosts(cluster, [host for host in there if host in servers])
     save(cluster, plan, address)
     added_actors.renew(cluster, plan)
     host_records.remember(cluster.folder, plan, used, own)
     if restore:
         from cluster.lifecycle.store import store_backup
 
-        store_backup.restore_cluster(cluster, plan, own, restore)
+        with progress.step("Restoring the backup"):
+            store_backup.restore_cluster(cluster, plan, own, restore, progress)
+    if not ray_host.has_actors(cluster.name, "store-"):  # Otherwise running actors are adopted.
+        installation.record(cluster)
+        intents.discard(cluster.folder, Operation.UPGRADE, Operation.RENEW)
+    intents.discard(cluster.folder, Operation.CREATE, Operation.REPLACE_SUPERVISOR)
     ray_host.launch(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
-    reexec.connect_to_host(cluster)
     return cluster
 
 
@@ -156,7 +142,7 @@ def located(cluster: compose.ClusterSpec, own: Machine, address: str) -> compose
 
     if address == cluster.ray_address:
         return cluster
-    status_warnings.note_head(cluster, ray_cluster.head_address())
+    state.record_head(cluster, ray_cluster.head_address())
     return replace(cluster, home=own.pin)
 
 
@@ -166,7 +152,11 @@ def _keys(
     """Return the cluster's keys. A new cluster uses the keys of its backup, or generates keys."""
     if _has_started(cluster):
         return key_files.read(cluster, used)
-    return compose.new_keys(cluster.name, _keys_of(restore))
+    if not restore:
+        return compose.new_keys(cluster.name)
+    from cluster.lifecycle.store import store_backup
+
+    return compose.new_keys(cluster.name, store_backup.encryption_keys(restore))
 
 
 def _has_started(cluster: compose.ClusterSpec) -> bool:
@@ -176,26 +166,15 @@ def _has_started(cluster: compose.ClusterSpec) -> bool:
     return Path(cluster.path("store-members")).exists()
 
 
-def _keys_of(restore: str | None) -> bytes:
-    """Return the Secret encryption keys saved next to a backup, if any."""
-    if not restore:
-        return b""
-    from cluster.lifecycle.store import store_backup
-
-    path = Path(store_backup.keys_of(restore))
-    return path.read_bytes() if path.exists() else b""
-
-
 def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> None:
     """Save the files that the next start needs, and that other commands use without Ray."""
     for renewed in Path(cluster.path("pki")).glob(f"*{KEPT}"):
         renewed.unlink()  # The plan has newer certificates.
     key_files.write(cluster, plan.keys)
     client_files.save(cluster, plan)
-    Path(cluster.path("ray-address")).write_text(ray_address, encoding="utf-8")
-    Path(cluster.path("actors")).write_text(
-        "\n".join(actor.name for actor in plan.actors), encoding="utf-8"
-    )
+    files.replace(Path(cluster.path("ray-address")), ray_address.encode())
+    names = "\n".join(actor.name for actor in plan.actors)
+    files.replace(Path(cluster.path("actors")), names.encode())
 
 
 def ray_address_of(cluster: compose.ClusterSpec) -> str:
@@ -206,28 +185,37 @@ def ray_address_of(cluster: compose.ClusterSpec) -> str:
 
 
 def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
-    """Wait until all components are ready. Raises CommandError naming those that are not."""
+    """Wait until all components are ready. Raises LifecycleError naming those that are not."""
     expected = Path(cluster.path("actors")).read_text(encoding="utf-8").split("\n")
     expected += supervisors.standby_names(cluster)
     with progress.step(f"Waiting until {len(expected)} components are ready"):
-        while missing := unready(cluster.folder, expected):
+        while missing := unready(components(cluster.folder), expected):
             if deadline.left_s() == 0:
-                raise CommandError(
+                raise NotReady(
                     f"not ready after {deadline.wait_s:.0f} s:\n" + "\n".join(missing),
                     hint="try again with a longer --wait, or with --retain: "
                     "then see `raykube logs COMPONENT`",
-                    code=NOT_READY,
                 )
             progress.detail(f"{len(expected) - len(missing)} of {len(expected)}")
             time.sleep(0.05)
 
 
-def unready(folder: str, expected: list[str]) -> list[str]:
+def components(directory: str) -> dict[str, Any]:
+    """Ask the supervisor for its components' states. The result is empty if it does not respond.
+
+    The published states could be those of an earlier supervisor.
+    """
+    try:
+        return dict(control.call(directory, {"verb": "picture"}) or {})
+    except ActorError:
+        return {}
+
+
+def unready(picture: Mapping[str, Any], expected: list[str]) -> list[str]:
     """Return a line for each component that is not ready, with the status that it reports.
 
     Components on unavailable hosts are skipped.
     """
-    picture = discovery.read(folder)
     lines = []
     for name in expected:
         entry = picture.get(name, {})
@@ -247,17 +235,3 @@ def cgroup_remedy(cluster: compose.ClusterSpec) -> str:
     if ray_address_of(cluster):
         return "start Ray in a delegated cgroup: `systemd-run --user --scope ray start ...`"
     return "`raykube stop`, then `systemd-run --user --scope raykube start`"
-
-
-def greet(cluster: compose.ClusterSpec, target: Path | None, progress: Progress) -> None:
-    pod_networks.warn(cluster)
-    if remedy := cgroup_remedy(cluster):
-        progress.say(f"warning: pods have no CPU and memory limits\n  remedy: {remedy}")
-    progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
-    option = f" --kubeconfig {target}" if target else ""
-    context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"
-    progress.say(f"  kubectl{option}{context} get nodes")
-    if cluster.local_registry:
-        progress.say(f"  docker push localhost:{cluster.local_registry}/IMAGE")
-    if cluster.etcd:
-        progress.say(f"  . {cluster.path('etcd.env')} && etcdctl member list")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,13 +14,14 @@ from actors import added, control, fencing, files, replica
 from actors.component import ActorSpec
 from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine, find
-from actors.repairs import Repair
 from cluster import compose
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec, copies, per_host
 from cluster.compose.layout import Layout
-from cluster.lifecycle import timeouts
+from cluster.lifecycle import intents, repairs, timeouts
 from cluster.lifecycle.directory import added_actors, clusters, host_records
+from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.intents import Operation
+from cluster.lifecycle.progress import Progress
 
 if TYPE_CHECKING:
     from actors.hosts.ray import Plan
@@ -31,28 +32,42 @@ TAKEOVER_S = 300.0
 _TERMS = "cluster.compose.term_record:exchange"
 
 
+@contextlib.contextmanager
+def reporting_errors(name: str) -> Iterator[None]:
+    """Raise the errors of requests to a cluster's supervisor as LifecycleError."""
+    try:
+        yield
+    except ActorError as error:
+        raise LifecycleError(str(error), hint=f"see `raykube status --name {name}`") from error
+
+
 def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
     """Save the actor specs in the cluster directory, so that a standby supervisor can take over."""
-    for spec in _per_host(cluster):
-        added.drop(cluster.folder, spec.name)
-    for spec in per_host.actors(cluster, plan.layout):
-        added.keep(cluster.folder, spec)
+    planned = {actor.name for actor in plan.actors}  # A saved spec would override the plan.
+    others = [
+        spec
+        for spec in added.read(cluster.folder)
+        if spec.kind not in per_host.KINDS and spec.name not in planned
+    ]
+    added.write(cluster.folder, [*others, *per_host.actors(cluster, plan.layout)])
     if cluster.home:
-        saved = {
-            "actors": [added.to_dict(actor) for actor in plan.actors],
-            "repairs": [asdict(repair) for repair in plan.repairs],
-        }
+        saved = {"actors": [added.to_dict(actor) for actor in plan.actors]}
         files.replace_json(Path(cluster.path(copies.PLAN)), saved)
-    return _next_term(cluster, plan.actors, plan.repairs)
+    return _next_term(cluster, plan.actors)
 
 
-def _next_term(
-    cluster: ClusterSpec, actors: Sequence[ActorSpec], repairs: Sequence[Repair]
-) -> Plan:
+def _next_term(cluster: ClusterSpec, actors: Sequence[ActorSpec]) -> Plan:
     from actors.hosts.ray import Plan
 
     term = replica.begin_term(cluster.folder, cluster.home) if cluster.home else None
-    return Plan(cluster.name, cluster.folder, tuple(actors), tuple(repairs), term, _TERMS)
+    return Plan(
+        cluster.name,
+        cluster.folder,
+        tuple(actors),
+        tuple(repairs.of_supervisor(cluster)),
+        term,
+        _TERMS,
+    )
 
 
 def _per_host(cluster: ClusterSpec) -> list[ActorSpec]:
@@ -77,6 +92,15 @@ def _exclusive(name: str) -> AbstractContextManager[None]:
 
     own = ray_host.own_machine(ray_host.machines())
     return ray_takeover.exclusive(MUTEX, ray_host.namespace(name), own)
+
+
+def end_own(cluster: ClusterSpec, own: Machine) -> None:
+    """End the supervisor that an interrupted start may have created for this directory."""
+    from actors.hosts import ray as ray_host
+
+    with contextlib.suppress(HostUnavailable):
+        if ray_host.supervisor_place(cluster.name, ASK_S) == (own, cluster.folder):
+            ray_host.end_supervisor(cluster.name, ASK_S)
 
 
 def follow_members(cluster: ClusterSpec, layout: Layout) -> None:
@@ -127,17 +151,17 @@ def hosts_of(folder: str, live: Sequence[Machine]) -> list[Machine]:
     return [host for host in live if find(host, known) is not None]
 
 
-def take_over(name: str) -> None:
-    """Start a supervisor on this host in place of a lost one. Raises CommandError."""
+def take_over(name: str, progress: Progress) -> None:
+    """Start a supervisor on this host in place of a lost one. Raises LifecycleError."""
     folder = str(clusters.folder(name))
     if not copies.has_replica(folder):
         hint = "run the command on a host with a standby: `raykube status` lists them"
-        raise CommandError(f"this host has no replica of cluster {name}", hint=hint)
+        raise LifecycleError(f"this host has no replica of cluster {name}", hint=hint)
     try:
         term = timeouts.within(TAKEOVER_S, "the takeover", lambda: _take_over(name, folder))
     except ActorError as error:
-        raise CommandError(f"failed to take over cluster {name}: {error}") from error
-    print(f"The supervisor of cluster {name} now runs on this host, in term {term.number}.")
+        raise LifecycleError(f"failed to take over cluster {name}: {error}") from error
+    progress.say(f"The supervisor of cluster {name} now runs on this host, in term {term.number}.")
 
 
 def _take_over(name: str, folder: str) -> fencing.Term:
@@ -167,6 +191,7 @@ def _take_over(name: str, folder: str) -> fencing.Term:
         added_actors.move_controller(cluster)
         saved = json.loads(copy.contents[copies.PLAN])
         actors = [added.from_dict(actor) for actor in saved["actors"]]
-        plan = _next_term(cluster, actors, [Repair(**repair) for repair in saved["repairs"]])
+        plan = _next_term(cluster, actors)
         ray_host.launch(plan, own.pin, TAKEOVER_S)
+        intents.discard(folder, Operation.REPLACE_SUPERVISOR)
     return replica.read_term(folder)[0]

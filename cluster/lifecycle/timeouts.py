@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import queue
+import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
@@ -51,3 +53,13 @@ def each_within(limit_s: float, operation: str, items: Iterable[T]) -> Iterator[
         if item is _END:
             return
         yield item
+
+
+def exit_if_blocked(code: int) -> None:
+    """Exit immediately if a Ray call has timed out, because Ray's exit handlers could block on
+    it.
+    """
+    if abandoned.is_set():
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(code)

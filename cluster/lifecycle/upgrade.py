@@ -1,54 +1,91 @@
-"""`raykube upgrade`: restarts a running cluster on the currently installed version."""
+"""Restarts a running cluster on the currently installed version."""
 
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from actors import discovery
+from actors import control
 from actors.errors import ActorError
 from actors.hosts import ray_head
 from actors.placement import Machine
+from actors.supervision import Phase
 from cluster import compose
-from cluster.cli.errors import STOPPED, CommandError
-from cluster.cli.progress import Progress
-from cluster.lifecycle import rolling_restart, start, startup, supervisors
-from cluster.lifecycle.directory import clusters, host_records, key_files, state
-from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle import installation, intents, rolling_restart, startup, supervisors
+from cluster.lifecycle.deadline import Deadline
+from cluster.lifecycle.directory import (
+    certificate_files,
+    client_files,
+    clusters,
+    host_records,
+    key_files,
+    state,
+)
+from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
+from cluster.rootless import namespaces, uplink
 
 
-def run(name: str, wait: float, quiet: bool) -> None:
-    """Restart all components without stopping pods or losing writes. Raises CommandError."""
-    cluster, progress, deadline = clusters.load(name), Progress(quiet=quiet), Deadline(wait)
-    if state.of(cluster) is not state.State.RUNNING:
-        hint = "`raykube start` starts it with the code that is installed now"
-        raise CommandError(f"cluster {name} is not running", hint=hint, code=STOPPED)
-    check_installation(cluster)
-    with progress.step("Replacing the supervisor"), connected(cluster) as hosts:
-        replace_supervisor(cluster, hosts, deadline)
-    startup.wait_ready(cluster, deadline, progress)
-    for actor in rolling_restart.in_order(discovery.read(cluster.folder)):
-        with progress.step(f"Restarting {actor}"):
-            rolling_restart.restart(cluster, actor, deadline)
-    start.refresh_kubeconfig(cluster)  # The API servers may have gained an address.
-    progress.say(f"Cluster {name} runs the code that is installed now.")
-
-
-def check_installation(cluster: compose.ClusterSpec) -> None:
-    """Raise CommandError if the cluster runs from a different installation than this command."""
-    head, spec = ray_head.load(cluster.folder), importlib.util.find_spec("ray")
-    there = ray_head.installation(head) if head is not None else ""
-    here = os.path.dirname(spec.origin) if spec is not None and spec.origin else ""
-    if there and there != here:
-        raise CommandError(
-            f"cluster {cluster.name} runs what is installed in {os.path.dirname(there)}, "
-            f"but this command is installed in {os.path.dirname(here)}",
-            hint="install the new version there, or: `raykube stop`, then `raykube start`",
+def upgrade(name: str, wait_s: float, progress: Progress) -> None:
+    """Replace the cluster's processes without stopping pods or losing writes."""
+    with intents.exclusive(clusters.load(name).folder, progress):
+        cluster, deadline = clusters.load(name), Deadline(wait_s)
+        state.require_running(
+            cluster, "`raykube start` starts it with the code that is installed now"
         )
+        installation.check_same_environment(cluster)
+        pending = intents.find(cluster.folder, Operation.UPGRADE)
+        expired = bool(
+            pending and pending.details["expired"]
+        ) or certificate_files.store_has_expired(cluster)
+        with intents.running(
+            cluster.folder, Intent(Operation.UPGRADE, "upgrade", {"expired": expired})
+        ):
+            with progress.step("Replacing the supervisor"), connected(cluster) as hosts:
+                replace_supervisor(cluster, hosts, deadline)
+            if not expired:
+                startup.wait_ready(cluster, deadline, progress)
+            with supervisors.reporting_errors(name):
+                picture = control.call(cluster.folder, {"verb": "picture"})
+                _reload_uplinks(cluster, picture, progress)
+            rolling_restart.restart_all(cluster, picture, deadline, progress, together=expired)
+            if (head := ray_head.load(cluster.folder)) is not None:
+                ray_head.end_idle_zygotes(head)
+            client_files.refresh_kubeconfig(cluster)  # The API servers may have gained an address.
+            installation.record(cluster)
+            intents.discard(cluster.folder, Operation.RENEW)
+
+
+def _reload_uplinks(
+    cluster: compose.ClusterSpec, picture: Mapping[str, Any], progress: Progress
+) -> None:
+    if cluster.in_namespaces and (own := namespaces.read(Path(cluster.folder))):
+        if not own.secret:
+            text = "the process that connects the cluster to this host is too old to be replaced"
+            progress.warn(f"{text}: run `raykube stop`, then `raykube start`")
+            return
+        with progress.step("Restarting the uplink"):
+            uplink.reload_in(cluster.folder)
+    for name, entry in picture.items():
+        if cluster.node_namespaces and entry["kind"] == "node" and entry["phase"] != Phase.AWAY:
+            call = {
+                "function": f"{uplink.__name__}:reload_in",
+                "arguments": [cluster.node_folder(name)],
+            }
+            with progress.step(f"Restarting the uplink of {name}"):
+                control.call(cluster.folder, {"verb": "call", "name": name, **call}, timeout_s=120)
+
+
+def ensure_supervisor(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
+    """Finish an interrupted replacement of the supervisor, if there is one."""
+    if state.lost_its_supervisor(cluster):
+        with progress.step("Starting the supervisor"), connected(cluster) as hosts:
+            replace_supervisor(cluster, hosts, deadline)
 
 
 @dataclass(frozen=True)
@@ -62,7 +99,7 @@ class Hosts:
 
 @contextlib.contextmanager
 def connected(cluster: compose.ClusterSpec) -> Iterator[Hosts]:
-    """Connect to a running cluster's Ray. Errors in the `with` block are raised as CommandError."""
+    """Connect to a running cluster's Ray. Raises LifecycleError."""
     address = Path(cluster.path("ray-address")).read_text(encoding="utf-8")
     private = not startup.ray_address_of(cluster)
     if private:  # Ray reads its environment once, when it is imported.
@@ -79,7 +116,7 @@ def connected(cluster: compose.ClusterSpec) -> Iterator[Hosts]:
             ray_host.disconnect()
     except ActorError as error:
         hint = "if Ray itself was upgraded: `raykube stop`, then `raykube start`"
-        raise CommandError(str(error), hint=hint) from error
+        raise LifecycleError(str(error), hint=hint) from error
 
 
 def replace_supervisor(
@@ -92,5 +129,6 @@ def replace_supervisor(
     plan = compose.plan(cluster, hosts.used, key_files.read(cluster, hosts.used))
     startup.save(cluster, plan, hosts.ray_address)
     host_records.remember(cluster.folder, plan, hosts.used, hosts.own)
-    ray_host.relieve(supervisors.prepare(cluster, plan), hosts.own.pin, deadline.left_s())
+    with intents.running(cluster.folder, Intent(Operation.REPLACE_SUPERVISOR, "start")):
+        ray_host.relieve(supervisors.prepare(cluster, plan), hosts.own.pin, deadline.left_s())
     return plan

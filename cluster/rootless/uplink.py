@@ -20,10 +20,11 @@ import struct
 import subprocess
 import time
 from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import Any
 
 from actors.hosts.child import python_command
-from cluster.rootless.namespaces import Namespaces
+from cluster.rootless.namespaces import Namespaces, read
 
 MESSAGE_BYTES_MAX = 1 << 17
 _TIMEOUT_S = 120.0
@@ -78,6 +79,12 @@ class Uplink:
                 raise TimeoutError(f"process {self.namespaces.pid} did not exit after SIGKILL")
             time.sleep(0.02)
 
+    def reload(self) -> None:
+        """Make a running uplink execute the installed code, and wait until it responds again."""
+        with contextlib.suppress(UplinkDown):  # The reload closes the connection.
+            self.request("reload")
+        self.is_running()
+
     def is_running(self) -> bool:
         try:
             self.request("status")
@@ -114,3 +121,9 @@ class Uplink:
     def new_socket(self, family: int, kind: int, *, inside: bool) -> socket.socket:
         created: socket.socket = self.request("socket", family=family, kind=kind, inside=inside)
         return created
+
+
+def reload_in(directory: str) -> None:
+    """Reload the uplink of a cluster's or node's directory, if there is one. Raises OSError."""
+    if (own := read(Path(directory))) is not None and own.secret:
+        Uplink(own).reload()

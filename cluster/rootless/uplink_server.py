@@ -16,13 +16,14 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
 import uvloop
 
 from actors import syscalls
+from actors.hosts.child import python_command
 from actors.log_file import log_to_file
 from actors.seams import system_seams
 from actors.seams.network import SystemNetwork, family_of, is_address
@@ -43,7 +44,9 @@ _OUTBOUND_RETRY_S = 30.0
 
 
 class Server:
-    def __init__(self, namespaces: Namespaces) -> None:
+    def __init__(self, namespaces: Namespaces, listeners: list[socket.socket]) -> None:
+        """`listeners` has the socket on the host, and after a reload also the socket inside."""
+        self._listeners = listeners
         self._namespaces, self._tasks = namespaces, Tasks()
         enter = partial(linux.setns, f"/proc/{namespaces.pid}/ns/net")
         self._inside = ThreadPoolExecutor(1, "inside", enter)
@@ -57,26 +60,47 @@ class Server:
         self._handlers: dict[str, Callable[..., Awaitable[Any]]] = {
             "status": self._status,
             "configure": self._configure,
+            "reload": self._reload,
             "socket": self._socket,
             "socket_for": self._socket_for,
             "resolve": SystemNetwork().resolve,
             "forward": relays.LoopbackForwards(self._inside_socket).open,
         }
 
-    async def run(self, listener: socket.socket) -> None:
+    async def run(self, settings: dict[str, Any] | None) -> None:
         """Serve requests until the namespaces' init process exits."""
-        inner_listener = self._inside.submit(Uplink(self._namespaces).listen).result()
+        if len(self._listeners) == 1:
+            self._listeners.append(self._inside.submit(Uplink(self._namespaces).listen).result())
         # Nodes read the MTU of the default route, so the first attempt precedes all requests.
         await self._start_outbound()
         if not outbound.why_not():
             self._tasks.keep("outbound program", self._keep_outbound)
-        for each in (listener, inner_listener):
+        if settings is not None:
+            try:
+                await self._configure(**settings)
+            except (OSError, TypeError) as error:
+                log.error("failed to apply the settings from before the reload: %s", error)
+        for each in self._listeners:
             self._tasks.keep("uplink requests", partial(self._accept, each))
         await _exit_of(self._namespaces.pid)
+        self._stop_outbound()
+        os._exit(0)
+
+    def _stop_outbound(self) -> None:
         if self._outbound is not None:
             self._outbound.kill()
             self._outbound.wait()
-        os._exit(0)
+
+    async def _reload(self) -> None:
+        """Execute the installed code in this process. Connections through the uplink are reset."""
+        self._stop_outbound()
+        state = asdict(self._namespaces) | {"settings": self._settings and asdict(self._settings)}
+        os.dup2(os.memfd_create("state"), 0)
+        os.pwrite(0, json.dumps(state).encode(), 0)
+        listeners = [each.fileno() for each in self._listeners]
+        for descriptor in listeners:
+            os.set_inheritable(descriptor, True)
+        os.execv(sys.executable, python_command(f"{__name__}:main", *map(str, listeners)))
 
     async def _start_outbound(self) -> None:
         arguments = (self._namespaces.pid, node_network.host_mtu())
@@ -183,11 +207,13 @@ async def _exit_of(pid: int) -> None:
         os.close(descriptor)
 
 
-def main(listener: str) -> None:
+def main(*descriptors: str) -> None:
     """Run the uplink, in the user namespace but in all other namespaces of the host."""
-    namespaces = Namespaces(**json.load(sys.stdin))
+    state = json.load(sys.stdin)
+    settings = state.pop("settings", None)
+    listeners = [socket.socket(fileno=int(each)) for each in descriptors]
 
     async def serve() -> None:
-        await Server(namespaces).run(socket.socket(fileno=int(listener)))
+        await Server(Namespaces(**state), listeners).run(settings)
 
     uvloop.run(serve())

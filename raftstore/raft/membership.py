@@ -22,6 +22,7 @@ from raftstore.errors import (
     TooManyLearners,
     UnhealthyCluster,
 )
+from raftstore.failures import Reason
 from raftstore.raft import consensus
 
 MAX_LEARNERS = 1
@@ -32,11 +33,15 @@ MAX_REMOVED = 1000
 class MemberRemoved(Exception):
     """This member was removed from the store, so its data directory can no longer be used."""
 
+    failure_reason = Reason.REMOVED
+
 
 class FolderLost(Exception):
     """The member's data directory is not the one that its peers know, so its votes and log are
     lost.
     """
+
+    failure_reason = Reason.DATA_DAMAGED
 
 
 @dataclass(frozen=True)

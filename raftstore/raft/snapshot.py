@@ -16,6 +16,7 @@ import msgpack
 
 from actors.seams import Disk
 from actors.seams.disk import File
+from raftstore.failures import Reason
 from raftstore.raft.consensus import Position
 
 CHUNK_BYTES = 512 << 10
@@ -26,6 +27,8 @@ _FORMAT = 2
 
 class CorruptSnapshot(Exception):
     """A snapshot is damaged. The message names the location."""
+
+    failure_reason = Reason.DATA_DAMAGED
 
 
 class Snapshot(NamedTuple):

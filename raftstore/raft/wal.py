@@ -20,6 +20,7 @@ import msgpack
 
 from actors.seams import Disk
 from actors.seams.disk import File
+from raftstore.failures import Reason
 from raftstore.raft import frames
 from raftstore.raft.consensus import Entry
 
@@ -31,6 +32,8 @@ _STATE, _ENTRY, _TRUNCATE, _RESET = range(4)
 
 class CorruptLog(Exception):
     """The log has lost acknowledged data. The message names the location."""
+
+    failure_reason = Reason.DATA_DAMAGED
 
 
 class _Segment(NamedTuple):

@@ -45,7 +45,13 @@ def test_a_function_of_the_client_takes_its_arguments_in_the_order_that_they_had
     "name",
     [
         "actors.hosts.ray_process:Place",  # Running actors return it in a pickle.
+        "actors.hosts.ray:ActorShell",
+        "actors.hosts.ray:Plan",
+        "actors.hosts.ray:SupervisorShell",
+        "actors.hosts.ray:_call_by_name",
         "actors.ports:reserve",
+        "cluster.cli.lifecycle.host_cleanup:remove_cluster",
+        "cluster.compose.standby:Standby",
         "cluster.apiserver.server:ApiServer",
         "cluster.cli.leaving:elsewhere",
         "cluster.cloud.manager:CloudControllerManager",

@@ -18,6 +18,7 @@ import click
 
 from cluster.cli.creation import kind_file
 from cluster.cli.errors import USAGE, CommandError
+from cluster.lifecycle import component_settings
 from cluster.machinery import config_files
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.meta import Object
@@ -88,6 +89,8 @@ def _values(
 
 def _is_read_verbatim(option: click.Parameter, written: Any) -> bool:
     """Return whether a field is text or a decimal number, which YAML's types would alter."""
+    if option.name == "settings":
+        return False
     is_text = isinstance(option.type, click.types.StringParamType | click.Path) or option.multiple
     return (is_text and "BOOL" not in (option.metavar or "")) or str(written).isdecimal()
 
@@ -111,6 +114,9 @@ def _converted(settings: Mapping[str, Any], context: click.Context) -> dict[str,
     for field, value in settings.items():
         option = options[field]
         if value is None:
+            continue
+        if option.name == "settings":
+            values[field] = [component_settings.parse(value)]
             continue
         try:
             converted = [_convert(option, text, context) for text in _texts(option, field, value)]

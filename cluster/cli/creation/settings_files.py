@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.cli.errors import USAGE, CommandError
+from cluster.lifecycle import component_settings
 from cluster.machinery import config_files
 from cluster.machinery.meta import Object
 
@@ -33,14 +34,18 @@ def kubelet(path: str | None) -> Object:
     return parsed
 
 
-def scheduler(path: str | None) -> Object:
+def scheduler(path: str | None, settings: Object | None = None) -> Object:
     if not path:
         return {}
     from cluster.scheduler.plugins.profiles import FIELDS, settings_of
-    from cluster.scheduler.plugins.registry import Registry
 
     hint = "see kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration"
-    return _read(path, lambda given: settings_of(given, Registry()), hint, FIELDS)[0]
+    return _read(
+        path,
+        lambda given: settings_of(given, component_settings.scheduler_registry(settings or {})),
+        hint,
+        FIELDS,
+    )[0]
 
 
 def cloud(path: str | None, provider: str) -> Object:

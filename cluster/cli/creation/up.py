@@ -4,73 +4,67 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
-from pathlib import Path
 from typing import Any
 from urllib.request import getproxies_environment
 
-from actors.errors import ActorError
 from cluster import compose
 from cluster.cli.creation import cloud, settings_files
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.lifecycle import starting
 from cluster.cli.options import AUTO
 from cluster.cli.progress import Progress
-from cluster.lifecycle import start, startup
-from cluster.lifecycle.directory import client_files, clusters, kubeconfig, state
+from cluster.compose import user_settings
+from cluster.lifecycle import create, start, startup
+from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.hosts import host_ports, host_selection, pod_networks, ranges, reexec
-from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle.setup import Setup
 from cluster.rootless import namespaces
 from cluster.rootless.capabilities import OWN, TRANSLATED
 from cluster.rootless.namespaces import Namespaces, NoNamespaces
 
 CORES_PER_API_SERVER, API_SERVERS_MAX = 4, 4
 """For `--api-servers auto`."""
+_FIELDS = {
+    "backup_every": "backup_every_s",
+    "kubelet_config": "kubelet",
+    "machine_grace_period": "machine_grace_period_s",
+    "node_network": "node_namespaces",
+    "pod_network": "pod_networks",
+    "scheduler_config": "scheduler_configuration",
+}
+"""Maps option names to field names where they differ."""
 
 
 def run(options: UpOptions) -> None:
-    """Start the cluster. A new cluster that fails to start is removed. Raises CommandError."""
-    name = options.name
-    if state.exists_stopped(name):
-        _start_again(options)
-        return
-    if name in clusters.names():
-        raise clusters.exists_error(name)
-    kubeconfig.check(Path(options.kubeconfig or kubeconfig.default_path()))
+    progress = Progress(quiet=options.quiet)
+    launch = _create if create.is_name_free(options.name) else _start_again
+    starting.report(lambda: launch(options, progress), progress)
+
+
+def _create(options: UpOptions, progress: Progress) -> start.Started:
     _check_node_options(options, [f"node-{index}" for index in range(cloud.nodes(options)[0])])
     host_ports.check(host_ports.with_registry(options.published_ports, options.local_registry))
-    if (made := _namespaces(options)) is not None:
-        sys.exit(reexec.begin(name, clusters.free_addresses(below_10=False), made))
-    progress, deadline = Progress(quiet=options.quiet), Deadline(options.wait)
-    cluster = clusters.create(name, **_settings(options))
-    target = Path(options.kubeconfig) if options.kubeconfig else None
-    try:
-        cluster = startup.start(
-            cluster,
-            options.ray_address,
-            options.restore,
-            deadline,
-            progress,
-            fallbacks=pod_networks.Fallbacks(
-                options.pod_network == AUTO, options.proxy_mode == AUTO
-            ),
-        )
-        client_files.write_kubeconfig(cluster, target)
-        if deadline.wait_s > 0:
-            startup.wait_ready(cluster, deadline, progress)
-        _configure(cluster, options, deadline, progress)
-        if options.simulated_nodes:
-            _simulate(cluster, options.simulated_nodes, progress)
-    except BaseException as error:
-        _undo(cluster, error, options.retain, progress)
-        if isinstance(error, ActorError):
-            raise deadline.failure(error, "") from error
-        raise
-    startup.greet(cluster, target, progress)
+    if (created := _namespaces(options)) is not None:
+        addresses = clusters.free_addresses(below_10=False)
+        raise reexec.NamespacesRequired(options.name, addresses, created)
+    request = create.NewCluster(
+        name=options.name,
+        settings=_settings(options),
+        ray_address=options.ray_address,
+        restore=options.restore and os.path.abspath(options.restore),
+        setup=replace(_setup(options), simulated_nodes=options.simulated_nodes),
+        fallbacks=pod_networks.Fallbacks(options.pod_network == AUTO, options.proxy_mode == AUTO),
+        retain=options.retain,
+    )
+    return create.create(request, options.wait, progress)
 
 
-def _start_again(options: UpOptions) -> None:
+def _start_again(options: UpOptions, progress: Progress) -> start.Started:
+    if not start.can_start(clusters.load(options.name)):
+        raise clusters.exists_error(options.name)
     host_selection.check_is_newest(options.name, options.ray_address)
     former = clusters.load(options.name)
     options = replace(options, ray_address=options.ray_address or startup.ray_address_of(former))
@@ -78,26 +72,41 @@ def _start_again(options: UpOptions) -> None:
         options = replace(options, pod_network=former.pod_network)
     if options.node_network == AUTO and former.node_namespaces:
         options = replace(options, node_network=OWN)
-    settings = _settings(options)
-    _check_node_options(options, start.requested(options, settings).node_names)
-    start.again(options, settings)
-    progress = Progress(quiet=options.quiet)
-    cluster, deadline = clusters.load(options.name), Deadline(options.wait)
-    _configure(cluster, options, deadline, progress)
-    if "metrics" in options.given and not options.metrics:
-        _unregister_metrics(cluster, deadline, progress)
+    options = replace(options, settings=(former.settings, *options.settings))
+    changes = given_settings(options, _settings(options))
+    _check_node_options(options, start.changed(former, changes).node_names)
+    without_metrics = "metrics" in options.given and not options.metrics
+    return start.start_changed(
+        options.name,
+        changes,
+        options.wait,
+        progress,
+        ray_address=options.ray_address,
+        setup=replace(_setup(options), unregister_metrics=without_metrics),
+        fallbacks=pod_networks.Fallbacks(proxy_mode=options.proxy_mode == AUTO),
+        restore=options.restore and os.path.abspath(options.restore),
+    )
 
 
-def _unregister_metrics(
-    cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress
-) -> None:
-    from cluster.lifecycle.nodes.simulated_nodes import with_api
-    from cluster.metrics import registration
+def given_settings(options: UpOptions, settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that the user has given, without the defaults."""
+    fields = {_FIELDS.get(option, option) for option in (*options.given, "proxies")} & set(settings)
+    if "pod_networks" in fields:
+        fields |= {"translated_network"} & set(settings)
+    if "nodes" in fields:
+        fields = fields - {"nodes"} if settings["each_machine"] else fields
+        fields.add("each_machine")
+    return {field: settings[field] for field in fields}
 
-    if not deadline.wait_s:
-        startup.wait_ready(cluster, deadline, progress)
-    for name in with_api(cluster, registration.unregister):
-        progress.say(f"Kept the {name}, because it was changed by another client.")
+
+def _setup(options: UpOptions) -> Setup:
+    return Setup(
+        kubeconfig=options.kubeconfig and os.path.abspath(options.kubeconfig),
+        labels=tuple(options.node_labels),
+        taints=tuple(options.node_taints),
+        announce_registry=bool(options.local_registry),
+        chaos=options.chaos,
+    )
 
 
 def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:
@@ -129,46 +138,6 @@ def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:
             raise CommandError(text, hint=local_registry.INSTALL, code=USAGE)
 
 
-def _configure(
-    cluster: compose.ClusterSpec, options: UpOptions, deadline: Deadline, progress: Progress
-) -> None:
-    """Apply the options that need a running cluster, such as node labels, taints and `--chaos`.
-
-    This waits for the cluster to become ready, even with `--wait 0`.
-    """
-    if options.node_labels or options.node_taints or options.local_registry:
-        from cluster.lifecycle.nodes import real_nodes
-
-        if not deadline.wait_s:
-            startup.wait_ready(cluster, deadline, progress)
-        real_nodes.configure(cluster, cluster.node_names, options.node_labels, options.node_taints)
-    if options.local_registry:
-        _announce_registry(cluster)
-    if options.chaos:
-        from cluster.chaos import controller
-        from cluster.cli.experiments import chaos_commands
-
-        if not controller.state(cluster.folder):
-            chaos_commands.start_controller(clusters.load(cluster.name), allow_commands=False)
-
-
-def _announce_registry(cluster: compose.ClusterSpec) -> None:
-    """Write the ConfigMap that lets tools such as Tilt discover the local registry (KEP-1755)."""
-    from cluster.lifecycle.nodes.simulated_nodes import with_api
-
-    name, namespace = "local-registry-hosting", "kube-public"
-    config_map = {
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": name, "namespace": namespace},
-        "data": {"localRegistryHosting.v1": f'host: "localhost:{cluster.local_registry}"\n'},
-    }
-    with_api(
-        cluster,
-        lambda api: api.patch("configmaps", name, config_map, namespace, kind="apply", force=True),
-    )
-
-
 def _namespaces(options: UpOptions) -> Namespaces | None:
     """Create the namespaces for a non-root user's whole cluster, if it has a private Ray head."""
     may = options.runtime == "process" and not options.ray_address and options.node_network == AUTO
@@ -182,6 +151,7 @@ def _namespaces(options: UpOptions) -> Namespaces | None:
 
 def _settings(options: UpOptions) -> dict[str, Any]:
     """Translate the options into the fields of ClusterSpec. Raises CommandError."""
+    components = user_settings.merged({}, options.settings)
     runtime, endpoint = options.runtime, options.runtime_endpoint
     provider = cloud.provider(options.cloud_provider, options.ray_address)
     _check_runtime(runtime, endpoint)
@@ -238,7 +208,9 @@ def _settings(options: UpOptions) -> dict[str, Any]:
         "backup_keep": options.backup_keep,
         "backup_dir": options.backup_dir or "",
         "audit_policy": settings_files.audit_policy(options.audit_policy),
-        "scheduler_configuration": settings_files.scheduler(options.scheduler_config),
+        "scheduler_configuration": settings_files.scheduler(options.scheduler_config, components),
+        "settings": components,
+        "tls_sans": [name for name in options.tls_sans if name],
     }
 
 
@@ -298,26 +270,3 @@ def _groups(given: Sequence[str]) -> list[str]:
     if len(given) > compose.MAX_GROUPS:
         raise CommandError(f"at most {compose.MAX_GROUPS} groups of controllers", code=USAGE)
     return list(given)
-
-
-def _simulate(cluster: compose.ClusterSpec, count: int, progress: Progress) -> None:
-    from cluster.kubelet.simulated.nodes import Model
-    from cluster.lifecycle.nodes import simulated_nodes
-
-    model = Model(tainted=simulated_nodes.is_tainted(cluster))
-    simulated_nodes.add(cluster, count, model, "sim", simulated_nodes.WAIT_S, progress)
-
-
-def _undo(
-    cluster: compose.ClusterSpec, error: BaseException, retain: bool, progress: Progress
-) -> None:
-    if retain:
-        progress.say(f"kept as it is (--retain): logs are in {cluster.path('logs')}")
-        return
-    from cluster.cli.lifecycle import down
-
-    with progress.step("Cleaning up"):
-        saved = down.keep_logs(cluster)
-        down.remove(cluster)
-    if not isinstance(error, KeyboardInterrupt):
-        progress.say(f"   the logs are in {saved}")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import click
 
@@ -62,6 +62,8 @@ class UpOptions:
     backup_dir: str | None
     audit_policy: str | None
     scheduler_config: str | None
+    settings: Sequence[Mapping[str, Any]]
+    tls_sans: Sequence[str]
     wait: float
     ray_address: str
     kubeconfig: str
@@ -73,4 +75,6 @@ class UpOptions:
         default, values = click.core.ParameterSource.DEFAULT, dict(context.params)
         given = {name for name in values if context.get_parameter_source(name) is not default}
         values["members"] = int(values["members"])
+        # A --set flag overrides one setting of the file, and keeps the others.
+        values["settings"] = (*(context.default_map or {}).get("settings", ()), *values["settings"])
         return cls(given=frozenset(given), **values)

@@ -28,6 +28,7 @@ from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
 from cluster.kubelet.simulated.nodes import Model
+from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.nodes import simulated_nodes
 from cluster.stress import profile as profiles
@@ -146,7 +147,7 @@ def _own_run(cluster: ClusterSpec, progress: Progress) -> Iterator[str]:
 
     def remove(title: str) -> None:
         with progress.step(title):
-            for problem in simulated_nodes.with_api(cluster, journal.remove_objects):
+            for problem in with_api(cluster, journal.remove_objects):
                 click.echo(f"raykube: warning: {problem}", err=True)
 
     with contextlib.ExitStack() as stack:

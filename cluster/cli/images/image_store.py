@@ -49,7 +49,7 @@ def _load(store: ImageStore, path: str, source: str, tag: str) -> None:
             for each in [new for new in image.tags if new not in known] or [_name(image)]:
                 click.echo(f"loaded {each}")
     except BadImage as error:
-        hint = "give it one with --as NAME" if "specify one" in str(error) else ""
+        hint = "give it one with --as NAME" if isinstance(error, packing.UnnamedImage) else ""
         raise CommandError(f"{source}: {error}", hint=hint) from None
 
 

@@ -26,11 +26,11 @@ from actors.seams import Seams, system_seams
 from cluster.chaos.verdict import Row
 from cluster.cli.errors import NO_CLUSTER, CommandError
 from cluster.cli.experiments import experiment_files
-from cluster.cli.inspection import status
 from cluster.compose import copies
 from cluster.dashboard import feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
+from cluster.lifecycle import status
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.hosts import reexec
 from cluster.rootless import access, namespaces

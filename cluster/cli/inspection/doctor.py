@@ -18,10 +18,10 @@ from actors import control
 from actors.errors import ActorError
 from actors.hosts import ray_version
 from cluster.cli.errors import CommandError
-from cluster.cli.inspection import status
 from cluster.compose import ClusterSpec
-from cluster.lifecycle import certificate_renewal, startup
-from cluster.lifecycle.directory import clusters, kubeconfig, state
+from cluster.lifecycle import startup, status
+from cluster.lifecycle.directory import certificate_files, clusters, kubeconfig, state
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import pod_networks
 from cluster.rootless import capabilities
 
@@ -126,10 +126,16 @@ def _cluster(name: str) -> list[Finding]:
     subject = f"cluster {name}"
     try:
         cluster = clusters.load(name)
-        if state.of(cluster) is state.State.STOPPED:
-            return [Finding("ok", subject, f"stopped; `raykube start --name {name}` starts it")]
-        return [*_running(cluster, subject)] or [Finding("ok", subject, "all components are ready")]
-    except CommandError as error:
+        observed = state.of(cluster)
+        reminders = status.reminders(cluster, is_running=observed is state.State.RUNNING)
+        findings = [Finding("warning", subject, text, remedy) for text, remedy in reminders]
+        if observed is state.State.STOPPED:
+            return findings or [
+                Finding("ok", subject, f"stopped; `raykube start --name {name}` starts it")
+            ]
+        findings += _running(cluster, subject)
+        return findings or [Finding("ok", subject, "all components are ready")]
+    except LifecycleError as error:
         return [Finding("error", subject, str(error), error.hint)]
     except ActorError as error:
         remedy = f"see `raykube logs supervisor --name {name}`; `raykube stop`, then `start`"
@@ -148,7 +154,7 @@ def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
         if not entry["ready"]:
             text = f"{component} is not ready: {entry['detail'] or entry['phase']}"
             yield Finding("error", subject, text, f"see `raykube logs {component} {option}`")
-    first = min(certificate_renewal.found(cluster), key=lambda each: each.ends)
+    first = min(certificate_files.issued(cluster), key=lambda each: each.ends)
     if (first.ends - datetime.datetime.now(datetime.UTC)).days < CERTIFICATE_DAYS:
         text = f"the certificate {first.name} expires on {first.ends:%Y-%m-%d}"
         yield Finding("warning", subject, text, f"raykube certificates renew {option}")

@@ -22,8 +22,9 @@ from cluster.cli.inspection import logs
 from cluster.client import Client
 from cluster.compose import ClusterSpec
 from cluster.harness import diagnostics
+from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
-from cluster.lifecycle.nodes.simulated_nodes import with_api
+from cluster.lifecycle.errors import LifecycleError
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -66,7 +67,7 @@ def run(name: str, directory: str | None) -> None:
 def _skipping(what: str) -> Iterator[None]:
     try:
         yield
-    except (CommandError, ApiError, OSError) as error:
+    except (LifecycleError, ApiError, OSError) as error:
         print(f"warning: failed to export {what}: {str(error) or 'timeout'}", file=sys.stderr)
 
 

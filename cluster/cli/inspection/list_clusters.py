@@ -6,9 +6,9 @@ import json
 
 import click
 
-from cluster.cli.errors import CommandError
 from cluster.cli.tables import lines
 from cluster.lifecycle.directory import clusters, kubeconfig, state
+from cluster.lifecycle.errors import LifecycleError
 
 COLUMNS = ("NAME", "STATE", "NODES", "CONTEXT", "FOLDER")
 
@@ -29,7 +29,7 @@ def _row(name: str) -> tuple[str, ...]:
     context, folder = kubeconfig.context_name(name), str(clusters.folder(name))
     try:
         cluster = clusters.load_copy(name)
-    except CommandError:
+    except LifecycleError:
         return name, "unreadable", "", context, folder
     found = str(state.of(cluster)) if cluster.folder == folder else "replica"
     return name, found, str(cluster.nodes), context, folder

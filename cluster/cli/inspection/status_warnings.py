@@ -3,24 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from typing import Any
 
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec
 from cluster.lifecycle.directory import state
 
-_FILE = "ray-head"
-
-
-def note_head(cluster: ClusterSpec, address: str) -> None:
-    Path(cluster.path(_FILE)).write_text(address, encoding="utf-8")
-
 
 def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     """Yield the warnings, each with recovery instructions."""
-    path = Path(cluster.path(_FILE))
-    if path.exists() and not state.accepts(head := path.read_text(encoding="utf-8")):
+    if (head := state.head_address(cluster)) and not state.accepts(head):
         yield (
             f"Ray's head at {head} does not respond. Components keep running for 60 s, or for "
             "RAY_gcs_rpc_server_reconnect_timeout_s if set, but are not restarted if they exit.\n"

@@ -1,11 +1,15 @@
-"""Options of `raykube certificates`. The implementation is in `certificate_renewal`."""
+"""`raykube certificates`."""
 
 from __future__ import annotations
+
+import datetime
+import math
 
 import click
 
 from cluster.cli.errors import EXIT_CODES
 from cluster.cli.options import QUIET, of_cluster
+from cluster.cli.progress import Progress
 
 
 @click.group()
@@ -17,9 +21,12 @@ def certificates() -> None:
 @of_cluster
 def list_(name: str) -> None:
     """List the certificates in the cluster directory, ordered by expiry date."""
-    from cluster.lifecycle import certificate_renewal
+    from cluster.lifecycle.directory import certificate_files, clusters
 
-    certificate_renewal.show(name)
+    now = datetime.datetime.now(datetime.UTC)
+    for each in sorted(certificate_files.issued(clusters.load(name)), key=lambda one: one.ends):
+        days = (each.ends - now).days
+        click.echo(f"{each.ends:%Y-%m-%d}  {days:>5} days  {each.user:<36} {each.name}")
 
 
 @certificates.command(epilog=EXIT_CODES)
@@ -32,4 +39,8 @@ def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
     """Renew certificates and restart the components that use them, one at a time."""
     from cluster.lifecycle import certificate_renewal
 
-    certificate_renewal.renew(name, within_days, everything, quiet)
+    progress = Progress(quiet=quiet)
+    if not certificate_renewal.renew(
+        name, math.inf if everything else within_days * 86400, progress
+    ):
+        progress.say(f"No certificate expires within {within_days} days.")

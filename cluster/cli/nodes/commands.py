@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import importlib
 from typing import Any
 
 import click
 
 from cluster.cli.errors import EXIT_CODES
 from cluster.cli.options import NodeOption, Seconds, of_cluster
+from cluster.cli.progress import Progress
 
 _WAIT = click.option(
     "--wait", type=Seconds(), default="5m", show_default=True, help="The time limit of the change."
 )
-
-
-def _run(verb: str, **options: Any) -> None:
-    getattr(importlib.import_module("cluster.lifecycle.nodes.simulated_nodes"), verb)(**options)
 
 
 @click.group(epilog=EXIT_CODES)
@@ -58,7 +54,9 @@ def simulate(**options: Any) -> None:
     {usage: {cpu: {0s: 100m, 5m: 2}, every: 10m}}          changes over time, and repeats
     {power: off}, {conditions: {DiskPressure: True}}, {boot: 10s}     node settings
     """
-    _run("simulate", **options)
+    from cluster.cli.nodes import simulate
+
+    simulate.simulate(**options)
 
 
 @nodes.command("add", epilog=EXIT_CODES)
@@ -68,11 +66,11 @@ def simulate(**options: Any) -> None:
 @click.option("--taint", "taints", type=NodeOption("Taint"), multiple=True,
               metavar="KEY[=VALUE]:EFFECT")  # fmt: skip
 @_WAIT
-def add(**options: Any) -> None:
+def add(wait: float, **options: Any) -> None:
     """Add COUNT nodes (default: 1) to a running cluster, and print their names."""
     from cluster.lifecycle.nodes import real_nodes
 
-    real_nodes.add(**options)
+    click.echo("\n".join(real_nodes.add(**options, wait_s=wait, progress=Progress())))
 
 
 @nodes.command("remove", epilog=EXIT_CODES)
@@ -87,11 +85,11 @@ def remove(name: str, nodes: tuple[str, ...], everything: bool, force: bool, wai
     if not nodes and not everything:
         raise click.UsageError("specify NODES or --all")
     from cluster.lifecycle.directory import clusters
-    from cluster.lifecycle.nodes import real_nodes
+    from cluster.lifecycle.nodes import real_nodes, simulated_nodes
 
-    real = [node for node in clusters.load(name).node_names if node in nodes]
+    real = [node for node in real_nodes.removable(clusters.load(name)) if node in nodes]
     # Simulated nodes go first, because that step rejects unknown names before it changes anything.
     if (others := [node for node in nodes if node not in real]) or everything:
-        _run("remove", name=name, nodes=others, everything=everything)
+        click.echo(f"{len(simulated_nodes.remove(name, others, everything))} nodes removed")
     if real:
-        real_nodes.remove(name, real, force, wait)
+        real_nodes.remove(name, real, wait, Progress(), force=force)

@@ -17,8 +17,7 @@ _AUX = click.option("--aux", is_flag=True, help="Show the auxiliary store (see `
 
 
 def _run(module: str, verb: str, **options: Any) -> None:
-    package = "cli" if module == "members" else "lifecycle"
-    getattr(importlib.import_module(f"cluster.{package}.store.store_{module}"), verb)(**options)
+    getattr(importlib.import_module(f"cluster.cli.store.store_{module}"), verb)(**options)
 
 
 @click.group(epilog=EXIT_CODES)
@@ -66,7 +65,7 @@ def replace_member(**options: Any) -> None:
     caught up. Its old directory is renamed, not deleted. If the command is interrupted, run it
     again.
     """
-    _run("replace", "replace_member", **options)
+    _run("members", "replace_member", **options)
 
 
 @store.command("snapshot", epilog=EXIT_CODES)

@@ -1,4 +1,4 @@
-"""`raykube store members`, `status` and `move-leader`."""
+"""`raykube store members`, `status`, `move-leader` and `replace-member`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from typing import Any
 
 import click
 
+from actors import discovery
 from cluster.cli.errors import CommandError
+from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose.store_access import AUX, MAIN, group_of
 from cluster.lifecycle.directory import clusters
@@ -65,6 +67,21 @@ def move_leader(name: str, member: str) -> None:
 
     store_client.run(clusters.load(name), move, group_of(member))
     click.echo(f"{member} leads")
+
+
+def replace_member(name: str, member: str, wait: float, if_foreign: bool) -> None:
+    from cluster.lifecycle.store import store_replace
+
+    cluster = clusters.load(name)
+    if store_replace.replace_member(name, member, wait, Progress(), if_foreign=if_foreign):
+        click.echo(f"{member} is in sync again and votes")
+        for directory in store_replace.set_aside(cluster, member):
+            click.echo(f"its old data is kept in {directory} and can be deleted")
+    elif if_foreign:
+        click.echo(f"{member} belongs to the store: there is nothing to replace")
+    else:
+        detail = discovery.read(cluster.folder).get(member, {}).get("detail") or "it responds"
+        click.echo(f"{member} is healthy ({detail}): there is nothing to replace")
 
 
 def find(members: Sequence[Member], name: str) -> Member:

@@ -30,6 +30,10 @@ _NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 _MEMBERS_MAX = 100_000
 
 
+class UnnamedImage(BadImage):
+    """Neither the source nor the caller names the image."""
+
+
 def load(
     store: ImageStore, path: str, architecture: str, name: Reference | None = None
 ) -> list[StoredImage]:
@@ -68,7 +72,7 @@ def _load_folder(
     if names:
         return _load_from(store, opened, names, architecture, name)
     if name is None:
-        raise BadImage(f"{path} is a root directory, which has no image name; specify one")
+        raise UnnamedImage(f"{path} is a root directory, which has no image name; specify one")
     return [from_root(store, path, architecture, name)]
 
 
@@ -134,7 +138,7 @@ def _named(entry: Descriptor, name: Reference | None) -> Reference:
                 return parse(text)
             except InvalidName as error:
                 raise BadImage(str(error)) from None
-    raise BadImage("the layout contains no image name; specify one")
+    raise UnnamedImage("the layout contains no image name; specify one")
 
 
 def _copy_manifest(
@@ -192,7 +196,7 @@ def _load_saved_image(
     except InvalidName as error:
         raise BadImage(str(error)) from None
     if not names:
-        raise BadImage("the archive contains no image name; specify one")
+        raise UnnamedImage("the archive contains no image name; specify one")
     return store.name(_add_manifest(store, config, layers), names, loaded=True)
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from actors import added
 from actors.component import ActorSpec
 from actors.placement import Machine
@@ -17,15 +19,9 @@ def renew(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
     """
     planned = {actor.name for actor in plan.actors}
     nodes = [s for s in added.read(cluster.folder) if s.kind == "node" and s.name not in planned]
-    controllers = _controllers(cluster)
-    added.forget(cluster.folder)
-    for spec in controllers:
-        added.keep(cluster.folder, spec)
-    if not cluster.each_machine:
-        return
     growth = compose.Growth(cluster, plan.layout.api_servers)
-    for spec in nodes:
-        added.keep(cluster.folder, _renewed(growth, spec))
+    renewed = [_renewed(growth, spec) for spec in nodes if cluster.each_machine]
+    added.write(cluster.folder, [*_controllers(cluster), *renewed])
 
 
 def move_controller(cluster: compose.ClusterSpec) -> None:
@@ -47,3 +43,12 @@ def _renewed(growth: compose.Growth, old: ActorSpec) -> ActorSpec:
     index, machine = int(old.name.rpartition("-")[2]), Machine.pinned(old.host)
     port = int(old.components[0].config["port"])
     return growth.node(index, machine, {}, dict.fromkeys(growth.usual_ports(index, machine), port))
+
+
+def with_fleets(cluster: compose.ClusterSpec) -> compose.ClusterSpec:
+    """Return the cluster spec with its fleet count raised to include fleets added at runtime.
+
+    A fleet is an actor that runs many simulated nodes.
+    """
+    fleets = [spec for spec in added.read(cluster.folder) if spec.kind == "fleet"]
+    return replace(cluster, fleets=max(cluster.fleets, len(fleets)))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 from actors import files
@@ -35,7 +34,7 @@ def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
         peers = plan.layout.addresses_of(group, group.peer_port)
         clients = plan.layout.addresses_of(group, group.client_port)
         if places := {name: [peers[name], clients[name]] for name in peers}:
-            Path(cluster.path(group.members_file)).write_text(json.dumps(places), encoding="utf-8")
+            files.replace_json(Path(cluster.path(group.members_file)), places)
 
 
 def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
@@ -60,9 +59,21 @@ def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
         kubeconfig.write(target, config)
     else:
         kubeconfig.merge(path, config)
-    recorded(cluster).write_text(str(path.absolute()))
+    files.replace(recorded(cluster), bytes(path.absolute()))
 
 
 def recorded(cluster: compose.ClusterSpec) -> Path:
     """Return the path of the file that records where `write_kubeconfig` wrote the kubeconfig."""
     return Path(cluster.path("kubeconfig-path"))
+
+
+def refresh_kubeconfig(cluster: compose.ClusterSpec) -> Path | None:
+    """Merge the cluster's new certificates into the user's kubeconfig file.
+
+    Returns the file's path, or None if it is the default kubeconfig.
+    """
+    noted = recorded(cluster)
+    path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
+    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
+    kubeconfig.merge(path, config)
+    return None if path == kubeconfig.default_path().absolute() else path

@@ -9,14 +9,15 @@ import re
 import shutil
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from actors import files, ports
-from cluster.cli.errors import EXISTS, NO_CLUSTER, USAGE, CommandError
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
+from cluster.lifecycle import intents
 from cluster.lifecycle.directory import spec_file
+from cluster.lifecycle.errors import AlreadyExists, InvalidRequest, LifecycleError, NoCluster
 from cluster.lifecycle.hosts import ranges
 from cluster.netfilter import host_routes
 from cluster.rootless import namespaces
@@ -30,6 +31,7 @@ ADDRESSES = "RAYKUBE_ADDRESSES"
 namespaces (see `rootless`).
 """
 FREE_A_NETWORK = "stopped clusters keep theirs; `raykube down` deletes a cluster with its data"
+_SUBDIRECTORIES = ("logs", "pki", "store", "nodes")
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?")
 
 
@@ -53,42 +55,55 @@ def replicated_names() -> list[str]:
     return sorted(found - set(names()))
 
 
-def create(name: str, api_port: int | None = None, **counts: Any) -> ClusterSpec:
+def create(
+    name: str,
+    api_port: int | None = None,
+    *,
+    on_created: Callable[[str], object] = str,
+    **counts: Any,
+) -> ClusterSpec:
     """Reserve a name and two /16 ranges of 127.0.0.0/8, and create the cluster directory.
 
-    If pods have their own networks, the same two ranges of 10.0.0.0/8 are also reserved. Raises
-    CommandError.
+    If pods have their own networks, the same two ranges of 10.0.0.0/8 are also reserved.
+    `on_created` gets the directory before other commands can see the cluster.
     """
     if not NAME.fullmatch(name):
-        raise CommandError(
+        raise InvalidRequest(
             f"{name!r} is not a valid name: lower-case letters, digits and dashes, at most 32",
-            code=USAGE,
         )
     with _locked():
-        if folder(name).exists():
+        if not all(map(_is_leftover, folder(name).glob("*"))):
             raise exists_error(name)
         below_10 = counts.get("pod_networks", False) and not counts.get("cluster_cidr")
         try:
             network, port = free_addresses(below_10=below_10)
-        except CommandError:
+        except LifecycleError:
             if os.geteuid() == 0:
                 raise
             network, port = free_addresses(below_10=False)  # The host's routes will not change.
         cluster = ClusterSpec(name, str(folder(name)), network, api_port=api_port or port, **counts)
         ranges.check_free(cluster)
+        shutil.rmtree(folder(name), ignore_errors=True)
         folder(name).mkdir(mode=0o700)
-        for part in ("logs", "pki", "store", "nodes"):
+        on_created(cluster.folder)
+        for part in _SUBDIRECTORIES:
             (folder(name) / part).mkdir(mode=0o700)
         save(cluster)
     return cluster
 
 
-def exists_error(name: str) -> CommandError:
+def _is_leftover(path: Path) -> bool:
+    """Return whether a crash at the start of `create` or the end of `forget` may leave a path."""
+    is_empty = path.name in _SUBDIRECTORIES and path.is_dir() and not any(path.iterdir())
+    return is_empty or intents.is_own_file(path) or path.name.startswith(f".{copies.SPEC}.")
+
+
+def exists_error(name: str) -> LifecycleError:
     hint = (
         f"`raykube nodes add --name {name}` adds a node. To change other options and keep the "
         f"data: `raykube stop --name {name}`, then this command again"
     )
-    return CommandError(f"a cluster named {name} exists already", hint=hint, code=EXISTS)
+    return AlreadyExists(f"a cluster named {name} exists already", hint=hint)
 
 
 def save(cluster: ClusterSpec) -> ClusterSpec:
@@ -100,22 +115,27 @@ def save(cluster: ClusterSpec) -> ClusterSpec:
 def forget(name: str) -> None:
     """Remove the cluster directory, and the home directory if it is then empty."""
     namespaces.remove_container_files(str(folder(name)))
+    # The spec and the intents go last, so that an interrupted deletion can be repeated.
+    for path in folder(name).iterdir():
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        elif path.name != copies.SPEC and not intents.is_own_file(path):
+            path.unlink(missing_ok=True)
+    (folder(name) / copies.SPEC).unlink(missing_ok=True)
     shutil.rmtree(folder(name))
     with contextlib.suppress(OSError):  # It contains other clusters.
         home().rmdir()
 
 
 def load(name: str) -> ClusterSpec:
-    """Read a cluster's spec. Raises CommandError if there is no such cluster."""
+    """Read a cluster's spec. Raises LifecycleError if there is no such cluster."""
     try:
         return spec_file.read(folder(name))
     except FileNotFoundError:
         known = ", ".join(names())
         none = "`raykube up` creates one; `--ray-address auto` searches the local Ray cluster"
         hint = f"existing clusters: {known}" if known else none
-        raise CommandError(
-            f"no cluster named {name} in {home()}", hint=hint, code=NO_CLUSTER
-        ) from None
+        raise NoCluster(f"no cluster named {name} in {home()}", hint=hint) from None
 
 
 def load_copy(name: str) -> ClusterSpec:
@@ -127,7 +147,7 @@ def load_copy(name: str) -> ClusterSpec:
 def directory_here(name: str) -> Path:
     """Return a cluster's directory on this host.
 
-    Raises CommandError if the cluster has none here.
+    Raises LifecycleError if the cluster has none here.
     """
     if not (folder(name) / HOME).exists():
         load(name)
@@ -140,17 +160,17 @@ def _locked() -> Iterator[None]:
         home().mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         hint = "set RAYKUBE_HOME to a writable directory"
-        raise CommandError(f"{home()}: {error.strerror}", hint=hint) from None
+        raise LifecycleError(f"{home()}: {error.strerror}", hint=hint) from None
     with files.locked(home()):
         yield
 
 
 def free_addresses(*, below_10: bool) -> tuple[int, int]:
     """Return an unused network number and API server port for a new cluster. Raises
-    CommandError.
+    LifecycleError.
 
-    The network number selects the cluster's address ranges. Both values stay reserved until this
-    command exits.
+    The network number selects the cluster's address ranges. Both values stay reserved until
+    `release`.
     """
     if given := os.environ.get(ADDRESSES):
         network, port = map(int, given.split())
@@ -172,37 +192,35 @@ def _free_network(*, below_10: bool) -> int:
         if network not in taken and _reserve(network):
             if not _in_use(network):
                 return network
-            _reservations.pop().close()
+            release(network)
     hint = FREE_A_NETWORK + ", or use `--pod-network host`" * below_10
-    raise CommandError("this host has no free address range for another cluster", hint=hint)
+    raise LifecycleError("this host has no free address range for another cluster", hint=hint)
 
 
 def reserve(cluster: ClusterSpec) -> None:
-    """Reserve the address ranges of a cluster that is about to restart. Raises CommandError."""
+    """Reserve the address ranges of a cluster that is about to restart. Raises LifecycleError."""
     if not _reserve(cluster.network):
-        raise CommandError(
+        raise AlreadyExists(
             f"another command is starting a cluster at the addresses of {cluster.name}",
             hint="see `raykube clusters`",
-            code=EXISTS,
         )
 
 
 def check_addresses(cluster: ClusterSpec) -> None:
-    """Raise CommandError if another process listens on a stopped cluster's addresses."""
+    """Raise LifecycleError if another process listens on a stopped cluster's addresses."""
     deadline_s = time.monotonic() + _LEFT_S
     while _in_use(cluster.network):
         if time.monotonic() < deadline_s:
             time.sleep(0.1)
             continue
-        raise CommandError(
+        raise AlreadyExists(
             f"the addresses of {cluster.name}, 127.{cluster.network}.0.0/16, are in use",
             hint="another user's cluster may be using them; stop it first",
-            code=EXISTS,
         )
 
 
-_reservations: list[socket.socket] = []
-"""Held until this command exits. By then the cluster is listening or has failed."""
+_reservations: dict[int, socket.socket] = {}
+"""Held until the start is over. By then the cluster is listening or has failed."""
 
 
 def _reserve(network: int) -> bool:
@@ -217,8 +235,13 @@ def _reserve(network: int) -> bool:
     except OSError:
         reservation.close()
         return False
-    _reservations.append(reservation)
+    _reservations[network] = reservation
     return True
+
+
+def release(network: int) -> None:
+    if (reservation := _reservations.pop(network, None)) is not None:
+        reservation.close()
 
 
 def _in_use(network: int) -> bool:

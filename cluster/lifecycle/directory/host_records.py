@@ -10,8 +10,8 @@ from typing import Any
 
 from actors import added, files
 from actors.placement import Machine, find
-from cluster.cli.errors import CommandError
 from cluster.compose import Plan
+from cluster.lifecycle.errors import LifecycleError
 
 _FILE, _FORMER_FILE = "machines.json", "node-machines"
 
@@ -100,12 +100,12 @@ def return_to(known: Sequence[HostRecord], live: Sequence[Machine]) -> list[Mach
 
 
 def check(plan: Plan) -> None:
-    """Raise CommandError if a majority of a store's members are on unavailable hosts."""
+    """Raise LifecycleError if a majority of a store's members are on unavailable hosts."""
     for members in (plan.layout.members, plan.layout.aux_members):
         away = [member.machine for member in members if member.machine.away]
         if len(away) * 2 > len(members):
             names = ", ".join(dict.fromkeys(machine.host or machine.address for machine in away))
-            raise CommandError(
+            raise LifecycleError(
                 f"the Ray cluster does not have {names}, where most of this cluster's store is",
                 hint="start Ray there again (`ray start --address=...`), then `raykube start`. "
                 "A host keeps its components at a new address only if it always ran with "

@@ -8,7 +8,7 @@ from pathlib import Path
 from actors import files
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import CommandError
+from cluster.lifecycle.errors import LifecycleError
 from cluster.pki import KeyPair
 
 AUTHORITY, ACCOUNTS, ENCRYPTION = ("ca.crt", "ca.key"), "service-account.key", "encryption.yaml"
@@ -50,7 +50,7 @@ def parse(cluster: str, found: Mapping[str, bytes]) -> compose.Keys:
 
 def read(cluster: compose.ClusterSpec, machines: Iterable[Machine]) -> compose.Keys:
     """Read the keys from the local cluster directory or else from other hosts. Raises
-    CommandError.
+    LifecycleError.
     """
     found = contents(cluster.folder)
     if not set(NEEDED) <= set(found):
@@ -61,7 +61,7 @@ def read(cluster: compose.ClusterSpec, machines: Iterable[Machine]) -> compose.K
     try:
         return parse(cluster.name, found)
     except KeyError as error:
-        raise CommandError(
+        raise LifecycleError(
             f"{error.args[0]} of cluster {cluster.name} is on none of its hosts: "
             "data that was signed or encrypted with this key is unusable without it",
             hint=f"put it back into {cluster.path('pki')}, or start from a backup: "

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from cluster.cli.errors import CommandError
+from cluster.lifecycle.errors import LifecycleError
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
 from cluster.pki import KeyPair
@@ -88,6 +88,20 @@ def merge(path: Path, config: dict[str, Any]) -> None:
         write(path, existing)
 
 
+def replace_user(path: Path, config: dict[str, Any]) -> None:
+    """Update the administrator's credentials, if the file still has this cluster with its CA."""
+    (cluster,), (user,) = config["clusters"], config["users"]
+    field = "certificate-authority-data"
+    with _locked(path):
+        existing = _read(path)
+        listed = {
+            each["name"]: each.get("cluster") or {} for each in existing.get("clusters") or ()
+        }
+        if listed.get(cluster["name"], {}).get(field) == cluster["cluster"][field]:
+            others = [each for each in existing.get("users") or () if each["name"] != user["name"]]
+            write(path, existing | {"users": [*others, user]})
+
+
 def remove(path: Path, cluster: str) -> None:
     """Remove the cluster's entries, and delete the file if it is then empty."""
     if not path.exists():
@@ -113,11 +127,11 @@ def _another(contexts: list[dict[str, Any]]) -> str:
 
 
 def check(path: Path) -> None:
-    """Raise CommandError if the file is not writable. Called before the cluster starts."""
+    """Raise LifecycleError if the file is not writable. Called before the cluster starts."""
     folder = next(each for each in path.absolute().parents if each.exists())
     if not os.access(path if path.exists() else folder, os.W_OK):
         hint = "use --kubeconfig FILE, or set KUBECONFIG"
-        raise CommandError(f"{path} cannot be written", hint=hint)
+        raise LifecycleError(f"{path} cannot be written", hint=hint)
 
 
 def write(path: Path, config: dict[str, Any]) -> None:
@@ -137,7 +151,7 @@ def dump(config: dict[str, Any]) -> str:
 def _locked(path: Path) -> Iterator[None]:
     """Lock a kubeconfig as kubectl does, by creating `FILE.lock`.
 
-    Raises CommandError on timeout.
+    Raises LifecycleError on timeout.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     lock = path.with_name(path.name + ".lock")
@@ -150,7 +164,7 @@ def _locked(path: Path) -> Iterator[None]:
             if time.monotonic() >= deadline_s:
                 text = f"failed to lock {path}: {lock} still exists after {LOCK_TIMEOUT_S:.0f} s"
                 hint = "if no other program is changing the kubeconfig, delete the lock file"
-                raise CommandError(text, hint=hint) from None
+                raise LifecycleError(text, hint=hint) from None
             time.sleep(0.02)
     try:
         yield
@@ -164,4 +178,4 @@ def _read(path: Path) -> dict[str, Any]:
     try:
         return read(path)
     except ValueError as error:
-        raise CommandError(str(error), hint="fix the file, or use --kubeconfig FILE") from error
+        raise LifecycleError(str(error), hint="fix the file, or use --kubeconfig FILE") from error

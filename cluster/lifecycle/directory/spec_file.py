@@ -11,8 +11,8 @@ from pathlib import Path
 
 from actors import files
 from actors.version import VERSION
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.errors import LifecycleError
 
 FORMAT = 1
 """The format that this version writes, and the newest that it reads."""
@@ -32,7 +32,7 @@ def saved_folder(folder: Path) -> str:
 def read(folder: Path) -> ClusterSpec:
     """Read the saved spec, with its path set to the directory's current location.
 
-    Raises FileNotFoundError, or CommandError if only a newer raykube can read the directory.
+    Raises FileNotFoundError, or LifecycleError if only a newer raykube can read the directory.
     """
     saved = json.loads((folder / _NAME).read_text())
     found, writer = saved.pop("format", 1), saved.pop("written_by", "0.1.0")
@@ -41,7 +41,7 @@ def read(folder: Path) -> ClusterSpec:
             raise TypeError(f"format {found}")
         return ClusterSpec.from_dict(saved | {"folder": str(folder)})
     except TypeError as error:
-        raise CommandError(
+        raise LifecycleError(
             f"{folder} was written by raykube {writer} and cannot be read by this one, "
             f"raykube {VERSION} (format {FORMAT}): {error}",
             hint=f"install raykube {writer} or newer; the directory was not changed",

@@ -9,7 +9,11 @@ from pathlib import Path
 from actors import control, files, ports, replica
 from actors.hosts import ray_head
 from cluster.compose import ClusterSpec
-from cluster.lifecycle.directory import clusters
+from cluster.lifecycle import intents
+from cluster.lifecycle.errors import ClusterStopped
+from cluster.lifecycle.intents import Operation
+
+_HEAD_FILE = "ray-head"
 
 
 class State(StrEnum):
@@ -22,6 +26,8 @@ class State(StrEnum):
 def of(cluster: ClusterSpec) -> State:
     if control.is_served(cluster.folder) or runs_elsewhere(cluster.folder):
         return State.RUNNING
+    if lost_its_supervisor(cluster):
+        return State.STARTING
     has_head = ray_head.load(cluster.folder) is not None
     return State.STARTING if has_head and accepts(cluster.ray_address) else State.STOPPED
 
@@ -32,9 +38,27 @@ def runs_elsewhere(folder: str) -> bool:
     return not ports.is_this_host(host) and files.is_locked(Path(folder, control.LOCK))
 
 
-def exists_stopped(name: str) -> bool:
-    """Return whether the cluster exists and is stopped."""
-    return name in clusters.names() and of(clusters.load(name)) is State.STOPPED
+def lost_its_supervisor(cluster: ClusterSpec) -> bool:
+    """Return whether Ray is running, and a replacement of the supervisor has not finished."""
+    if not intents.find(cluster.folder, Operation.REPLACE_SUPERVISOR):
+        return False
+    return accepts(head_address(cluster) or cluster.ray_address)
+
+
+def require_running(cluster: ClusterSpec, hint: str) -> None:
+    """Raise ClusterStopped unless the components run, with or without their supervisor."""
+    if of(cluster) is not State.RUNNING and not lost_its_supervisor(cluster):
+        raise ClusterStopped(f"cluster {cluster.name} is not running", hint=hint)
+
+
+def record_head(cluster: ClusterSpec, address: str) -> None:
+    files.replace(Path(cluster.path(_HEAD_FILE)), address.encode())
+
+
+def head_address(cluster: ClusterSpec) -> str:
+    """Return the address of an external Ray cluster's head, or "" for a private head."""
+    path = Path(cluster.path(_HEAD_FILE))
+    return path.read_text(encoding="utf-8") if path.exists() else ""
 
 
 def accepts(address: str) -> bool:

@@ -14,8 +14,8 @@ from typing import Any
 
 from actors.errors import ActorError
 from actors.placement import Machine
-from cluster.cli.errors import CommandError
 from cluster.lifecycle import timeouts
+from cluster.lifecycle.errors import LifecycleError
 
 FORWARDED = "RAYKUBE_FORWARDED"
 """In the environment of a forwarded command, which must not be forwarded again."""
@@ -29,11 +29,13 @@ Message = tuple[int | str, bytes]
 """EXIT with the exit code, STDOUT or STDERR with output, or a file's name with its next chunk."""
 
 
-def forward(host: Machine, folder: str, paths: Mapping[str, bool], keeps_address: bool) -> int:
-    """Run this command on another host, and return its exit code. Raises CommandError.
+def forward(
+    host: Machine, folder: str, paths: Mapping[str, bool], keeps_address: bool, program: str
+) -> int:
+    """Run this command on another host, and return its exit code. Raises LifecycleError.
 
     This process must be connected to Ray. `paths` maps each file on the command line to whether the
-    command reads it.
+    command reads it. `program` is the module that parses the command line.
     """
     from actors.hosts import ray as ray_host
 
@@ -41,12 +43,12 @@ def forward(host: Machine, folder: str, paths: Mapping[str, bool], keeps_address
     words = renamed(sys.argv[1:] if keeps_address else without_option(sys.argv[1:]), names)
     inputs = {names[path]: Path(path).read_bytes() for path, is_read in paths.items() if is_read}
     outputs = {names[path]: path for path, is_read in paths.items() if not is_read}
-    messages = ray_host.follow(host, f"{__name__}:run", folder, words, inputs)
+    messages = ray_host.follow(host, f"{__name__}:run", folder, words, inputs, program)
     try:
         return receive(timeouts.each_within(SILENCE_S, "waiting for output", messages), outputs)
     except ActorError as error:
         text = f"lost the command on {host.address}, and its outcome is unknown: {error}"
-        raise CommandError(text, hint="see `raykube status`, then try again") from error
+        raise LifecycleError(text, hint="see `raykube status`, then try again") from error
 
 
 def receive(messages: Iterator[Message], outputs: Mapping[str, str]) -> int:
@@ -113,7 +115,9 @@ def without_option(words: Sequence[str]) -> list[str]:
     return kept
 
 
-def run(folder: str, words: Sequence[str], inputs: Mapping[str, bytes]) -> Iterator[Message]:
+def run(
+    folder: str, words: Sequence[str], inputs: Mapping[str, bytes], program: str
+) -> Iterator[Message]:
     """Run a forwarded command in a subprocess, which is terminated if this Ray worker dies."""
     from cluster.kubelet.runtimes.helpers import linux
 
@@ -123,7 +127,7 @@ def run(folder: str, words: Sequence[str], inputs: Mapping[str, bytes]) -> Itera
         for name, content in inputs.items():
             Path(directory, name).write_bytes(content)
         with subprocess.Popen(
-            [sys.executable, "-P", "-m", "cluster.cli", *words],
+            [sys.executable, "-P", "-m", program, *words],
             env=inherited | own | {FORWARDED: "1"},
             cwd=directory,
             stdin=subprocess.DEVNULL,

@@ -6,11 +6,12 @@ import contextlib
 import os
 import shutil
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from actors.placement import Machine
 from cluster.kubelet.runtimes import reap
 from cluster.rootless import namespaces, node
 
@@ -81,3 +82,10 @@ def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
         shutil.rmtree(folder, ignore_errors=True)
         with contextlib.suppress(OSError):  # It contains other clusters or does not exist.
             os.rmdir(os.path.dirname(folder))
+
+
+def remove_from(host: Machine, folder: str, nodes: Sequence[str]) -> None:
+    """Run `remove_cluster` on another host. Raises HostUnavailable or OSError."""
+    from actors.hosts import ray as ray_host
+
+    ray_host.ask(host, f"{__name__}:{remove_cluster.__name__}", folder, nodes)

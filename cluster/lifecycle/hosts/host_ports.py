@@ -7,8 +7,8 @@ import socket
 from collections.abc import Iterable, Sequence
 from itertools import combinations
 
-from cluster.cli.errors import USAGE, CommandError
 from cluster.compose.node_options import ALL_ADDRESSES, LOCALHOST, PortMapping
+from cluster.lifecycle.errors import InvalidRequest, LifecycleError
 
 _HINTS = {
     errno.EACCES: "use a port from 1024, or: sysctl net.ipv4.ip_unprivileged_port_start=80",
@@ -23,11 +23,11 @@ def with_registry(mappings: Iterable[PortMapping], registry_port: int) -> list[P
 
 
 def check(mappings: Sequence[PortMapping]) -> None:
-    """Raise CommandError if two mappings conflict, or if this user cannot listen on a port."""
+    """Raise LifecycleError if two mappings conflict, or if this user cannot listen on a port."""
     for one, other in combinations(mappings, 2):
         if one.conflicts_with(other):
             text = f"port {one.host_port}/{one.protocol} of the host is published twice"
-            raise CommandError(text, hint="give each mapping its own port", code=USAGE)
+            raise InvalidRequest(text, hint="give each mapping its own port")
     for mapping in mappings:
         kind = socket.SOCK_DGRAM if mapping.protocol == "UDP" else socket.SOCK_STREAM
         address = LOCALHOST if mapping.address == ALL_ADDRESSES else mapping.address
@@ -38,4 +38,4 @@ def check(mappings: Sequence[PortMapping]) -> None:
             except OSError as error:
                 place = f"{mapping.address}:{mapping.host_port}/{mapping.protocol}"
                 text = f"failed to listen on {place}: {error.strerror}"
-                raise CommandError(text, hint=_HINTS.get(error.errno or 0, "")) from None
+                raise LifecycleError(text, hint=_HINTS.get(error.errno or 0, "")) from None

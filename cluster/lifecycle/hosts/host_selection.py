@@ -13,10 +13,10 @@ from actors import control, ports, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.placement import Machine
-from cluster.cli.errors import EXISTS, NO_CLUSTER, CommandError
 from cluster.compose import HOME, copies
 from cluster.lifecycle import supervisors, timeouts
 from cluster.lifecycle.directory import clusters, host_records, state
+from cluster.lifecycle.errors import AlreadyExists, LifecycleError, NoCluster
 from cluster.lifecycle.hosts import forwarding
 
 FIND_S = 100.0
@@ -46,12 +46,12 @@ class _Target(NamedTuple):
 
 
 def route(
-    name: str, ray_address: str, need: HostRequirement, paths: Mapping[str, bool]
+    name: str, ray_address: str, need: HostRequirement, paths: Mapping[str, bool], program: str
 ) -> int | None:
     """Run the command on another host and return its exit code, or return None to run it
     locally.
 
-    For `paths`, see `forwarding.forward`. Raises CommandError.
+    For `paths` and `program`, see `forwarding.forward`. Raises LifecycleError.
     """
     folder = str(clusters.folder(name))
     is_forwarded = os.environ.pop(forwarding.FORWARDED, None) is not None
@@ -65,7 +65,7 @@ def route(
         else:
             if not target.is_here:
                 return forwarding.forward(
-                    target.host, target.folder, paths, need is HostRequirement.START
+                    target.host, target.folder, paths, need is HostRequirement.START, program
                 )
     if need in (HostRequirement.START, HostRequirement.END) and copies.best(folder) != folder:
         _promote(folder)
@@ -73,7 +73,7 @@ def route(
 
 
 def check_is_newest(name: str, ray_address: str) -> None:
-    """Raise CommandError if another host has taken over a cluster that looks stopped here."""
+    """Raise LifecycleError if another host has taken over a cluster that looks stopped here."""
     folder = str(clusters.folder(name))
     if runs_here(folder, HostRequirement.START, is_directed=False):
         return
@@ -83,15 +83,15 @@ def check_is_newest(name: str, ray_address: str) -> None:
         raise _failure(error) from error
     if not target.is_here or copies.best(folder) != folder:
         text = f"cluster {name} exists, and its supervisor has moved to {target.host.address}"
-        raise CommandError(text, hint="run the command there, or `raykube start`", code=EXISTS)
+        raise AlreadyExists(text, hint="run the command there, or `raykube start`")
 
 
-def _failure(error: ActorError) -> CommandError:
-    """Convert an error to a CommandError, with a hint on how to recover from a lost Ray head.
+def _failure(error: ActorError) -> LifecycleError:
+    """Convert an error to a LifecycleError, with a hint on how to recover from a lost Ray head.
 
     JoinRefused gets no hint, because the head is alive and the message already says what to do.
     """
-    return CommandError(str(error), hint="" if isinstance(error, JoinRefused) else _RECOVERY)
+    return LifecycleError(str(error), hint="" if isinstance(error, JoinRefused) else _RECOVERY)
 
 
 def runs_here(folder: str, need: HostRequirement, *, is_directed: bool) -> bool:
@@ -124,7 +124,7 @@ def _search(name: str, ray_address: str, need: HostRequirement) -> _Target:
 def _find(name: str, ray_address: str, need: HostRequirement) -> _Target:
     """Search the Ray cluster for the host that should run the command.
 
-    If that is another host, this process stays connected to Ray. Raises ActorError or CommandError.
+    If that is another host, this process stays connected to Ray. Raises ActorError.
     """
     from actors.hosts import ray as ray_host
 
@@ -169,7 +169,7 @@ def _supervisor(name: str, need: HostRequirement) -> tuple[Machine, str] | None:
         if need in (HostRequirement.COPY, HostRequirement.END):
             return None
         hint = "if its host is lost, a standby takes over within about two minutes: try again then"
-        raise CommandError(str(error), hint=hint) from error
+        raise LifecycleError(str(error), hint=hint) from error
 
 
 def _holder(name: str, live: list[Machine], own: Machine, need: HostRequirement) -> Machine:
@@ -180,11 +180,11 @@ def _holder(name: str, live: list[Machine], own: Machine, need: HostRequirement)
     if found is None:
         text = f"no cluster named {name} runs in this Ray cluster, and no live host has its files"
         hint = "start Ray on its hosts, or restore a backup: `raykube up --restore FILE`"
-        raise CommandError(text, hint=hint, code=NO_CLUSTER)
+        raise NoCluster(text, hint=hint)
     host, _, is_primary = found
     if need is HostRequirement.SUPERVISOR and not is_primary:
         hint = "`raykube status` shows whether it is stopped; `raykube start` starts it"
-        raise CommandError(f"cluster {name} has no supervisor", hint=hint)
+        raise LifecycleError(f"cluster {name} has no supervisor", hint=hint)
     return host
 
 

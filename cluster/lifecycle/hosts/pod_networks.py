@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from actors.placement import Machine
-from cluster.cli.errors import USAGE, CommandError
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.errors import InvalidRequest, LifecycleError
 from cluster.machinery import ip_families
 from cluster.proxy import modes
 from cluster.rootless import capabilities
@@ -30,21 +29,21 @@ class Fallbacks:
 
 
 def preferred_network(option: str, runtime: str) -> str:
-    """Resolve `--pod-network` for hosts that support everything. Raises CommandError.
+    """Resolve `--pod-network` for hosts that support everything. Raises LifecycleError.
 
     An external container runtime needs CNI plugins, so its default is the host's network.
     """
     if option == OWN and runtime == "docker":
-        raise CommandError("pods in Docker share the host's network", code=USAGE)
+        raise InvalidRequest("pods in Docker share the host's network")
     if option == TRANSLATED and runtime != "process":
-        raise CommandError("--pod-network translated needs --runtime process", code=USAGE)
+        raise InvalidRequest("--pod-network translated needs --runtime process")
     if option == AUTO:
         return OWN if runtime == "process" else HOST
     return option
 
 
 def preferred_proxy_mode(option: str, runtime: str, pod_network: str) -> str:
-    """Resolve `--proxy-mode` for hosts that support everything. Raises CommandError.
+    """Resolve `--proxy-mode` for hosts that support everything. Raises LifecycleError.
 
     With an external container runtime, `auto` selects the userspace proxy, because the runtime's
     bridge may let packets bypass the kernel rules.
@@ -53,12 +52,12 @@ def preferred_proxy_mode(option: str, runtime: str, pod_network: str) -> str:
         return NFTABLES if runtime == "process" and pod_network == OWN else USERSPACE
     if modes.in_kernel(option) and pod_network != OWN:
         text = f"no proxy mode {option}: pods have no networks of their own"
-        raise CommandError(text, hint=_PROXY_HINT, code=USAGE)
+        raise InvalidRequest(text, hint=_PROXY_HINT)
     return option
 
 
 def probe(cluster: ClusterSpec, machines: Sequence[Machine], *, is_private: bool) -> Hosts:
-    """Probe each host as the user who runs Ray there. Raises HostUnavailable or CommandError."""
+    """Probe each host as the user who runs Ray there. Raises HostUnavailable or LifecycleError."""
     from actors.hosts import ray as ray_host
 
     arguments = (cluster.folder, cluster.proxy_mode, cluster.pod_network)
@@ -68,12 +67,12 @@ def probe(cluster: ClusterSpec, machines: Sequence[Machine], *, is_private: bool
         else:
             results = ray_host.ask_each(machines, f"{capabilities.__name__}:probe", *arguments)
     except OSError as error:
-        raise CommandError(f"failed to probe the hosts: {error}") from error
+        raise LifecycleError(f"failed to probe the hosts: {error}") from error
     return {machine.address: result for machine, result in zip(machines, results, strict=True)}
 
 
 def settled(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks, *, is_new: bool) -> ClusterSpec:
-    """Return the spec with the settings that all hosts support. Raises CommandError."""
+    """Return the spec with the settings that all hosts support. Raises LifecycleError."""
     network = _network(cluster, hosts, may, is_new=is_new)
     cluster = replace(
         cluster, pod_networks=network == OWN, translated_network=network == TRANSLATED
@@ -82,12 +81,12 @@ def settled(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks, *, is_new: bool)
     if network == OWN and without_root and not cluster.node_namespaces:
         if not is_new or cluster.runtime != "process":
             text = f"{without_root[0]}: the pod networks of cluster {cluster.name} require root"
-            raise CommandError(text, hint="start Ray and raykube as root", code=USAGE)
+            raise InvalidRequest(text, hint="start Ray and raykube as root")
         cluster = replace(cluster, node_namespaces=True)
     for address, host in hosts.items():
         if host.ipv6 and len(ip_families.each(cluster.cluster_cidr)) > 1:
             hint = "only clusters with IPv6 ranges need this"
-            raise CommandError(f"{address}: {host.ipv6}", hint=hint, code=USAGE)
+            raise InvalidRequest(f"{address}: {host.ipv6}", hint=hint)
     cluster = replace(cluster, proxy_mode=_proxy_mode(cluster, hosts, may))
     reports = {address: capabilities.report(host, cluster) for address, host in hosts.items()}
     return replace(cluster, host_limitations=reports)
@@ -102,7 +101,7 @@ def _network(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks, *, is_new: bool
             return network
     hint = _NETWORK_HINT if is_new else "the cluster was created with it: see `raykube doctor`"
     text = f"--pod-network {cluster.pod_network} is not available on {causes[0]}"
-    raise CommandError(text, hint=hint, code=USAGE)
+    raise InvalidRequest(text, hint=hint)
 
 
 def _proxy_mode(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks) -> str:
@@ -114,7 +113,7 @@ def _proxy_mode(cluster: ClusterSpec, hosts: Hosts, may: Fallbacks) -> str:
             return USERSPACE
         if cause:
             text = f"no proxy mode {cluster.proxy_mode}: {cause} ({address})"
-            raise CommandError(text, hint=_PROXY_HINT, code=USAGE)
+            raise InvalidRequest(text, hint=_PROXY_HINT)
     return cluster.proxy_mode
 
 
@@ -126,9 +125,3 @@ def limitations(cluster: ClusterSpec) -> dict[tuple[str, str], str]:
             hosts.setdefault((each["message"], each["remedy"]), []).append(address)
     count = len(cluster.host_limitations)
     return {key: f"on {', '.join(own)}, " if len(own) < count else "" for key, own in hosts.items()}
-
-
-def warn(cluster: ClusterSpec) -> None:
-    """Print what pods lose on the cluster's hosts, even with --quiet."""
-    for (message, remedy), where in limitations(cluster).items():
-        print(f"warning: {where}{message}\n  remedy: {remedy}", file=sys.stderr)

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from itertools import combinations
 
-from cluster.cli.errors import USAGE, CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability
+from cluster.lifecycle.errors import InvalidRequest
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4, IPV6
 from cluster.netfilter import host_routes
@@ -24,11 +24,11 @@ _SERVICE_MASKS = {4: range(16, 25), 6: range(64, 121)}
 
 
 def wanted(pods: str, services: str, nodes: int, *, pod_networks: bool) -> tuple[str, str]:
-    """Return the pod and Service ranges in normalized form. Raises CommandError if invalid."""
+    """Return the pod and Service ranges in normalized form. Raises LifecycleError if invalid."""
     if not pods and not services:
         return "", ""
     if reason := _why_not(pods, services, nodes, pod_networks=pod_networks):
-        raise CommandError(reason, hint=_HINT, code=USAGE)
+        raise InvalidRequest(reason, hint=_HINT)
     return ",".join(ip_families.each(pods)), ",".join(ip_families.each(services))
 
 
@@ -76,20 +76,20 @@ def _overlap(texts: Sequence[str]) -> str:
 
 
 def check_room(cluster: ClusterSpec) -> None:
-    """Raise CommandError if the pod ranges are too small for the cluster's nodes."""
+    """Raise LifecycleError if the pod ranges are too small for the cluster's nodes."""
     try:
         for text in ip_families.each(cluster.pods_cidr):
             _check_pods(ip_network(text), max(cluster.node_indices, default=-1) + 1)
     except ValueError as error:
-        raise CommandError(str(error), hint="add fewer nodes", code=USAGE) from None
+        raise InvalidRequest(str(error), hint="add fewer nodes") from None
 
 
 def check_free(cluster: ClusterSpec) -> None:
-    """Raise CommandError if the cluster's ranges overlap a route of this host."""
+    """Raise LifecycleError if the cluster's ranges overlap a route of this host."""
     there = [str(route.to) for route in host_routes.table() if route.to.prefixlen]
     there += [str(route.to) for route in host_routes.table_ipv6() if route.to.prefixlen]
     for own in ip_families.each(f"{cluster.cluster_cidr},{cluster.service_cluster_ip_range}"):
         for other in there:
             if _overlap([own, other]):
                 text = f"{own}: this host has a route to {other} already"
-                raise CommandError(text, hint="choose other ranges", code=USAGE)
+                raise InvalidRequest(text, hint="choose other ranges")

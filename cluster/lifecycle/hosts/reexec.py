@@ -10,16 +10,27 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cluster.cli.errors import NOT_READY, CommandError
 from cluster.compose import ClusterSpec, api_address
 from cluster.compose.node_options import LOCALHOST
 from cluster.lifecycle.directory import clusters, kubeconfig
+from cluster.lifecycle.errors import LifecycleError, NotReady
 from cluster.rootless import namespaces
 from cluster.rootless.namespaces import INSIDE, Namespaces
 from cluster.rootless.uplink import Uplink
 
-_SAME_COMMAND = [sys.executable, "-P", "-m", "cluster.cli"]
 _UPLINK_START_S = 60.0
+
+
+class NamespacesRequired(Exception):
+    """The operation must run in these new namespaces. Its program passes this to `begin`."""
+
+    def __init__(self, name: str, addresses: tuple[int, int], created: Namespaces) -> None:
+        super().__init__(f"cluster {name} must be started in its own namespaces")
+        self.name, self.addresses, self.created = name, addresses, created
+
+
+def _same_command(program: str) -> list[str]:
+    return [sys.executable, "-P", "-m", program, *sys.argv[1:]]
 
 
 def is_for_this_user() -> bool:
@@ -27,26 +38,27 @@ def is_for_this_user() -> bool:
     return os.geteuid() != 0 and INSIDE not in os.environ
 
 
-def enter(name: str) -> None:
+def enter(name: str, program: str) -> None:
     """Re-execute this command in the cluster's namespaces. Returns only if there are none."""
     if not is_for_this_user():
         return
     if (found := namespaces.recorded(clusters.folder(name))) is not None:
         if found.secret and not Uplink(found).is_running():
             # A command that repairs or removes the cluster must still run if this fails.
-            with contextlib.suppress(OSError, CommandError):
+            with contextlib.suppress(OSError, LifecycleError):
                 Uplink(found).start()
                 connect_to_host(clusters.load(name))
-        command = found.command([*_SAME_COMMAND, *sys.argv[1:]])
+        command = found.command(_same_command(program))
         os.execvpe(command[0], command, found.environment())
 
 
-def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
+def begin(required: NamespacesRequired, program: str) -> int:
     """Run this command in new namespaces, and return its exit code."""
+    name, addresses, made = required.name, required.addresses, required.created
     uplink = Uplink(made)
     uplink.start()
     environment = {**made.environment(), clusters.ADDRESSES: "{} {}".format(*addresses)}
-    command = made.command([*_SAME_COMMAND, *sys.argv[1:]])
+    command = made.command(_same_command(program))
     code = subprocess.run(command, env=environment, check=False).returncode
     if namespaces.recorded(clusters.folder(name)) != made:
         uplink.stop()
@@ -54,7 +66,7 @@ def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
 
 
 def connect_to_host(cluster: ClusterSpec) -> None:
-    """Forward the host's ports into a cluster's namespaces, if it has any. Raises CommandError."""
+    """Forward the host's ports into a cluster's namespaces, if it has any. Raises NotReady."""
     own = namespaces.read(Path(cluster.folder))
     if not cluster.in_namespaces or own is None or not own.secret:
         return
@@ -76,4 +88,4 @@ def connect_to_host(cluster: ClusterSpec) -> None:
         )
     except OSError as error:
         text = f"this host cannot reach the cluster's API server at {server.netloc}: {error}"
-        raise CommandError(text, hint="raykube logs doorway", code=NOT_READY) from None
+        raise NotReady(text, hint="raykube logs doorway") from None

@@ -1,19 +1,20 @@
-"""`raykube replace-machine`: moves a lost host's components to the remaining hosts."""
+"""Moves a lost host's components to the remaining hosts."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
-from actors import added, control, discovery, files
+from actors import added, control, discovery
 from actors.component import ActorSpec
 from actors.supervision import Phase
-from cluster.cli.errors import CommandError
-from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec, per_host, store_access
-from cluster.lifecycle import start, startup
+from cluster.lifecycle import intents, startup
+from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import client_files, clusters, host_records
-from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.store import store_relocation, store_replace
 
 REPLACED_S = 60.0
@@ -21,21 +22,29 @@ REPLACED_S = 60.0
 SERVER, NODE, STORES = "api-server", "node", store_access.KINDS
 
 
-def run(name: str, machine: str, wait: float) -> None:
-    """Move a lost host's components to other hosts. Nodes are not moved. Raises CommandError."""
-    cluster, deadline, progress = clusters.load(name), Deadline(wait), Progress()
-    lost = LostComponents.of(cluster, machine)
-    if not lost.names:
-        hint = "`raykube status` lists unavailable hosts and their components"
-        raise CommandError(f"no part of cluster {name} was on {machine}, or it is back", hint=hint)
-    for member in lost.members:
-        store_replace.replace_member(name, member, wait)
-    if lost.others:
-        with files.locked(cluster.folder), progress.step("Choosing hosts for the other components"):
-            # Reload the spec, which now has the members' new hosts.
-            _move(clusters.load(name), lost)
-        start.refresh_kubeconfig(cluster)  # It may need to point to another API server.
-    startup.wait_ready(cluster, deadline, progress)
+def replace_host(name: str, host: str, wait_s: float, progress: Progress) -> None:
+    """Move a lost host's components to other hosts. Nodes are not moved."""
+    directory = clusters.load(name).folder
+    with intents.exclusive(directory, progress):
+        cluster, deadline = clusters.load(name), Deadline(wait_s)
+        pending = intents.find(directory, Operation.REPLACE_HOST, host)
+        lost = LostComponents(**pending.details) if pending else LostComponents.of(cluster, host)
+        if not lost.names:
+            hint = "`raykube status` lists unavailable hosts and their components"
+            raise LifecycleError(
+                f"no part of cluster {name} was on {host}, or it is back", hint=hint
+            )
+        intent = Intent(Operation.REPLACE_HOST, f"replace-machine {host}", asdict(lost), host)
+        with intents.running(directory, intent):
+            # Each step reloads the spec, which has the members' new hosts.
+            for member in lost.members:
+                if store_replace.rebuild(clusters.load(name), member, wait_s, progress):
+                    progress.say(f"{member} is in sync again and votes")
+            if lost.others:
+                with progress.step("Choosing hosts for the other components"):
+                    _move(clusters.load(name), lost)
+                client_files.refresh_kubeconfig(cluster)  # The API server may have moved.
+            startup.wait_ready(cluster, deadline, progress)
 
 
 @dataclass(frozen=True)

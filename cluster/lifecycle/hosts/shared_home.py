@@ -7,7 +7,6 @@ show whether the former hosts still use the data.
 from __future__ import annotations
 
 import os
-import sys
 import tempfile
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -15,11 +14,11 @@ from pathlib import Path
 
 from actors import control, files, ports
 from actors.placement import Machine, find
-from cluster.cli.errors import EXISTS, CommandError
-from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec, copies, store_access
 from cluster.lifecycle.directory import host_records
+from cluster.lifecycle.errors import AlreadyExists
 from cluster.lifecycle.hosts import host_cleanup, shared_hosts
+from cluster.lifecycle.progress import Progress
 
 
 def hosts_for_start(
@@ -27,7 +26,7 @@ def hosts_for_start(
 ) -> tuple[ClusterSpec, list[Machine]]:
     """Return the spec and the hosts with which a cluster starts.
 
-    Raises CommandError or HostUnavailable.
+    Raises LifecycleError or HostUnavailable.
     """
     from actors.hosts import ray as ray_host
 
@@ -43,7 +42,7 @@ def hosts_for_start(
         if host := find(record.machine, live):
             ray_host.ask(host, halt, cluster.folder, record.nodes)
     _check_unused(cluster, _container_locks(cluster))
-    hosts = _hosts_with_directory(cluster, live)
+    hosts = _hosts_with_directory(cluster, live, progress)
     progress.say(f"   moving to {', '.join(sorted(host.address for host in hosts))}")
     for address in ports.addresses(cluster.folder) - {host.address for host in former}:
         ports.release(cluster.folder, address)
@@ -98,15 +97,16 @@ def _container_locks(cluster: ClusterSpec) -> list[Path]:
 def _check_unused(cluster: ClusterSpec, locks: Iterable[Path]) -> None:
     for lock in filter(files.is_locked, locks):
         former = ", ".join(each.machine.address for each in host_records.recall(cluster.folder))
-        raise CommandError(
+        raise AlreadyExists(
             f"processes of cluster {cluster.name} still run on its former hosts ({former})",
             hint=f"run `raykube stop` there, or cancel their job. If those hosts have crashed, "
             f"wait for the file server to release the lock, or delete {lock}",
-            code=EXISTS,
         )
 
 
-def _hosts_with_directory(cluster: ClusterSpec, live: Sequence[Machine]) -> list[Machine]:
+def _hosts_with_directory(
+    cluster: ClusterSpec, live: Sequence[Machine], progress: Progress
+) -> list[Machine]:
     """Return the hosts that see this cluster directory, and warn if they do not see its locks."""
     from actors.hosts import ray as ray_host
 
@@ -118,7 +118,7 @@ def _hosts_with_directory(cluster: ClusterSpec, live: Sequence[Machine]) -> list
             os.close(lock)
     if (True, False) in results:
         text = f"locks in {cluster.folder} do not work across hosts: never start the cluster twice"
-        print(f"warning: {text}", file=sys.stderr)
+        progress.warn(text)
     return [host for host, (exists, _) in zip(live, results, strict=True) if exists]
 
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from actors.placement import Machine
-from cluster.cli.errors import CommandError
 from cluster.compose import HOME, ClusterSpec, layout, usual_ports
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import host_cleanup
 from cluster.netfilter import host_routes
 
@@ -20,7 +20,7 @@ def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterS
     """Prepare the hosts for a new cluster, removing the remains of an older one of the same
     name.
 
-    Raises CommandError if the hosts have no free network.
+    Raises LifecycleError if the hosts have no free network.
     """
     from actors.hosts import ray as ray_host
 
@@ -41,12 +41,12 @@ def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterS
 
 
 def free_network(own: int, taken: set[int]) -> int:
-    """Return a free network, preferring `own`. Raises CommandError."""
+    """Return a free network, preferring `own`. Raises LifecycleError."""
     for network in (own, *clusters.NETWORKS):
         if network not in taken:
             return network
     hint = clusters.FREE_A_NETWORK
-    raise CommandError("these hosts have no free address range for another cluster", hint=hint)
+    raise LifecycleError("these hosts have no free address range for another cluster", hint=hint)
 
 
 def networks(folder: str, below_10: bool) -> list[int]:

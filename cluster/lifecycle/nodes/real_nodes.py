@@ -8,25 +8,27 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from actors import added, control, discovery, files
+from actors import added, control
 from actors.errors import ActorError
 from actors.placement import Machine, find
 from cluster import compose
-from cluster.cli.errors import NOT_READY, STOPPED, USAGE, CommandError
-from cluster.cli.progress import Progress
 from cluster.client import Client, pods
 from cluster.compose import MAX_NODES, ClusterSpec
 from cluster.compose.node_options import Label, Taint
 from cluster.kubelet.host import node_object
-from cluster.lifecycle import rolling_restart, startup, upgrade
+from cluster.lifecycle import installation, intents, rolling_restart, startup, upgrade
+from cluster.lifecycle.api_client import with_api
+from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import clusters, host_records, key_files, state
+from cluster.lifecycle.errors import HostDown, InvalidRequest, NotReady
 from cluster.lifecycle.hosts import host_cleanup, ranges, shared_hosts
-from cluster.lifecycle.nodes.simulated_nodes import POLL_S, with_api
-from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.nodes.simulated_nodes import POLL_S
+from cluster.lifecycle.progress import Progress
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -35,44 +37,108 @@ _CONFLICT_RETRIES = 20
 
 
 def add(
-    name: str, count: int, labels: Sequence[Label], taints: Sequence[Taint], wait: float
-) -> None:
-    """Add `count` nodes to a running cluster, and print their names. Raises CommandError."""
-    progress, deadline = Progress(), Deadline(wait)
-    with _changing(name) as old:
+    name: str,
+    count: int,
+    labels: Sequence[Label],
+    taints: Sequence[Taint],
+    wait_s: float,
+    progress: Progress,
+) -> list[str]:
+    """Add `count` nodes to a running cluster, and return their names."""
+    with _changing(name, wait_s, progress) as (current, deadline):
+        if removal := intents.find(current.folder, Operation.REMOVE_NODES):
+            raise removal.refusal(name)
+        pending = intents.find(current.folder, Operation.ADD_NODES)
+        if pending and len(pending.details["nodes"]) != count:
+            raise pending.refusal(name)
+        old = _before(current, pending)
         new = with_nodes(old, count)
         names = [node for node in new.node_names if node not in old.node_names]
         check_targets([*labels, *taints], names)
-        with progress.step(f"Adding {', '.join(names)}"):
-            # The Nodes come first, so that no pod is scheduled before the taints are set.
-            configure(new, names, labels, taints)
-            changed = _apply(old, new, deadline, force=False)
-        _restart(new, changed, deadline, progress)
-    print("\n".join(names))
+        if pending:
+            labels = [*(Label(**each) for each in pending.details["labels"]), *labels]
+            taints = [*(Taint(**each) for each in pending.details["taints"]), *taints]
+        details = _details(old, names) | {
+            "labels": [asdict(each) for each in labels],
+            "taints": [asdict(each) for each in taints],
+        }
+        with _recorded(old.folder, Intent(Operation.ADD_NODES, f"nodes add {count}", details)):
+            with progress.step(f"Adding {', '.join(names)}"):
+                # The Nodes come first, so that no pod is scheduled before the taints are set.
+                configure(new, names, labels, taints)
+                changed = _apply(old, new, deadline, force=False)
+            _restart(new, changed, deadline, progress)
+    return names
 
 
-def remove(name: str, names: Sequence[str], force: bool, wait: float) -> None:
-    """Drain the nodes, then stop and delete them. Raises CommandError."""
-    progress, deadline = Progress(), Deadline(wait)
-    with _changing(name) as old:
+def removable(cluster: ClusterSpec) -> list[str]:
+    """Return the cluster's real nodes, including those whose removal is unfinished."""
+    return _before(cluster, intents.find(cluster.folder, Operation.REMOVE_NODES)).node_names
+
+
+def remove(
+    name: str, names: Sequence[str], wait_s: float, progress: Progress, *, force: bool = False
+) -> None:
+    """Drain the nodes, then stop and delete them."""
+    with _changing(name, wait_s, progress) as (current, deadline):
+        pending = intents.find(current.folder, Operation.REMOVE_NODES)
+        if pending and set(pending.details["nodes"]) != set(names):
+            raise pending.refusal(name)
+        old = _before(current, pending)
         new = without_nodes(old, names)
-        if not force:
-            with progress.step(f"Draining {', '.join(names)}"):
-                with_api(old, lambda client: _drain(client, names, deadline))
-        with progress.step(f"Removing {', '.join(names)}"):
-            changed = _apply(old, new, deadline, force=force)
-            with_api(new, lambda client: _delete(client, names))
-        _restart(new, changed, deadline, progress)
+        command = f"nodes remove {' '.join(names)}{' --force' * force}"
+        if not force and set(names) <= set(current.node_names):
+            try:
+                with (
+                    intents.running(old.folder, Intent(Operation.DRAIN, command)),
+                    progress.step(f"Draining {', '.join(names)}"),
+                ):
+                    with_api(old, lambda client: _drain(client, names, deadline))
+            except KeyboardInterrupt:
+                progress.warn("the nodes stay cordoned: repeat the command, or `kubectl uncordon`")
+                raise
+            finally:  # Like `kubectl drain`, this step may be abandoned.
+                intents.discard(old.folder, Operation.DRAIN)
+        with _recorded(old.folder, Intent(Operation.REMOVE_NODES, command, _details(old, names))):
+            with progress.step(f"Removing {', '.join(names)}"):
+                changed = _apply(old, new, deadline, force=force)
+                with_api(new, lambda client: _delete(client, names))
+            if intents.find(old.folder, Operation.ADD_NODES):  # This removal supersedes it.
+                changed = [*startup.components(old.folder)]
+            _restart(new, changed, deadline, progress)
+            intents.discard(old.folder, Operation.ADD_NODES, Operation.DRAIN)
     for node in names:
         if any((volumes := Path(old.node_folder(node), "local-volumes")).glob("*")):
             progress.say(f"The volumes in {volumes} are kept, for the next node of this name.")
+
+
+@contextlib.contextmanager
+def _recorded(directory: str, intent: Intent) -> Iterator[None]:
+    """Record a change of nodes. If its first run is refused, it is not left as unfinished."""
+    is_first = intents.find(directory, Operation(intent.operation)) is None
+    try:
+        with intents.running(directory, intent):
+            yield
+    except HostDown:
+        if is_first:
+            intents.discard(directory, intent.operation)
+        raise
+
+
+def _details(old: ClusterSpec, names: Sequence[str]) -> dict[str, Any]:
+    return {"nodes": [*names], "before": {"nodes": old.nodes, "removed_nodes": old.removed_nodes}}
+
+
+def _before(cluster: ClusterSpec, pending: Intent | None) -> ClusterSpec:
+    """Return the spec with the nodes that it had before an interrupted change."""
+    return replace(cluster, **pending.details["before"]) if pending else cluster
 
 
 def with_nodes(cluster: ClusterSpec, count: int) -> ClusterSpec:
     """Return the cluster spec with `count` more nodes, which get the lowest free numbers."""
     if cluster.nodes + count > MAX_NODES:
         text = f"failed to add {count} nodes to {cluster.nodes}: the limit is {MAX_NODES}"
-        raise CommandError(text, hint="`raykube nodes simulate` has room for more", code=USAGE)
+        raise InvalidRequest(text, hint="`raykube nodes simulate` has room for more")
     gaps = sorted(cluster.removed_nodes)[count:]
     new = replace(cluster, nodes=cluster.nodes + count, removed_nodes=gaps)
     ranges.check_room(new)
@@ -88,7 +154,7 @@ def without_nodes(cluster: ClusterSpec, names: Collection[str]) -> ClusterSpec:
         if mapping.node in names:
             text = f"failed to remove {mapping.node}: port {mapping.host_port} is published from it"
             hint = "`raykube stop`, then `raykube up --publish ...` with another node"
-            raise CommandError(text, hint=hint, code=USAGE)
+            raise InvalidRequest(text, hint=hint)
     kept = [index for index in cluster.node_indices if f"node-{index}" not in names]
     return replace(
         cluster,
@@ -99,26 +165,26 @@ def without_nodes(cluster: ClusterSpec, names: Collection[str]) -> ClusterSpec:
 
 
 def check_targets(options: Sequence[Any], nodes: Sequence[str]) -> None:
-    """Raise CommandError if an option's `@NODE` is not one of these nodes."""
+    """Raise LifecycleError if an option's `@NODE` is not one of these nodes."""
     for option in options:
         if option.node and option.node not in nodes:
             hint = f"use one of: {', '.join(nodes)}" if nodes else "the cluster has no nodes"
-            raise CommandError(f"@{option.node} matches no node", hint=hint, code=USAGE)
+            raise InvalidRequest(f"@{option.node} matches no node", hint=hint)
 
 
 @contextlib.contextmanager
-def _changing(name: str) -> Iterator[ClusterSpec]:
+def _changing(
+    name: str, wait_s: float, progress: Progress
+) -> Iterator[tuple[ClusterSpec, Deadline]]:
     """Yield a running cluster's spec while holding a lock against concurrent changes."""
-    with files.locked(clusters.load(name).folder):
+    with intents.exclusive(clusters.load(name).folder, progress):
         cluster = clusters.load(name)
-        if state.of(cluster) is not state.State.RUNNING:
-            hint = f"`raykube start --name {name}` starts it"
-            raise CommandError(f"cluster {name} is not running", hint=hint, code=STOPPED)
+        state.require_running(cluster, f"`raykube start --name {name}` starts it")
         if cluster.grows:
             text = f"the nodes of cluster {name} follow its Ray cluster (--nodes auto, --max-nodes)"
-            raise CommandError(text, hint="add or remove a host in Ray instead", code=USAGE)
-        upgrade.check_installation(cluster)
-        yield cluster
+            raise InvalidRequest(text, hint="add or remove a host in Ray instead")
+        installation.check_same_environment(cluster)
+        yield cluster, Deadline(wait_s)
 
 
 def _apply(old: ClusterSpec, new: ClusterSpec, deadline: Deadline, *, force: bool) -> list[str]:
@@ -129,12 +195,14 @@ def _apply(old: ClusterSpec, new: ClusterSpec, deadline: Deadline, *, force: boo
         for node in compose.layout(new, hosts.used).nodes:
             if node.name not in old.node_names and node.machine.away:
                 text = f"failed to add {node.name}: its host {node.machine.address} is down"
-                raise CommandError(text, hint="start Ray on that host, then try again")
-        for node in before.layout.nodes:
-            if node.name not in new.node_names:
-                _stop(old, node.name, find(node.machine, present), force=force)
-        for actor in before.actors:
-            added.drop(old.folder, actor.name)  # A replaced actor's spec would override the plan.
+                raise HostDown(text, hint="start Ray on that host, then try again")
+        removed = [node for node in before.layout.nodes if node.name not in new.node_names]
+        for node in removed:
+            if node.machine.away and not force:
+                hint = "--force removes the node, and leaves its pods on that host"
+                raise HostDown(f"failed to remove {node.name}: its host is down", hint=hint)
+        for node in removed:
+            _stop(old, node.name, find(node.machine, present), force=force)
         if new.ports:
             new = shared_hosts.with_ports(new, hosts.used, is_new=False)
         after = upgrade.replace_supervisor(new, hosts, deadline)
@@ -146,13 +214,12 @@ def _stop(cluster: ClusterSpec, node: str, host: Machine | None, *, force: bool)
     from actors.hosts import ray as ray_host
     from actors.hosts import ray_reservations
 
-    if host is None and not force:
-        text = f"failed to remove {node}: its host is down"
-        raise CommandError(text, hint="--force removes the node, and leaves its pods on that host")
-    if node in discovery.read(cluster.folder):
+    if node in startup.components(cluster.folder):
         with contextlib.suppress(ActorError) if force else contextlib.nullcontext():
             request = {"verb": "remove", "name": node}
             control.call(cluster.folder, request, timeout_s=rolling_restart.RESTART_S)
+    ray_host.end_actor(cluster.name, node)  # It may have lost its supervisor.
+    added.drop(cluster.folder, node)
     for end_pods in (host_cleanup.halt_pods, host_cleanup.end_pods) if host else ():
         assert host is not None
         ray_host.ask(host, f"{host_cleanup.__name__}:{end_pods.__name__}", cluster.folder, [node])
@@ -164,12 +231,7 @@ def _restart(
     cluster: ClusterSpec, changed: Collection[str], deadline: Deadline, progress: Progress
 ) -> None:
     startup.wait_ready(cluster, deadline, progress)
-    picture = discovery.read(cluster.folder)
-    with progress.step("Updating the other components"):
-        for actor in rolling_restart.in_order(picture):
-            if actor in changed and picture[actor].get("pid"):
-                progress.detail(actor)
-                rolling_restart.restart(cluster, actor, deadline)
+    rolling_restart.restart_all(cluster, changed, deadline, progress)
 
 
 def configure(
@@ -241,10 +303,9 @@ async def _drain(client: Client, names: Sequence[str], deadline: Deadline) -> No
     while remaining := [pod for pod in await _pods_on(client, names) if must_be_evicted(pod)]:
         reasons = [f"\n  {meta.key(pod)}: {await _evict(client, pod)}" for pod in remaining]
         if deadline.left_s() == 0:
-            raise CommandError(
+            raise NotReady(
                 f"failed to drain {', '.join(names)} in time:{''.join(reasons[:10])}",
                 hint="the nodes stay cordoned: use a longer --wait, --force, or `kubectl uncordon`",
-                code=NOT_READY,
             )
         await client.seams.clock.sleep(POLL_S)
 

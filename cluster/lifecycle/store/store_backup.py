@@ -1,4 +1,4 @@
-"""`raykube store snapshot` and `restore`, and `raykube up --restore`."""
+"""Saves a store's backup, checks it, and restores it."""
 
 from __future__ import annotations
 
@@ -6,20 +6,22 @@ import asyncio
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from itertools import chain
 from pathlib import Path
-
-import click
 
 from actors.placement import Machine
 from actors.seams import system_seams
 from cluster import compose
-from cluster.cli.errors import EXISTS, USAGE, CommandError
 from cluster.compose import backups
 from cluster.compose.readdressing import RangeTooSmall, Readdressing
 from cluster.compose.store_access import MAIN
-from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import AlreadyExists, InvalidRequest, LifecycleError, UnusableBackup
+from cluster.lifecycle.progress import Progress
+from cluster.storage.encryption import config
+from cluster.storage.encryption.store import decrypt
+from raftstore.backup.file import Backup
 from raftstore.backup.records import InvalidBackup
 from raftstore.backup.restoring import Edit, FolderInUse, Restored, restore
 from raftstore.errors import StoreError
@@ -28,55 +30,65 @@ CHUNK_BYTES = 16 << 20
 """The most data that one Ray call sends to a member's host."""
 
 
-def snapshot(name: str, file: str) -> None:
-    """Save a backup of the cluster's store to `file`. Raises CommandError."""
-    cluster = clusters.load_copy(name)
+def snapshot(cluster: compose.ClusterSpec, file: str) -> backups.Backup:
+    """Save a backup of the cluster's store to `file`. Raises LifecycleError."""
     try:
         with _reported(file):
-            backup = asyncio.run(backups.take(cluster.folder, file))
+            return asyncio.run(backups.take(cluster.folder, file))
     except StoreError as error:
-        hint = f"see `raykube store status --name {name}`"
-        raise CommandError(f"failed to save {file}: {error}", hint=hint) from error
-    saved = backup.saved
-    click.echo(f"{file}: revision {saved.revision}, {saved.records} records, verified")
-    if backup.keys_file:
-        click.echo(f"{backup.keys_file}: the keys of its Secrets; protect it like a password")
-    if cluster.aux_store:
-        click.echo(f"the auxiliary store ({', '.join(cluster.aux_store)}) is not in the backup")
-    if not backup.has_quorum:
-        text = f"the store has no quorum: the backup of {backup.member} may lack the last writes"
-        click.echo(f"warning: {text}", err=True)
+        hint = f"see `raykube store status --name {cluster.name}`"
+        raise LifecycleError(f"failed to save {file}: {error}", hint=hint) from error
 
 
-def keys_of(file: str) -> str:
-    """Return the path of the file that holds a backup's Secret encryption keys."""
-    return f"{file}{backups.KEYS}"
+def encryption_keys(file: str) -> bytes:
+    """Return the EncryptionConfiguration that was saved next to a backup, if there is one."""
+    path = Path(file + backups.KEYS)
+    return path.read_bytes() if path.exists() else b""
 
 
-def restore_folders(
-    file: str, to: str, member: Sequence[str], bump_revision: int, skip_hash_check: bool
-) -> None:
-    """Create the data directories of a new store from a backup. Raises CommandError."""
-    peers = dict(map(_member, member))
-    folders = {name: f"{to}/{name}" for name in peers}
-    restored = _restore(file, folders, peers, bump_revision, checked=not skip_hash_check)
-    click.echo(f"{', '.join(folders.values())}: {_summary(restored)}")
+def check_decryptable(file: str, progress: Progress) -> None:
+    """Raise UnusableBackup unless the keys next to a backup decrypt all its current objects."""
+    path, seams = file + backups.KEYS, system_seams()
+    hint = f"put the EncryptionConfiguration that was saved with the backup at {path}"
+    try:
+        keys = encryption_keys(file)
+        rules = config.parse(keys, path, seams) if keys else config.Rules([])
+    except (ValueError, LookupError) as error:
+        raise UnusableBackup(f"failed to read the backup's keys: {error}", hint=hint) from None
+    remote = tuple(provider.prefix for provider in rules.remote)
+    if remote:
+        progress.warn("the backup's objects that a KMS plugin encrypts were not checked")
+    unreadable: set[bytes] = set()
+    with _reported(file), closing(seams.disk.open(file)) as opened:
+        for record in chain.from_iterable(Backup(opened, checked=True).records()):
+            unreadable.discard(record.key)
+            if (
+                record.version
+                and not record.value.startswith(remote)
+                and not decrypt(rules, record)
+            ):
+                unreadable.add(record.key)
+    if unreadable:
+        cause = "has other keys" if keys else "is missing or empty"
+        example = min(unreadable).decode(errors="replace")
+        text = f"failed to decrypt {len(unreadable)} of the objects in {file}, such as {example}"
+        raise UnusableBackup(f"{text}: {path} {cause}", hint=hint)
 
 
 def restore_cluster(
-    cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str
+    cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str, progress: Progress
 ) -> None:
     """Restore a backup into the data directory of each member, on that member's host.
 
-    Raises CommandError or HostUnavailable.
+    Raises LifecycleError or HostUnavailable.
     """
     members, peers = plan.layout.members, plan.layout.addresses_of(MAIN, MAIN.peer_port)
     if cluster.aux_store:
         left_out = " and ".join(cluster.aux_store)
-        click.echo(f"warning: {left_out} are not restored into the auxiliary store", err=True)
+        progress.warn(f"{left_out} are not restored into the auxiliary store")
     edit = Readdressing(cluster, plan.layout, plan.authority.certificate)
     with tempfile.TemporaryDirectory(dir=cluster.folder) as staging:
-        _restore(file, {name: f"{staging}/{name}" for name in peers}, peers, edit=edit)
+        restore_directories(file, {name: f"{staging}/{name}" for name in peers}, peers, edit=edit)
         for member in members:
             source, target = Path(staging, member.name), cluster.path("store", member.name)
             if member.machine == own:
@@ -117,7 +129,7 @@ def _sync(*directories: str) -> None:
         system_seams().disk.sync_folder(directory)
 
 
-def _restore(
+def restore_directories(
     file: str,
     folders: Mapping[str, str],
     peers: Mapping[str, str],
@@ -133,28 +145,14 @@ def _restore(
         )
 
 
-def _summary(restored: Restored) -> str:
-    return f"revision {restored.revision}, compacted up to {restored.compacted_revision}"
-
-
-def _member(text: str) -> tuple[str, str]:
-    name, _, address = text.partition("=")
-    host, _, port = address.rpartition(":")
-    if not (name and host and port.isdecimal()) or "/" in name:
-        raise CommandError(
-            f"{text!r} is not a valid member", hint="give NAME=HOST:PORT", code=USAGE
-        )
-    return name, address
-
-
 @contextmanager
 def _reported(file: str) -> Iterator[None]:
     try:
         yield
     except InvalidBackup as error:
-        raise CommandError(f"{file} is not a usable backup: {error}") from error
+        raise UnusableBackup(f"{file} is not a usable backup: {error}") from error
     except RangeTooSmall as error:
         hint = "give a larger --service-cluster-ip-range"
-        raise CommandError(str(error), hint=hint, code=USAGE) from error
+        raise InvalidRequest(str(error), hint=hint) from error
     except FolderInUse as error:
-        raise CommandError(str(error), hint="restore into a new directory", code=EXISTS) from error
+        raise AlreadyExists(str(error), hint="restore into a new directory") from error

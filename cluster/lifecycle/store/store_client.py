@@ -8,9 +8,9 @@ from typing import TypeVar
 
 from actors.seams import system_seams
 from cluster import compose
-from cluster.cli.errors import USAGE, CommandError
 from cluster.compose import store_access
 from cluster.compose.store_access import AUX, MAIN, StoreGroup
+from cluster.lifecycle.errors import InvalidRequest, LifecycleError
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError, UnknownOutcome
 
@@ -23,17 +23,19 @@ def run(
     work: Callable[[StoreClient], Awaitable[T]],
     group: StoreGroup = MAIN,
 ) -> T:
-    """Run `work` with a started store client and return its result. Raises CommandError."""
+    """Run `work` with a started store client and return its result. Raises LifecycleError."""
     if group is AUX and not cluster.aux_store:
         hint = "`raykube up --aux-store events` creates a new cluster with one"
-        raise CommandError(f"cluster {cluster.name} has no auxiliary store", hint=hint, code=USAGE)
+        raise InvalidRequest(f"cluster {cluster.name} has no auxiliary store", hint=hint)
     hint = f"see `raykube store status{' --aux' * (group is AUX)} --name {cluster.name}`"
     try:
         return asyncio.run(_run(cluster, work, group))
     except UnknownOutcome as error:
-        raise CommandError(f"the outcome of the request is unknown: {error}", hint=hint) from error
+        raise LifecycleError(
+            f"the outcome of the request is unknown: {error}", hint=hint
+        ) from error
     except StoreError as error:
-        raise CommandError(f"the store rejected the request: {error}", hint=hint) from error
+        raise LifecycleError(f"the store rejected the request: {error}", hint=hint) from error
 
 
 async def _run(

@@ -12,10 +12,10 @@ from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec, store_access
 from cluster.lifecycle import startup, supervisors
 from cluster.lifecycle.directory import client_files, clusters, host_records, key_files
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import shared_hosts
 
 
@@ -27,7 +27,7 @@ def is_away(cluster: ClusterSpec, member: str) -> bool:
 def move(cluster: ClusterSpec, member: str) -> ActorSpec:
     """Record a new host for the member in the cluster directory, and return its actor spec.
 
-    Raises CommandError.
+    Raises LifecycleError.
     """
     with joined(cluster) as live:
         return _move(cluster, member, live)
@@ -37,7 +37,7 @@ def move_per_host_actors(cluster: ClusterSpec) -> None:
     """Move the standby supervisors and the backup actors to the hosts that now run store
     members.
 
-    Raises CommandError.
+    Raises LifecycleError.
     """
     if not cluster.moved:
         return
@@ -45,12 +45,12 @@ def move_per_host_actors(cluster: ClusterSpec) -> None:
     try:
         supervisors.follow_members(cluster, compose.layout(cluster, used))
     except ActorError as error:
-        raise CommandError(f"failed to move the standbys: {error}", hint="try again") from error
+        raise LifecycleError(f"failed to move the standbys: {error}", hint="try again") from error
 
 
 @contextlib.contextmanager
 def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
-    """Connect to the cluster's Ray and yield the live hosts. Errors are raised as CommandError."""
+    """Connect to the cluster's Ray and yield the live hosts. Raises LifecycleError."""
     from actors.hosts import ray as ray_host
 
     try:
@@ -60,7 +60,7 @@ def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
         finally:
             ray_host.disconnect()
     except ActorError as error:
-        raise CommandError(str(error), hint="see `raykube status`") from error
+        raise LifecycleError(str(error), hint="see `raykube status`") from error
 
 
 def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSpec:

@@ -1,4 +1,4 @@
-"""`raykube store replace-member`: rebuilds a member whose data directory is damaged or lost.
+"""Rebuilds a member whose data directory is damaged or lost.
 
 The member is removed and added again as a learner at the same address. The supervisor restarts it
 with the new identity, so it renames its old directory and copies the state from its peers. Once it
@@ -16,16 +16,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import click
-
-from actors import added, control, discovery, files
+from actors import added, control
 from actors.errors import ActorError
 from cluster import compose
-from cluster.cli.errors import NOT_READY, CommandError
-from cluster.cli.progress import Progress
 from cluster.compose import store_access
 from cluster.compose.store_access import MemberAddresses
+from cluster.lifecycle import intents, startup
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import LifecycleError, NotReady
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.store import store_client, store_relocation
 from raftstore.client import StoreClient
 from raftstore.errors import (
@@ -38,29 +38,52 @@ from raftstore.errors import (
     Unavailable,
     UnhealthyCluster,
 )
+from raftstore.failures import Reason
 from raftstore.types import Member, Members, MemberStatus
 
 SILENT_S = 10.0
 """How long a member may be unresponsive before it counts as broken. It may still be starting."""
 POLL_S = 0.1
+_BROKEN = (Reason.DATA_DAMAGED, Reason.ENTRY_NOT_APPLIED, Reason.REMOVED)
 Configure = Callable[[dict[str, Any]], None]
 
 
-def replace_member(name: str, member: str, wait: float, if_foreign: bool = False) -> None:
-    """Rebuild a store member from its peers, unless it is healthy. Raises CommandError."""
+def replace_member(
+    name: str, member: str, wait_s: float, progress: Progress, *, if_foreign: bool = False
+) -> bool:
+    """Rebuild a store member from its peers unless it is healthy. Return whether it was rebuilt."""
     cluster = clusters.load(name)
     places = store_access.all_places(cluster.folder)
     if member not in places:
         known = ", ".join(places)
-        raise CommandError(f"the store has no member named {member}", hint=f"there are: {known}")
+        raise LifecycleError(f"the store has no member named {member}", hint=f"there are: {known}")
     group = store_access.group_of(member)
     if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member]), group):
-        click.echo(f"{member} belongs to the store: there is nothing to replace")
-        return
-    progress = Progress()
+        return False
+    if not store_relocation.is_away(cluster, member):
+        # The plan stays unlocked, because a start or an upgrade may be waiting for this member.
+        return rebuild(cluster, member, wait_s, progress)
+    with intents.exclusive(cluster.folder, progress):
+        return rebuild(clusters.load(name), member, wait_s, progress)
+
+
+def rebuild(cluster: compose.ClusterSpec, member: str, wait_s: float, progress: Progress) -> bool:
+    """Do the work of `replace_member`. If the member must move, the caller locks the plan."""
+    store_client.run(cluster, _check_majority, store_access.group_of(member))
+    intent = Intent(Operation.REPLACE_MEMBER, f"store replace-member {member}", subject=member)
+    with (
+        intents.exclusive(cluster.folder, progress, "members"),
+        intents.running(cluster.folder, intent),
+    ):
+        replaced = _rebuild(cluster, member, wait_s, progress)
+        store_relocation.move_per_host_actors(clusters.load(cluster.name))
+    return replaced
+
+
+def _rebuild(cluster: compose.ClusterSpec, member: str, wait_s: float, progress: Progress) -> bool:
+    places = store_access.all_places(cluster.folder)
     moved = None
     if store_relocation.is_away(cluster, member):
-        store_client.run(cluster, _check_majority, group)
         with progress.step(f"Choosing another host for {member}"):
             moved = store_relocation.move(cluster, member)
         places = store_access.all_places(cluster.folder)
@@ -75,29 +98,19 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
             control.call(cluster.folder, request)
         except ActorError as error:
             hint = "`raykube status` shows whether the supervisor runs"
-            raise CommandError(str(error), hint=hint) from error
+            raise LifecycleError(str(error), hint=hint) from error
 
     def is_broken() -> bool:
-        return moved is not None or "replace-member" in discovery.read(cluster.folder).get(
-            member, {}
-        ).get("detail", "")
+        entry = startup.components(cluster.folder).get(member, {})
+        return moved is not None or entry.get("reason") in _BROKEN
 
     async def work(client: StoreClient) -> bool:
         place = places[member]
         return await Replacement(
-            client, member, place, configure, progress, wait, is_broken=is_broken
+            client, member, place, configure, progress, wait_s, is_broken=is_broken
         ).run()
 
-    with files.locked(cluster.folder):  # The supervisor may be replacing it too.
-        replaced = store_client.run(cluster, work, group)
-        store_relocation.move_per_host_actors(clusters.load(name))
-    if replaced:
-        click.echo(f"{member} is in sync again and votes")
-        for kept in _set_aside(cluster, member):
-            click.echo(f"its old data is kept in {kept} and can be deleted")
-    else:
-        said = discovery.read(cluster.folder).get(member, {}).get("detail", "")
-        click.echo(f"{member} is healthy ({said or 'it answers'}): there is nothing to replace")
+    return store_client.run(cluster, work, store_access.group_of(member))
 
 
 async def _is_foreign(place: MemberAddresses, client: StoreClient) -> bool:
@@ -108,7 +121,7 @@ async def _is_foreign(place: MemberAddresses, client: StoreClient) -> bool:
 
 
 async def _check_majority(client: StoreClient) -> None:
-    """Raise CommandError if the store has no quorum.
+    """Raise LifecycleError if the store has no quorum.
 
     This is checked before a member is assigned to a new host.
     """
@@ -118,14 +131,15 @@ async def _check_majority(client: StoreClient) -> None:
         raise no_majority(error) from error
 
 
-def no_majority(error: Unavailable) -> CommandError:
-    return CommandError(
+def no_majority(error: Unavailable) -> LifecycleError:
+    return LifecycleError(
         f"the store has no leader ({error}): nothing can be replaced without a majority",
         hint="start the other members; if most are lost, `raykube up --restore BACKUP`",
     )
 
 
-def _set_aside(cluster: compose.ClusterSpec, member: str) -> Sequence[Path]:
+def set_aside(cluster: compose.ClusterSpec, member: str) -> Sequence[Path]:
+    """Return the former data directories of a replaced member on this host."""
     return sorted(Path(cluster.path("store")).glob(f"{member}.replaced-*"))
 
 
@@ -149,7 +163,7 @@ class Replacement:
     async def run(self) -> bool:
         """Replace the member, and return whether that was necessary.
 
-        Raises CommandError or StoreError.
+        Raises LifecycleError or StoreError.
         """
         found = await self._found()
         if found is not None and await self._is_healthy(found):
@@ -196,7 +210,7 @@ class Replacement:
         except MemberNotFound:
             return
         except (UnhealthyCluster, NotEnoughStarted) as error:
-            raise CommandError(
+            raise LifecycleError(
                 f"{self.name} cannot be removed: that would cost the store its majority ({error})",
                 hint="start the other members first, then try again",
             ) from error
@@ -208,11 +222,11 @@ class Replacement:
                 added = await self.client.member_add([self.place.peer], learner=True)
             except TooManyLearners as error:
                 hint = "`raykube store members` shows it: finish its replacement first"
-                raise CommandError("another member is a learner", hint=hint) from error
+                raise LifecycleError("another member is a learner", hint=hint) from error
             except UnhealthyCluster as error:
                 if time.monotonic() > deadline_s:
                     hint = "start the others, then repeat the command to resume"
-                    raise CommandError(f"nothing can be added now: {error}", hint=hint) from error
+                    raise LifecycleError(f"nothing can be added now: {error}", hint=hint) from error
                 await self._pause()
             else:
                 return added.member
@@ -259,10 +273,9 @@ class Replacement:
                 else:
                     return
             await self._pause()
-        raise CommandError(
+        raise NotReady(
             f"{self.name} is not in sync after {self.wait_s:.0f} s ({refusal or 'no response'})",
             hint=f"see `raykube logs {self.name}`; repeat the command to resume",
-            code=NOT_READY,
         )
 
     async def _pause(self) -> None:

@@ -130,18 +130,25 @@ class EncryptedStore:
         return kv.value.startswith(START) or self.rules.of(kv.key) is not None
 
     def _opened_kv(self, kv: KeyValue) -> KeyValue | None:
-        providers = self.rules.of(kv.key) or (Identity(),)
-        for position, provider in enumerate(providers):
-            plain = isinstance(provider, Identity)
-            if plain == kv.value.startswith(START) or not kv.value.startswith(provider.prefix):
-                continue
-            try:
-                value = provider.open(kv.key, kv.value)
-            except Undecryptable:
-                continue  # two keys may have one name
-            stale = position or (is_remote(provider) and not provider.is_current(kv.value))
-            return kv._replace(value=Stale(value) if stale else value)
+        if (opened := decrypt(self.rules, kv)) is not None:
+            return opened
         if kv.key not in self._told:
             self._told.add(kv.key)
             log.error("cannot decrypt %s; skipping it", kv.key.decode("utf-8", "replace"))
         return None
+
+
+def decrypt(rules: Rules, kv: KeyValue) -> KeyValue | None:
+    """Return a record with its plain value, or None if no provider can read the value."""
+    providers = rules.of(kv.key) or (Identity(),)
+    for position, provider in enumerate(providers):
+        plain = isinstance(provider, Identity)
+        if plain == kv.value.startswith(START) or not kv.value.startswith(provider.prefix):
+            continue
+        try:
+            value = provider.open(kv.key, kv.value)
+        except Undecryptable:
+            continue  # two keys may have one name
+        stale = position or (is_remote(provider) and not provider.is_current(kv.value))
+        return kv._replace(value=Stale(value) if stale else value)
+    return None

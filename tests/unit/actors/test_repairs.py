@@ -11,12 +11,12 @@ from patience import comes_true
 
 from actors import repairs
 from actors.component import ActorSpec
-from actors.repairs import AWAY, Repair, Repairs
+from actors.repairs import Repair, Repairs
 from actors.seams import system_seams
 from actors.seams.clock import SystemClock
 
 MEMBER = ActorSpec("store-1", "store", ())
-DAMAGED = "module:Member: CorruptLog: damaged at byte 7"
+DAMAGED = "DataDamaged"
 NOTE = "import sys; open(sys.argv[1], 'a').write(sys.argv[2])"
 
 
@@ -30,13 +30,13 @@ def test_damage_repairs_are_rate_limited(
 ) -> None:
     monkeypatch.setattr(repairs, "PAUSE_S", pause_s)
     path = tmp_path / "notes"
-    known = Repair(["store"], ["CorruptLog"], ["-c", NOTE, str(path), "{name} "])
+    known = Repair(["store"], [DAMAGED], ["-c", NOTE, str(path), "{name} "])
 
     async def play() -> None:
         found = Repairs([known], system_seams().clock)
         for times in (1, min(2, runs)):
-            found.ended(MEMBER, DAMAGED)
-            found.ended(MEMBER, DAMAGED)  # A repair is already running.
+            found.report(MEMBER, DAMAGED)
+            found.report(MEMBER, DAMAGED)  # A repair is already running.
             await comes_true(lambda n=times: notes(path) == "store-1 " * n and not found.running)
         await found.stop()
 
@@ -53,12 +53,12 @@ def test_a_lost_host_is_replaced_after_a_delay_unless_it_returns(
 
     monkeypatch.setattr(Repairs, "_run", run)
     clock, away = Clock(), ActorSpec("scheduler-1", "scheduler", (), host="address=10.0.0.2")
-    known = Repair(["scheduler"], [AWAY], ["replace", "{machine}"], after_s=300)
+    known = Repair(["scheduler"], ["HostLost"], ["replace", "{machine}"], after_s=300)
 
     async def play() -> None:
         found = Repairs([known], clock)
         for clock.now_s in (0, 50, 400, 450, 500, 550, 600, 650, 700):  # back from 50 to 400
-            found.ended(away, f"10.0.0.2 {AWAY}")
+            found.report(away, "HostLost")
             assert bool(found.running) == (clock.now_s == 700)
         await found.stop()
 
@@ -73,6 +73,6 @@ class Clock(SystemClock):
 
 
 def test_other_exit_causes_and_kinds_are_ignored() -> None:
-    known = Repair(["store"], ["CorruptLog"], [])
-    assert not known.fits("store", "module:Member: OSError: no space left")
+    known = Repair(["store"], [DAMAGED], [])
+    assert not known.fits("store", f"a message that mentions {DAMAGED}")
     assert not known.fits("node", DAMAGED)

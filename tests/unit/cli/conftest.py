@@ -14,7 +14,7 @@ from cluster.lifecycle.directory import clusters
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("RAYKUBE_HOME", str(tmp_path / "home"))
     monkeypatch.delenv("RAYKUBE_NAME", raising=False)
-    monkeypatch.setattr(clusters, "_reservations", reservations := [])
+    monkeypatch.setattr(clusters, "_reservations", reservations := {})
     yield tmp_path / "home"
-    for reservation in reservations:
+    for reservation in reservations.values():
         reservation.close()

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import datetime
+import time
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from click.testing import CliRunner
 from cryptography import x509
 
+from actors.certificates import first_expiry_s, of_actor
 from actors.group import KEPT, write_files
-from cluster import pki
+from actors.placement import Machine
+from cluster import compose, pki
 from cluster.cli.lifecycle.certificates import certificates
 from cluster.compose import ClusterSpec
-from cluster.lifecycle import certificate_renewal, rolling_restart
-from cluster.lifecycle.certificate_renewal import Certificate, using
-from cluster.lifecycle.directory import kubeconfig
+from cluster.lifecycle import certificate_renewal
+from cluster.lifecycle.directory import certificate_files, clusters, key_files, kubeconfig
 
 
 @pytest.fixture
@@ -59,31 +62,42 @@ def test_certificates_are_listed_by_expiry(cluster: ClusterSpec) -> None:
 
 
 def test_expiring_certificates_are_renewed_with_the_same_names(
-    cluster: ClusterSpec, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    restarted: list[str] = []
-    monkeypatch.setattr(
-        rolling_restart, "restart", lambda _cluster, actor, _wait: restarted.append(actor)
-    )
-    before = {each.name: each for each in certificate_renewal.found(cluster)}
-    run("renew", "--quiet")
-    after = {each.name: each for each in certificate_renewal.found(cluster)}
-    year = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=300)
-    assert all(each.ends > year for each in after.values())
-    assert before["store-client"] == after["store-client"]
-    assert {*after} == {"api-server-0", "store-client", "kubeconfig"}
-    for name in ("api-server-0", "kubeconfig"):
-        old, new = before[name], after[name]
-        assert (old.user, old.groups, old.names) == (new.user, new.groups, new.names)
-    assert restarted == ["api-server-0"]
-    cert = x509.load_pem_x509_certificate(
-        Path(cluster.path("pki", "api-server-0.crt")).read_bytes()
-    )
-    cert.verify_directly_issued_by(
-        x509.load_pem_x509_certificate(Path(cluster.path("pki", "ca.crt")).read_bytes())
-    )
-    run("renew", "--quiet")
-    assert restarted == ["api-server-0"]  # there is nothing left to do
+    cluster = clusters.create("one")
+    with monkeypatch.context() as patch:
+        patch.setattr(pki, "VALID", datetime.timedelta(days=10))
+        plan = compose.plan(cluster, [Machine("10.1.0.1", "a", "1", {})])
+    key_files.write(cluster, plan.keys)
+    cas = [
+        x509.load_pem_x509_certificate(pair.certificate)
+        for pair in (plan.keys.authority, plan.keys.front_proxy)
+    ]
+    for old in plan.actors:
+        new = certificate_renewal.with_new_certificates(
+            old, partial(certificate_renewal._reissue, cluster)
+        )
+        assert first_expiry_s(of_actor(new).values()) > time.time() + 300 * 86400
+        for stem, pem in of_actor(new).items():
+            before, after = (
+                certificate_files.parse("", each) for each in (of_actor(old)[stem], pem)
+            )
+            assert replace(before, ends=after.ends) == after
+            assert (before == after) == stem.endswith("/ca")
+            x509.load_pem_x509_certificate(pem).verify_directly_issued_by(
+                cas["front-proxy" in stem]
+            )
+
+
+def test_a_renewal_changes_only_our_credentials_in_the_users_kubeconfig(tmp_path: Path) -> None:
+    path, pair = tmp_path / "config", pki.KeyPair(b"old", b"old")
+    for name in ("ours", "other"):
+        kubeconfig.merge(path, kubeconfig.build(name, "https://edited", b"ca", pair))
+    before, renewed = kubeconfig.read(path), pki.KeyPair(b"new", b"new")
+    kubeconfig.replace_user(path, kubeconfig.build("ours", "https://a", b"another ca", renewed))
+    assert kubeconfig.read(path) == before
+    kubeconfig.replace_user(path, config := kubeconfig.build("ours", "https://a", b"ca", renewed))
+    assert kubeconfig.read(path) == before | {"users": [before["users"][1], *config["users"]]}
 
 
 def test_a_renewed_certificate_is_not_overwritten_on_start(tmp_path: Path) -> None:
@@ -95,17 +109,3 @@ def test_a_renewed_certificate_is_not_overwritten_on_start(tmp_path: Path) -> No
     Path(other).write_bytes(b"new")
     write_files(files)
     assert (Path(kept).read_bytes(), Path(other).read_bytes()) == (b"new", b"old")
-
-
-def test_actors_are_found_by_the_names_of_their_files() -> None:
-    def certificate(name: str) -> Certificate:
-        ends: Any = None
-        return Certificate(name, "", (), (), ends)
-
-    actors = ["store-1", "store-11", "node-0"]
-    assert using(actors, [certificate("store-11")]) == ["store-11"]
-    assert using(actors, [certificate("node-0-server"), certificate("store-1")]) == [
-        "store-1",
-        "node-0",
-    ]
-    assert using(actors, [certificate("store-client"), certificate("kubeconfig")]) == []

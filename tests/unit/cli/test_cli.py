@@ -15,10 +15,11 @@ from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli import options
-from cluster.cli.errors import EXISTS, INTERRUPTED, NO_CLUSTER, USAGE, CommandError
+from cluster.cli.errors import EXISTS, INTERRUPTED, NO_CLUSTER, USAGE
 from cluster.lifecycle import startup
+from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import clusters, kubeconfig
-from cluster.lifecycle.startup import Deadline
+from cluster.lifecycle.errors import LifecycleError
 from cluster.pki import Authority, KeyPair
 
 LAPTOP = Machine("127.0.0.2", "local", "0" * 8, {"CPU": 2.0})
@@ -45,7 +46,7 @@ def test_clusters_of_two_homes_that_start_at_once_get_two_networks(tmp_path, mon
 
 def test_a_name_can_be_taken_only_once_until_it_is_free_again():
     clusters.create("one")
-    with pytest.raises(CommandError, match="exists already") as refused:
+    with pytest.raises(LifecycleError, match="exists already") as refused:
         clusters.create("one")
     assert refused.value.code == EXISTS
     assert "raykube stop --name one" in refused.value.hint
@@ -53,7 +54,7 @@ def test_a_name_can_be_taken_only_once_until_it_is_free_again():
 
 @pytest.mark.parametrize("name", ["", "Big", "a/b", "-a", "a" * 40, "..", "a_b"])
 def test_a_bad_name_is_a_usage_error_and_creates_no_directory(name, home):
-    with pytest.raises(CommandError) as refused:
+    with pytest.raises(LifecycleError) as refused:
         clusters.create(name)
     assert refused.value.code == USAGE
     assert not home.exists()
@@ -70,7 +71,7 @@ def test_removing_the_last_cluster_removes_the_home_directory(home):
 
 def test_an_unknown_cluster_names_the_known_ones():
     clusters.create("here")
-    with pytest.raises(CommandError) as refused:
+    with pytest.raises(LifecycleError) as refused:
         clusters.load("gone")
     assert refused.value.code == NO_CLUSTER
     assert refused.value.hint == "existing clusters: here"
@@ -102,7 +103,7 @@ def test_the_kubeconfig_is_not_changed_while_kubectl_holds_its_lock(tmp_path, mo
     ours = kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR)
     lock.touch()
     monkeypatch.setattr(kubeconfig, "LOCK_TIMEOUT_S", 0.0)
-    with pytest.raises(CommandError, match=r"config\.lock"):
+    with pytest.raises(LifecycleError, match=r"config\.lock"):
         kubeconfig.merge(path, ours)
     assert list(tmp_path.iterdir()) == [lock]
 
@@ -121,7 +122,7 @@ def test_the_kubeconfig_is_not_changed_while_kubectl_holds_its_lock(tmp_path, mo
 def test_a_kubeconfig_that_cannot_be_read_is_not_overwritten(tmp_path):
     path = tmp_path / "config"
     path.write_text("clusters: [")
-    with pytest.raises(CommandError, match=r"config:2:1: "):
+    with pytest.raises(LifecycleError, match=r"config:2:1: "):
         kubeconfig.merge(path, kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR))
     assert path.read_text() == "clusters: ["
 
@@ -204,7 +205,7 @@ def test_unready_components_are_named_with_the_reason(tmp_path):
 
     picture = {"store-0": {"ready": True}, "node-0": {"ready": False, "detail": "no lease yet"}}
     discovery.publish(str(tmp_path), picture)
-    lines = startup.unready(str(tmp_path), ["store-0", "node-0", "node-1"])
+    lines = startup.unready(discovery.read(str(tmp_path)), ["store-0", "node-0", "node-1"])
     assert lines == ["  node-0: no lease yet", "  node-1: unknown"]
 
 

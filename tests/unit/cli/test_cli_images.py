@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import LifecycleError
 
 
 @pytest.fixture
@@ -46,10 +47,10 @@ def test_the_same_image_under_another_name_is_reported_by_that_name(folder: Path
 
 
 def test_errors_suggest_the_next_step(folder: Path) -> None:
-    with pytest.raises(CommandError) as nameless:
+    with pytest.raises(LifecycleError) as nameless:
         run("load", str(folder))
     assert nameless.value.hint == "give it one with --as NAME"
-    with pytest.raises(CommandError, match="no image 'other' is here"):
+    with pytest.raises(LifecycleError, match="no image 'other' is here"):
         run("remove", "other")
-    with pytest.raises(CommandError, match="invalid"):
+    with pytest.raises(LifecycleError, match="invalid"):
         run("load", str(folder), "--as", "NOT/A:NAME:AT:ALL")

@@ -9,8 +9,8 @@ import pytest
 from cluster.cli import main
 from cluster.cli.creation import cloud, settings_files, up
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
+from cluster.lifecycle.errors import LifecycleError
 
 
 def test_the_provider_follows_from_where_the_cluster_runs() -> None:
@@ -22,13 +22,13 @@ def test_the_provider_follows_from_where_the_cluster_runs() -> None:
 
 @pytest.mark.parametrize("name", ["gce", "json"])
 def test_a_module_that_is_no_provider_is_refused(name: str) -> None:
-    with pytest.raises(CommandError, match=f"cloud provider {name}"):
+    with pytest.raises(LifecycleError, match=f"cloud provider {name}"):
         cloud.provider(name, "")
 
 
 def test_a_pool_is_a_list_of_ranges() -> None:
     assert cloud.pool("192.0.2.8-192.0.2.20") == "192.0.2.8-192.0.2.20"
-    with pytest.raises(CommandError, match="--load-balancer-pool"):
+    with pytest.raises(LifecycleError, match="--load-balancer-pool"):
         cloud.pool("192.0.2.8-")
 
 
@@ -39,7 +39,7 @@ def options(words: str) -> UpOptions:
 def test_only_a_ray_cluster_can_provide_hosts_for_more_nodes() -> None:
     assert cloud.max_nodes(options("--max-nodes 5 --ray-address auto")) == 5
     for wrong in ("", "--ray-address auto --nodes 6", "--ray-address auto --nodes auto"):
-        with pytest.raises(CommandError, match="--max-nodes"):
+        with pytest.raises(LifecycleError, match="--max-nodes"):
             cloud.max_nodes(options(f"--max-nodes 5 {wrong}"))
 
 
@@ -47,7 +47,7 @@ def test_nodes_follow_ray_hosts_when_enabled() -> None:
     assert cloud.nodes(options("--nodes auto --ray-address auto")) == (1, True)
     assert cloud.nodes(options("--nodes auto")) == (1, False)
     assert cloud.nodes(options("--nodes 4 --ray-address auto")) == (4, False)
-    with pytest.raises(CommandError, match="cloud provider ray"):
+    with pytest.raises(LifecycleError, match="cloud provider ray"):
         cloud.nodes(options("--nodes auto --ray-address auto --cloud-provider aws"))
 
 
@@ -63,7 +63,7 @@ def test_settings_are_those_of_the_provider(tmp_path: Path) -> None:
     path.write_text("region: eu-central-1\n")
     assert settings_files.cloud(str(path), "aws") == {"region": "eu-central-1"}
     for provider, said in (("ray", "expected idleSeconds"), ("local", "local has no settings")):
-        with pytest.raises(CommandError, match=said):
+        with pytest.raises(LifecycleError, match=said):
             settings_files.cloud(str(path), provider)
 
 

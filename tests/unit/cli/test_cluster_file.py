@@ -14,10 +14,10 @@ from cluster.cli import main
 from cluster.cli.creation import cluster_file, up
 from cluster.cli.creation.kind_file import CONTROL_PLANE
 from cluster.cli.creation.up_options import UpOptions
-from cluster.cli.errors import EXISTS, CommandError
+from cluster.cli.errors import EXISTS
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
-from cluster.lifecycle import start
-from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.directory import clusters, state
+from cluster.lifecycle.errors import LifecycleError
 
 OURS = "apiVersion: raykube.dev/v1alpha1\nkind: Cluster\n"
 KINDS = "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n"
@@ -150,7 +150,7 @@ def test_a_single_node_kind_config_runs_pods() -> None:
     ],
 )
 def test_a_mistake_or_an_unsupported_setting_is_named(text: str, message: str) -> None:
-    with pytest.raises(CommandError, match=message):
+    with pytest.raises(LifecycleError, match=message):
         read(text)
 
 
@@ -166,7 +166,7 @@ def test_a_mistake_or_an_unsupported_setting_is_named(text: str, message: str) -
     ],
 )
 def test_a_wrong_option_is_rejected_before_anything_is_created(words: str, message: str) -> None:
-    with pytest.raises(CommandError, match=message):
+    with pytest.raises(LifecycleError, match=message):
         up.run(flags(*words.split()))
     assert clusters.names() == []
 
@@ -174,7 +174,7 @@ def test_a_wrong_option_is_rejected_before_anything_is_created(words: str, messa
 def test_a_port_in_use_is_rejected() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        with pytest.raises(CommandError, match=f"failed to listen on 127.0.0.1:{port}"):
+        with pytest.raises(LifecycleError, match=f"failed to listen on 127.0.0.1:{port}"):
             up.run(flags("-p", f"{port}:80"))
 
 
@@ -182,8 +182,8 @@ def test_up_on_a_running_cluster_does_not_advise_deleting_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     clusters.create("default")
-    monkeypatch.setattr(up.state, "of", lambda _: up.state.State.RUNNING)
-    with pytest.raises(CommandError) as refused:
+    monkeypatch.setattr(state, "of", lambda _: state.State.RUNNING)
+    with pytest.raises(LifecycleError) as refused:
         up.run(flags("--nodes=4"))
     assert refused.value.code == EXISTS
     assert "raykube stop" in refused.value.hint
@@ -211,4 +211,4 @@ def test_numbers_are_decimal_as_in_flags() -> None:
 def test_up_applies_the_current_proxy_to_a_stopped_cluster() -> None:
     clusters.create("default", proxies={"https": "http://old"})
     for proxies in ({"https": "http://new"}, {}):
-        assert start.requested(flags(), {"proxies": proxies}).proxies == proxies
+        assert up.given_settings(flags(), {"proxies": proxies}) == {"proxies": proxies}

@@ -14,14 +14,16 @@ from actors.errors import HostUnavailable
 from actors.fencing import Term
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import NOT_READY, STOPPED, CommandError
+from cluster.cli.errors import NOT_READY, STOPPED
 from cluster.cli.inspection import status
 from cluster.compose import backups, copies, per_host
-from cluster.compose.standby import MISSING_S, needs_successor
 from cluster.lifecycle import startup, supervisors, timeouts
 from cluster.lifecycle.directory import clusters, host_records, spec_file
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import forwarding, host_selection
 from cluster.lifecycle.hosts.host_selection import HostRequirement
+from cluster.lifecycle.standby import MISSING_S, needs_successor
+from cluster.lifecycle.status import problems
 
 A, B, C = (Machine(f"10.0.0.{n}", "", str(n), {}) for n in (1, 2, 3))
 
@@ -124,9 +126,7 @@ HEALTHY = {"supervisor": entry("supervisor")} | {f"store-{n}": entry("store") fo
     ],
 )
 def test_status_fails_if_the_store_is_down_or_a_disk_is_full(changed: Any, problem: str) -> None:
-    found = [
-        text for text, _ in status.problems(HEALTHY | changed, is_stale=False, disk_full=False)
-    ]
+    found = [text for text, _ in problems(HEALTHY | changed, is_stale=False, disk_full=False)]
     assert [problem in text for text in found] == [True] * bool(problem)
 
 
@@ -134,11 +134,11 @@ def test_status_does_not_show_old_information_as_ready(
     standby: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fails(code: int, text: str) -> None:
-        with pytest.raises(CommandError, match=text) as failure:
+        with pytest.raises(LifecycleError, match=text) as failure:
             status.run("one", "table")
         assert failure.value.code == code
 
-    monkeypatch.setattr(status, "STALE_S", 3600.0)
+    monkeypatch.setattr("cluster.lifecycle.status.STALE_S", 3600.0)
     fails(STOPPED, "is stopped")
     discovery.publish(replica.path(standby), HEALTHY)
     fails(NOT_READY, "state is unknown")

@@ -8,9 +8,9 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import CommandError
 from cluster.cli.inspection import logs, status_warnings
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import forwarding, host_selection, shared_hosts
 from cluster.lifecycle.store import store_relocation
 
@@ -37,7 +37,7 @@ def test_the_routing_option_is_removed_from_a_forwarded_command(given: list[str]
 
 
 def test_a_forwarded_command_returns_its_output_and_exit_code(tmp_path: Path) -> None:
-    said = list(forwarding.run(str(tmp_path / "one"), ["status"], {}))
+    said = list(forwarding.run(str(tmp_path / "one"), ["status"], {}, "cluster.cli"))
     assert said[-1] == (0, b"3")
     assert b"no cluster named one" in b"".join(text for kind, text in said if kind == 2)
 
@@ -72,7 +72,7 @@ def test_status_reports_a_lost_host_with_a_remedy() -> None:
 def test_a_cluster_gets_a_network_that_is_free_on_all_its_hosts() -> None:
     assert shared_hosts.free_network(16, {18}) == 16
     assert shared_hosts.free_network(16, {16, 18}) == 20
-    with pytest.raises(CommandError, match="no free address range"):
+    with pytest.raises(LifecycleError, match="no free address range"):
         shared_hosts.free_network(16, set(clusters.NETWORKS))
     first, second = clusters.create("one"), clusters.create("two")
     assert shared_hosts.networks(second.folder, False) == [first.network]

@@ -10,9 +10,10 @@ import pytest
 from actors.hosts import ray as ray_host
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import CommandError
-from cluster.cli.lifecycle import down
+from cluster.lifecycle import shutdown
 from cluster.lifecycle.directory import clusters, host_records
+from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.progress import Progress
 
 ONE, TWO = Machine("10.1.0.1", "a", "1", {}), Machine("10.1.0.2", "b", "2", {})
 
@@ -44,12 +45,12 @@ def cluster() -> compose.ClusterSpec:
 def test_a_cluster_with_an_unreachable_host_keeps_its_directory(
     cluster: compose.ClusterSpec, cleaned: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with pytest.raises(CommandError, match="b cannot be reached: pods and keys") as refused:
-        down.remove(cluster)
+    with pytest.raises(LifecycleError, match="b cannot be reached: pods and keys") as refused:
+        shutdown.delete(cluster, Progress())
     assert "--force" in refused.value.hint
     assert clusters.names() == ["one"]
     monkeypatch.setattr(ray_host, "machines", lambda: [ONE, TWO])
-    down.remove(cluster)
+    shutdown.delete(cluster, Progress())
     assert cleaned == [TWO.address]
     assert clusters.names() == []
 
@@ -57,6 +58,6 @@ def test_a_cluster_with_an_unreachable_host_keeps_its_directory(
 def test_force_removes_a_cluster_despite_an_unreachable_host(
     cluster: compose.ClusterSpec, cleaned: list[str]
 ) -> None:
-    down.remove(cluster, force=True)
+    shutdown.delete(cluster, Progress(), force=True)
     assert cleaned == []
     assert clusters.names() == []

@@ -6,11 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import starting
+from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network.node_network import NodeNetwork
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import pod_networks
 from cluster.lifecycle.hosts.pod_networks import Fallbacks
+from cluster.lifecycle.start import Started
 from cluster.proxy import modes
 from cluster.proxy.modes import iptables, nftables
 from cluster.rootless.capabilities import Capabilities
@@ -49,12 +52,13 @@ def test_the_most_limited_host_selects_the_pod_network(
 
 def test_a_limited_host_is_named_in_the_warning_or_the_error(capsys) -> None:
     hosts = {"a": ROOT, "b": RESTRICTED}
-    pod_networks.warn(pod_networks.settled(OLD, hosts, Fallbacks(pod_network=True), is_new=True))
+    cluster = pod_networks.settled(OLD, hosts, Fallbacks(pod_network=True), is_new=True)
+    starting.report(lambda: Started(cluster, None), Progress(quiet=True))
     assert "warning: on b, pods have no isolation" in capsys.readouterr().err
     for is_new in (True, False):
-        with pytest.raises(CommandError, match="b: unshare is forbidden"):
+        with pytest.raises(LifecycleError, match="b: unshare is forbidden"):
             pod_networks.settled(OLD, hosts, Fallbacks(), is_new=is_new)
-    with pytest.raises(CommandError, match="require root"):
+    with pytest.raises(LifecycleError, match="require root"):
         pod_networks.settled(OLD, {"a": USER}, Fallbacks(), is_new=False)
 
 
@@ -86,9 +90,9 @@ def test_a_kernel_mode_is_chosen_when_available(
 def test_an_unavailable_mode_is_rejected_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     for mode in ("nftables", "iptables"):
-        with pytest.raises(CommandError, match=f"install {mode}"):
+        with pytest.raises(LifecycleError, match=f"install {mode}"):
             selected_mode(mode)
-        with pytest.raises(CommandError, match="no networks of their own"):
+        with pytest.raises(LifecycleError, match="no networks of their own"):
             selected_mode(mode, own=False)
 
 
@@ -99,7 +103,7 @@ def test_a_kernel_without_ipvs_is_rejected_with_a_remedy(monkeypatch: pytest.Mon
     pyroute2 = pytest.importorskip("pyroute2")
     monkeypatch.setattr(iptables, "why_not", lambda: "")
     monkeypatch.setattr(pyroute2, "IPVS", missing)
-    with pytest.raises(CommandError, match=r"no proxy mode ipvs: .*`modprobe ip_vs`"):
+    with pytest.raises(LifecycleError, match=r"no proxy mode ipvs: .*`modprobe ip_vs`"):
         selected_mode("ipvs")
 
 

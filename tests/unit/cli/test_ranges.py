@@ -6,9 +6,9 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import ranges
 from cluster.netfilter import host_routes
 
@@ -43,12 +43,12 @@ def test_ranges_of_both_families_are_taken_as_they_are() -> None:
     ],
 )
 def test_invalid_ranges_are_rejected_with_the_cause(pods: str, services: str, reason: str) -> None:
-    with pytest.raises(CommandError, match=reason):
+    with pytest.raises(LifecycleError, match=reason):
         wanted(pods, services, 4)
 
 
 def test_ranges_are_rejected_without_pod_networks() -> None:
-    with pytest.raises(CommandError, match="pods have no network namespaces"):
+    with pytest.raises(LifecycleError, match="pods have no network namespaces"):
         wanted("10.1.0.0/16", "10.2.0.0/16", pod_networks=False)
 
 
@@ -62,7 +62,7 @@ def test_ranges_that_conflict_with_host_routes_are_rejected(
     monkeypatch.setattr(host_routes, "table_ipv6", list)
     ranges.check_free(cluster)
     monkeypatch.setattr(host_routes, "table_ipv6", lambda: there)
-    with pytest.raises(CommandError, match="has a route to fd00:10:96::/64 already"):
+    with pytest.raises(LifecycleError, match="has a route to fd00:10:96::/64 already"):
         ranges.check_free(cluster)
 
 

@@ -8,10 +8,10 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec, published_ports
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
 from cluster.kubelet.host.node_paths import NodePaths
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.nodes import real_nodes
 
 CLUSTER = ClusterSpec("one", "/var/lib/one", 16, members=1, nodes=4, pod_networks=True)
@@ -43,15 +43,15 @@ def test_new_nodes_get_the_lowest_free_numbers() -> None:
 
 
 def test_nodes_must_fit_the_limit_and_the_pod_range() -> None:
-    with pytest.raises(CommandError, match="the limit is 200"):
+    with pytest.raises(LifecycleError, match="the limit is 200"):
         real_nodes.with_nodes(CLUSTER, 197)
-    with pytest.raises(CommandError, match="room for 7 nodes"):
+    with pytest.raises(LifecycleError, match="room for 7 nodes"):
         real_nodes.with_nodes(replace(CLUSTER, cluster_cidr="10.244.0.0/21"), 4)
 
 
 def test_a_node_with_a_published_port_is_not_removed() -> None:
     cluster = replace(CLUSTER, published_ports=[asdict(PortMapping.parse("8080:80@node-1"))])
-    with pytest.raises(CommandError, match="port 8080 is published"):
+    with pytest.raises(LifecycleError, match="port 8080 is published"):
         real_nodes.without_nodes(cluster, ["node-1"])
 
 

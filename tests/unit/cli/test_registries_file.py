@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.cli.creation import settings_files
-from cluster.cli.errors import CommandError
+from cluster.lifecycle.errors import LifecycleError
 
 
 @pytest.mark.parametrize(
@@ -17,7 +17,7 @@ from cluster.cli.errors import CommandError
 )
 def test_a_mistake_is_rejected_with_the_file_line_and_cause(tmp_path, text, cause):
     (tmp_path / "r.yaml").write_text(f"a: {{}}\n{text}")
-    with pytest.raises(CommandError, match=f"r.yaml:2: .*{cause}"):
+    with pytest.raises(LifecycleError, match=f"r.yaml:2: .*{cause}"):
         settings_files.registries(str(tmp_path / "r.yaml"))
 
 

@@ -14,11 +14,12 @@ import pytest
 from actors import control, discovery, files, ports
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli.errors import STOPPED, USAGE, CommandError
+from cluster.cli.errors import STOPPED, USAGE
 from cluster.cli.inspection import status
 from cluster.cli.lifecycle import systemd_unit
 from cluster.lifecycle import start
 from cluster.lifecycle.directory import client_files, clusters, host_records, key_files, state
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import shared_home
 
 ONE, TWO = Machine("10.1.0.1", "", "1", {}), Machine("10.1.0.2", "", "2", {})
@@ -32,7 +33,7 @@ def saved(cluster: compose.ClusterSpec, **more: object) -> None:
 def test_a_newer_directory_format_is_rejected_with_the_required_version() -> None:
     cluster = clusters.create("one")
     saved(cluster, format=99, written_by="7.8.9")
-    with pytest.raises(CommandError, match=r"written by raykube 7\.8\.9") as refused:
+    with pytest.raises(LifecycleError, match=r"written by raykube 7\.8\.9") as refused:
         clusters.load("one")
     assert "install raykube 7.8.9" in refused.value.hint
 
@@ -40,7 +41,7 @@ def test_a_newer_directory_format_is_rejected_with_the_required_version() -> Non
 def test_a_setting_that_this_version_does_not_know_is_not_dropped() -> None:
     cluster = clusters.create("one")
     saved(cluster, written_by="7.8.9", invented=True)
-    with pytest.raises(CommandError, match="invented"):
+    with pytest.raises(LifecycleError, match="invented"):
         clusters.load("one")
 
 
@@ -71,7 +72,7 @@ def test_a_missing_key_is_named_before_anything_is_started() -> None:
     cluster = clusters.create("one")
     key_files.write(cluster, compose.new_keys("one"))
     Path(cluster.path("pki", "encryption.yaml")).unlink()
-    with pytest.raises(CommandError, match=r"encryption\.yaml of cluster one"):
+    with pytest.raises(LifecycleError, match=r"encryption\.yaml of cluster one"):
         key_files.read(cluster, [])
 
 
@@ -100,7 +101,7 @@ def test_a_cluster_starts_without_a_host_unless_it_has_the_store_majority() -> N
     ]
     assert {one.address for one in without.layout.api_servers} == {ONE.address}
     used = host_records.return_to(host_records.recall(cluster.folder), [TWO])
-    with pytest.raises(CommandError, match=ONE.address) as refused:
+    with pytest.raises(LifecycleError, match=ONE.address) as refused:
         host_records.check(compose.plan(cluster, used))
     assert "ray start" in refused.value.hint
 
@@ -110,7 +111,7 @@ def test_start_rejects_fixed_setting_changes_and_fewer_nodes(
     wanted: dict[str, object],
 ) -> None:
     cluster = clusters.create("one", members=3, nodes=3)
-    with pytest.raises(CommandError, match="was created with") as refused:
+    with pytest.raises(LifecycleError, match="was created with") as refused:
         start.changed(cluster, wanted)
     assert refused.value.code == USAGE
     assert start.changed(cluster, {"nodes": 4}).nodes == 4
@@ -125,7 +126,7 @@ def test_status_reports_a_dead_cluster_despite_stale_published_state(
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(control.socket_path(cluster.folder))
     assert state.of(cluster) is state.State.STOPPED
-    with pytest.raises(CommandError, match="is stopped") as refused:
+    with pytest.raises(LifecycleError, match="is stopped") as refused:
         status.run("one", "table")
     assert refused.value.code == STOPPED
     assert "raykube start --name one" in refused.value.hint

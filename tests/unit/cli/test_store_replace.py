@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from cluster.cli.errors import CommandError
 from cluster.cli.progress import Progress
 from cluster.compose.store_access import MemberAddresses
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.store.store_replace import Replacement
 from raftstore.client import StoreClient
 from raftstore.types import ALL_FROM
@@ -116,7 +116,7 @@ def test_a_replacement_that_would_lose_quorum_is_rejected(tmp_path: pathlib.Path
         impatient = StoreClient(store.endpoints, timeout_s=1.0)  # The test waits out this timeout.
         await impatient.start(store.seams)
         try:
-            with pytest.raises(CommandError) as refused:
+            with pytest.raises(LifecycleError) as refused:
                 await Operator(store, impatient, lost).replacement().run()
         finally:
             await impatient.stop()

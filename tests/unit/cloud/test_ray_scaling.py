@@ -6,6 +6,7 @@ import pytest
 
 from actors.placement import Machine
 from cluster.cloud.providers.ray import scaling
+from cluster.lifecycle.nodes.joined_hosts import next_index
 from cluster.machinery import meta
 
 A = Machine("192.0.2.1", "a", "id1", {"CPU": 4.0})
@@ -87,7 +88,7 @@ def test_no_node_is_added_while_another_is_new(ready: str, since_s: float, is_ne
 
 
 def test_the_first_free_name_is_taken() -> None:
-    assert scaling.next_index(["node-0", "node-1", "node-3"]) == 2
+    assert next_index(["node-0", "node-1", "node-3"]) == 2
 
 
 def test_unknown_settings_are_refused() -> None:

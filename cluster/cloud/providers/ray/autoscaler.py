@@ -15,20 +15,19 @@ from actors.errors import HostUnavailable
 from actors.placement import Machine
 from cluster.cloud.interface import CloudContext, Object
 from cluster.cloud.providers.ray import scaling
-from cluster.cloud.providers.ray.adding import add_node
 from cluster.cloud.providers.ray.controller import MachinesController
 from cluster.cloud.providers.ray.scaling import START_S
 from cluster.controllers.framework import Watch
 from cluster.controllers.nodes.node_lifecycle import index_by_node
 from cluster.controllers.storage.volume_protection import CLAIMS, VOLUMES, claims_of
+from cluster.lifecycle.hosts import host_cleanup
+from cluster.lifecycle.nodes.joined_hosts import add_node
 from cluster.machinery import meta
 from cluster.machinery.node_matching import TO_BE_DELETED
 from cluster.machinery.status import ApiError
 
 ADDED = "raykube.dev/added"
 """The label of nodes that the autoscaler added and may remove."""
-_REMOVE = "cluster.lifecycle.hosts.host_cleanup:remove_cluster"
-"""The function that removes a node's state from its host."""
 
 
 class RayAutoscaler(MachinesController):
@@ -140,7 +139,6 @@ class RayAutoscaler(MachinesController):
 
     async def _remove(self, node: Object) -> None:
         """Cordon and remove a node, unless a pod was scheduled to it in the meantime."""
-        from actors.hosts import ray as ray_host
         from actors.hosts import ray_reservations
 
         name = meta.name(node)
@@ -155,7 +153,7 @@ class RayAutoscaler(MachinesController):
         await self._end(name)
         if machine is not None:
             folder = self._growth.spec.folder
-            await asyncio.to_thread(ray_host.ask, machine, _REMOVE, folder, [name])
+            await asyncio.to_thread(host_cleanup.remove_from, machine, folder, [name])
         await asyncio.to_thread(ray_reservations.release_all, self._growth.spec.name, name)
         await self._forget(name)
 

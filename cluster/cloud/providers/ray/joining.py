@@ -10,9 +10,9 @@ from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster.cloud.interface import CloudContext, CloudError
-from cluster.cloud.providers.ray.adding import add_node
 from cluster.cloud.providers.ray.controller import MachinesController
 from cluster.controllers.framework import Watch
+from cluster.lifecycle.nodes.joined_hosts import add_node
 
 RETURN_S = 86400.0
 """How long a node name is reserved for a host that has left."""

@@ -122,12 +122,6 @@ def is_new(node: Object, now_s: float) -> bool:
     return now_s - meta.parse_time(ready["lastTransitionTime"]) < SETTLED_S
 
 
-def next_index(taken: Iterable[str]) -> int:
-    """Return the lowest N for which the name `node-N` is free."""
-    names = set(taken)
-    return next(index for index in range(len(names) + 1) if f"node-{index}" not in names)
-
-
 def settings(given: Mapping[str, Any]) -> float:
     """Return `idleSeconds` from `--cloud-config`. Raises ValueError."""
     if unknown := sorted(set(given) - {"idleSeconds"}):

@@ -10,7 +10,6 @@ from dataclasses import replace
 from actors import added
 from actors.errors import ActorError
 from actors.placement import Machine
-from cluster.cloud.providers.ray import scaling
 from cluster.compose import Growth
 from cluster.rootless import capabilities
 
@@ -30,7 +29,7 @@ async def add_node(
         raise ActorError(f"the host does not support --pod-network {cluster.pod_network}: {cause}")
     reports = {machine.address: capabilities.report(host, cluster)}
     growth = replace(growth, spec=replace(cluster, host_limitations=reports))
-    index = scaling.next_index(name for name in taken if name.startswith("node-"))
+    index = next_index(name for name in taken if name.startswith("node-"))
     own = (growth.spec.folder, machine.address, growth.usual_ports(index, machine))
     ports = await asyncio.to_thread(ray_host.ask, machine, "actors.ports:reserve", *own)
     spec = await asyncio.to_thread(growth.node, index, machine, labels, ports)
@@ -38,3 +37,9 @@ async def add_node(
     await ray_host.ask_supervisor(growth.spec.name, request)
     log.info("adding node %s on %s", spec.name, machine.address)
     return spec.name
+
+
+def next_index(taken: Iterable[str]) -> int:
+    """Return the lowest N for which the name `node-N` is free."""
+    names = set(taken)
+    return next(index for index in range(len(names) + 1) if f"node-{index}" not in names)

@@ -1,0 +1,42 @@
+"""`raykube start`, and the output that it shares with `raykube up`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+
+from cluster.cli.options import PROGRAM
+from cluster.cli.progress import Progress
+from cluster.lifecycle import start, startup
+from cluster.lifecycle.directory import kubeconfig
+from cluster.lifecycle.hosts import host_selection, pod_networks, reexec
+
+
+def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
+    need, progress = host_selection.HostRequirement.START, Progress(quiet=quiet)
+    if (code := host_selection.route(name, ray_address, need, {}, PROGRAM)) is not None:
+        sys.exit(code)
+    report(lambda: start.start(name, wait, progress, ray_address=ray_address), progress)
+
+
+def report(operation: Callable[[], start.Started | None], progress: Progress) -> None:
+    """Run an operation that starts a cluster, and print the warnings and the next steps."""
+    try:
+        started = operation()
+    except reexec.NamespacesRequired as required:
+        sys.exit(reexec.begin(required, PROGRAM))
+    if started is None:
+        return
+    cluster, target = started.cluster, started.kubeconfig
+    for (message, remedy), where in pod_networks.limitations(cluster).items():
+        progress.warn(f"{where}{message}\n  remedy: {remedy}")
+    if remedy := startup.cgroup_remedy(cluster):
+        progress.say(f"warning: pods have no CPU and memory limits\n  remedy: {remedy}")
+    progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
+    option = f" --kubeconfig {target}" if target else ""
+    context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"
+    progress.say(f"  kubectl{option}{context} get nodes")
+    if cluster.local_registry:
+        progress.say(f"  docker push localhost:{cluster.local_registry}/IMAGE")
+    if cluster.etcd:
+        progress.say(f"  . {cluster.path('etcd.env')} && etcdctl member list")

@@ -1,0 +1,26 @@
+"""Sends SIGKILL to a component, to test recovery."""
+
+from __future__ import annotations
+
+from actors import control
+from cluster.lifecycle import supervisors
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import LifecycleError
+from cluster.rootless import power
+
+
+def kill(name: str, component: str, hold_s: float, *, power_off: bool = False) -> int:
+    """Kill a component, keep it down for `hold_s`, and return its PID."""
+    directory = clusters.load(name).folder
+    if power_off and not component.startswith("node-"):
+        raise LifecycleError("--power-off is for nodes", hint="raykube kill node-0 --power-off")
+    with supervisors.reporting_errors(name):
+        if power_off:
+            return power.cut(directory, component, hold_s)
+        return int(control.call(directory, {"verb": "kill", "name": component, "hold_s": hold_s}))
+
+
+def release(name: str, component: str) -> None:
+    """Start a component that is kept down."""
+    with supervisors.reporting_errors(name):
+        control.call(clusters.load(name).folder, {"verb": "release", "name": component})

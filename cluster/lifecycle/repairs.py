@@ -1,0 +1,49 @@
+"""The operations that a supervisor or a standby runs when a restart cannot fix a problem."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from actors import certificates
+from actors.errors import MachineAway
+from actors.repairs import Repair
+from cluster.compose import ClusterSpec
+from cluster.compose.store_access import KINDS
+from cluster.lifecycle import requests
+from raftstore.failures import Reason
+
+WITHOUT_NODES = (*KINDS, "api-server", "controller-manager", "scheduler", "fleet")
+LEADERLESS_S = 30.0
+REPLAYING_S = 10.0
+"""How long restarts may try to apply an entry before the member is replaced."""
+
+
+def build(
+    directory: str,
+    kinds: Sequence[str],
+    reason: str,
+    request: requests.Request,
+    after_s: float = 0.0,
+) -> Repair:
+    home, name = os.path.split(directory)
+    arguments = requests.arguments(name, request)
+    return Repair(kinds, (str(reason),), arguments, {"RAYKUBE_HOME": home}, after_s)
+
+
+def of_supervisor(cluster: ClusterSpec) -> Iterator[Repair]:
+    repair = partial(build, cluster.folder)
+    # With the additional day, one run renews the certificates that were issued moments apart.
+    yield repair(
+        (), certificates.EXPIRING, requests.RenewCertificates(certificates.RENEWAL_S + 86400)
+    )
+    if cluster.members > 1:
+        yield repair(KINDS, Reason.DATA_DAMAGED, requests.ReplaceMember("{name}"))
+        yield repair(KINDS, Reason.ENTRY_NOT_APPLIED, requests.ReplaceMember("{name}"), REPLAYING_S)
+        # After a restore or a move, a wiped member founds another store, which never has a leader.
+        if_foreign = requests.ReplaceMember("{name}", if_foreign=True)
+        yield repair(KINDS, Reason.NO_LEADER, if_foreign, LEADERLESS_S)
+    if grace_s := cluster.machine_grace_period_s:
+        replace_host = requests.ReplaceHost("{machine}")
+        yield repair(WITHOUT_NODES, MachineAway.failure_reason, replace_host, grace_s)

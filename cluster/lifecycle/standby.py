@@ -1,0 +1,116 @@
+"""The standby component, which replicates the cluster directory and replaces a lost supervisor."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from pathlib import Path
+
+from actors import discovery, files, replica
+from actors.component import ActorSpec, Config, Health
+from actors.errors import ActorError
+from actors.placement import Machine, find
+from actors.repairs import Repairs
+from actors.seams import Seams
+from actors.tasks import Tasks
+from cluster.compose import copies
+from cluster.lifecycle import repairs, requests
+
+log = logging.getLogger(__name__)
+
+POLL_S = 1.0
+TIMEOUT_S = 5.0
+MISSING_S = 30.0
+"""How long the supervisor's actor may be missing. An upgrade replaces it within seconds."""
+_LOST = "SupervisorLost"
+
+
+def needs_successor(*, host_alive: bool, registered: bool, silent_s: float) -> bool:
+    """Decide whether to replace an unresponsive supervisor.
+
+    No replacement is needed while its host is alive and its actor is registered, because Ray then
+    restarts it.
+    """
+    return not host_alive or (not registered and silent_s >= MISSING_S)
+
+
+class Standby:
+    """Keeps a replica of the cluster directory, and starts a new supervisor if the old one is
+    lost.
+
+    Its config has the keys `cluster` (the cluster's name) and `folder`.
+    """
+
+    address = None
+
+    def __init__(self) -> None:
+        self._problem = "waiting for the first copy"
+        self._resources = contextlib.AsyncExitStack()
+
+    async def start(self, seams: Seams, config: Config) -> None:
+        self._name, self._folder, self._clock = config["cluster"], config["folder"], seams.clock
+        self._heard_s = self._clock.now()
+        self._resources.callback(self._discard_picture)
+        self._resources.enter_context(copies.maintaining(self._folder))
+        known = repairs.build(self._folder, (), _LOST, requests.TakeOver())
+        self._takeover = Repairs([known], self._clock)
+        self._resources.push_async_callback(self._takeover.stop)
+        tasks = Tasks(self._clock)
+        self._resources.push_async_callback(tasks.stop)
+        tasks.keep("standby", self._follow)
+
+    async def stop(self) -> None:
+        await self._resources.aclose()
+
+    async def health(self) -> Health:
+        full = files.is_disk_full(self._folder)
+        problem = "the disk is full" if full else self._problem
+        return Health(not problem, problem, {"disk_full": full})
+
+    def _discard_picture(self) -> None:
+        Path(replica.path(self._folder), discovery.FILE_NAME).unlink(missing_ok=True)
+
+    async def _follow(self) -> None:
+        while True:
+            try:
+                await self._update()
+                self._problem = ""
+            except (ActorError, TimeoutError):
+                self._problem = "the supervisor does not respond"
+                if await self._is_supervisor_lost():
+                    self._takeover.report(ActorSpec("standby", "standby", ()), _LOST)
+            except OSError as error:
+                self._problem = f"failed to write the replica: {error}"
+            await self._clock.sleep(POLL_S)
+
+    async def _update(self) -> None:
+        from actors.hosts import ray as ray_host
+
+        directory = replica.path(self._folder)
+        known = copies.version(directory)
+        request = {"verb": "replica", "names": copies.FILES, "known": known}
+        async with asyncio.timeout(TIMEOUT_S):
+            copy, picture = await ray_host.ask_supervisor(self._name, request)
+        self._heard_s = self._clock.now()
+        if copy is not None and copies.SPEC in copy.contents:
+            if copy.version.cluster == known.cluster and copy.version.term < known.term:
+                raise ActorError("the supervisor belongs to an earlier term")
+            await asyncio.to_thread(replica.keep, self._folder, copy)
+            known = copy.version
+            log.info("replica updated, term %d", known.term.number)
+        copies.demote(self._folder, known.term, known.cluster)
+        discovery.publish(directory, picture)
+
+    async def _is_supervisor_lost(self) -> bool:
+        from actors.hosts import ray as ray_host
+        from actors.hosts import ray_cluster
+
+        if not copies.has_replica(self._folder) or not await ray_cluster.has_head():
+            return False
+        host = Machine.pinned(copies.version(copies.best(self._folder)).term.host)
+        return needs_successor(
+            host_alive=find(host, await asyncio.to_thread(ray_host.machines)) is not None,
+            registered=await asyncio.to_thread(ray_host.is_running, self._name),
+            silent_s=self._clock.now() - self._heard_s,
+        )

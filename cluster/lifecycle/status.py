@@ -1,0 +1,118 @@
+"""Observes a cluster's state, and finds what needs its administrator."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from actors import control, discovery
+from actors.errors import ActorError, HostUnavailable
+from actors.supervision import Phase
+from cluster.compose import ClusterSpec, copies
+from cluster.lifecycle import installation, intents
+from cluster.lifecycle.directory import clusters, state
+from cluster.lifecycle.errors import ClusterStopped
+from cluster.lifecycle.intents import Operation
+
+STALE_S = 10.0
+"""Older information is shown as unknown. Standbys update theirs every second."""
+Picture = dict[str, Any]
+
+
+def observe(folder: str, cluster: ClusterSpec) -> tuple[Picture, float, state.State]:
+    """Return the supervisor's latest report, the report's age, and the cluster's state.
+
+    The state STARTING means that the report is stale.
+    """
+    picture, age_s = discovery.read(cluster.folder), discovery.age_s(cluster.folder)
+    if cluster.folder != folder:  # This host has a replica.
+        if age_s is None:
+            return picture, 0.0, _without_report(folder)
+        is_fresh = age_s < STALE_S and copies.is_maintained(folder)
+        return picture, age_s, state.State.RUNNING if is_fresh else state.State.STARTING
+    try:
+        picture = control.call(folder, {"verb": "status"}, timeout_s=STALE_S)
+    except HostUnavailable:
+        is_stopped = state.of(cluster) is state.State.STOPPED and not copies.is_maintained(folder)
+        return picture, age_s or 0.0, state.State.STOPPED if is_stopped else state.State.STARTING
+    except ActorError:
+        pass  # A supervisor of an older version responded, so its file is current.
+    return picture, 0.0, state.State.RUNNING
+
+
+def _without_report(folder: str) -> state.State:
+    return state.State.STARTING if copies.is_maintained(folder) else state.State.STOPPED
+
+
+def problems(
+    picture: Mapping[str, Any], *, is_stale: bool, disk_full: bool
+) -> Iterator[tuple[str, str]]:
+    """Yield each problem that makes the cluster unhealthy, with a hint on what to do."""
+    full = {
+        entry["host"].partition("=")[2]
+        for entry in picture.values()
+        if entry.get("facts", {}).get("disk_full")
+    }
+    if disk_full or full:
+        where = "this host" if disk_full else ", ".join(sorted(full))
+        yield f"the disk of {where} is full", "free some space: components restart by themselves"
+    if is_stale:
+        hint = "it is restarting, or its host is lost and a standby will take over: try again"
+        yield "the supervisor does not respond, so the state is unknown", hint
+        return
+    if expired := with_certificates_until(picture, time.time()):
+        hint = "the supervisor renews them; if this lasts, run `raykube certificates renew`"
+        yield f"the certificates of {len(expired)} components have expired", hint
+    for kind, name, option in (("store", "store", ""), ("aux-store", "auxiliary store", " --aux")):
+        members = [entry for entry in picture.values() if entry["kind"] == kind]
+        ready = sum(entry["ready"] for entry in members)
+        if ready * 2 <= len(members) and (members or kind == "store"):
+            text = f"the {name} is down: {ready} of {len(members)} members are ready"
+            yield text, f"see `raykube store status{option}` and `raykube logs {kind}-0`"
+
+
+def reminders(cluster: ClusterSpec, *, is_running: bool) -> Iterator[tuple[str, str]]:
+    """Yield the unfinished and the necessary operations, each with what to do."""
+    pending = intents.unfinished(cluster.folder)
+    if intents.find(cluster.folder, Operation.CREATE):
+        pending = [each for each in pending if each.operation != Operation.START]
+    is_replica = cluster.folder != str(clusters.folder(cluster.name))
+    if is_replica and not is_running:  # A standby stops before it can copy the end of a stop.
+        pending = [each for each in pending if each.operation != Operation.STOP]
+    for intent in pending:
+        if intents.is_active(cluster.folder, intent.operation):
+            yield f"{intent.operation} in progress", "wait until it has finished"
+        else:
+            caveat = ", unless it is in progress on the supervisor's host" * is_replica
+            yield f"unfinished {intent.operation}", intent.hint(cluster.name) + caveat
+    is_upgrading = intents.find(cluster.folder, Operation.UPGRADE)
+    if is_running and not is_upgrading and installation.needs_upgrade(cluster):
+        text = "the installed raykube is not the running one, so components may fail to restart"
+        yield text, f"run `raykube upgrade --name {cluster.name}`"
+
+
+def with_certificates_until(picture: Mapping[str, Any], time_s: float) -> list[str]:
+    """Return the components that run with a certificate that expires by this Unix time."""
+    times = {
+        name: entry.get("certificates_expire_s")
+        for name, entry in picture.items()
+        if entry.get("phase") != Phase.AWAY
+    }
+    return [name for name, expire_s in times.items() if expire_s and expire_s <= time_s]
+
+
+def stopped_error(cluster: ClusterSpec) -> ClusterStopped:
+    hint = f"`raykube start --name {cluster.name}` restarts it with its data"
+    if incomplete := intents.incomplete_data(cluster.folder):
+        hint = incomplete.hint(cluster.name)
+    return ClusterStopped(f"cluster {cluster.name} is stopped", hint=hint)
+
+
+def kubeconfig_if_running(name: str) -> str:
+    """Return the administrator's kubeconfig. Raises NoCluster or ClusterStopped."""
+    cluster = clusters.load_copy(name)
+    if observe(str(clusters.folder(name)), cluster)[2] is state.State.STOPPED:
+        raise stopped_error(cluster)
+    return Path(cluster.path("kubeconfig")).read_text(encoding="utf-8")

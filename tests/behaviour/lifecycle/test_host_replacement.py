@@ -1,0 +1,89 @@
+"""The components of a lost host move to other hosts, also if the command is interrupted."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import shutil
+import sys
+from functools import partial
+from pathlib import Path
+
+import interrupted_command
+import pytest
+from patience import eventually
+from ray_machines import NEEDS, Machine, status
+
+from actors import discovery
+from actors.supervision import Phase
+from cluster.harness.hosts import Hosts, address, quick
+from cluster.lifecycle import intents
+
+pytestmark = [*NEEDS, pytest.mark.timeout(3600)]
+NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
+
+
+def started(hosts: Hosts, grace_period: str) -> Machine:
+    head = Machine(hosts, f"{hosts.disk}/home", 1)
+    head.up("--nodes=0", "--no-metrics", f"--machine-grace-period={grace_period}")
+    head.kubectl("create", "secret", "generic", "kept", "--from-literal=word=secret")
+    return head
+
+
+def is_whole(head: Machine, lost: int) -> bool:
+    entries = status(head).values()
+    assert all(each["ready"] and not each["host"].endswith(address(lost)) for each in entries)
+    assert "c2VjcmV0" in head.kubectl("get", "secret", "kept", "-o", "json")
+    members = json.loads(head.raykube("store", "members", "-o", "json"))
+    return [member["learner"] for member in members] == [False] * 3
+
+
+def directory_of(hosts: Hosts) -> str:
+    return f"{hosts.state['folder']}/disks/1/home/default"
+
+
+def wait_until_lost(hosts: Hosts, number: int) -> None:
+    def phases() -> set[str]:
+        entries = discovery.read(directory_of(hosts)).values()
+        return {each["phase"] for each in entries if each["host"].endswith(address(number))}
+
+    eventually(lambda: phases() <= {Phase.AWAY}, usual_s=120)
+
+
+def test_the_supervisor_replaces_a_lost_host() -> None:
+    with quick(3, **NOTICED_SOON) as hosts:
+        head = started(hosts, "1s")
+        hosts.power_off(3)
+        log = Path(directory_of(hosts), "logs/supervisor.log")
+        eventually(lambda: "repair exited with code 0" in log.read_text(), usual_s=180)
+        eventually(lambda: is_whole(head, 3))
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("signal", ["SIGKILL", "SIGINT"])
+def test_every_step(signal: str) -> None:
+    with quick(4, off=1, **NOTICED_SOON) as hosts:
+        head, (lost, spare) = started(hosts, "0s"), (2, 4)
+        for step in itertools.count():
+            hosts.power_on(spare)
+            hosts.power_off(lost)
+            shutil.rmtree(f"{hosts.state['folder']}/disks/{lost}")
+            wait_until_lost(hosts, lost)
+            words = ("replace-machine", address(lost))
+            command = (
+                sys.executable,
+                "-P",
+                interrupted_command.__file__,
+                signal,
+                str(step),
+                *words,
+            )
+            output = head.run("sh", "-c", '"$@" || true', "sh", *command)
+            print(signal, step, output.strip(), flush=True)
+            if interrupted_command.MARK in output:
+                head.raykube(*words)
+            assert intents.unfinished(directory_of(hosts)) == []
+            eventually(partial(is_whole, head, lost))
+            if interrupted_command.MARK not in output:
+                break
+            lost, spare = spare, lost

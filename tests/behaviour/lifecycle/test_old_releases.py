@@ -1,0 +1,108 @@
+"""Clusters, directories and backups of earlier releases, which are taken from Git's history."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import subprocess
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from other_user import PROJECT
+from patience import eventually
+from stateful_cluster import StatefulCluster, temporary
+
+from actors import files
+from cluster.client import ClientError
+from cluster.machinery.status import ApiError
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+LAST, USER = "ac3734fc", 12322
+
+
+def install(cluster: StatefulCluster, commit: str = "") -> None:
+    """Put a commit, or this checkout, at the path from which the cluster imports its code."""
+    source = cluster.home / commit if commit else PROJECT
+    if commit:
+        archive = subprocess.run(
+            ["git", "-C", PROJECT, "archive", commit, ":!tests"], capture_output=True
+        )
+        if archive.returncode:
+            pytest.skip(f"this checkout does not have commit {commit}")
+        source.mkdir()
+        subprocess.run(["tar", "-xC", source], input=archive.stdout, check=True)
+        subprocess.run(["chown", "-R", str(cluster.user or 0), source], check=True)
+    files.replace_link(cluster.home / "installed", str(source))
+    cluster.environment["PYTHONPATH"] = str(cluster.home / "installed")
+
+
+@contextlib.contextmanager
+def writing(cluster: StatefulCluster) -> Iterator[None]:
+    """Write during the block, and then assert that every acknowledged write exists."""
+    done, acknowledged = threading.Event(), set()
+
+    def write() -> None:
+        for name in itertools.takewhile(lambda _: not done.wait(0.05), map(str, itertools.count())):
+            with contextlib.suppress(ApiError, ClientError):
+                api.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
+                acknowledged.add(name)
+
+    with cluster.api() as api, ThreadPoolExecutor() as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            done.set()
+        writer.result()
+        assert acknowledged
+        assert acknowledged <= {each["metadata"]["name"] for each in api.list("configmaps")}
+        print(f"{len(acknowledged)} acknowledged writes")
+
+
+@pytest.mark.parametrize("user", [None, pytest.param(USER, marks=pytest.mark.more)])
+def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(user: int | None) -> None:
+    with temporary(user) as cluster:
+        install(cluster, LAST)
+        cluster.raykube("up", "--nodes=1", "--chaos", "--no-ingress")
+        cluster.fill()
+        old = {
+            pid
+            for pid, command in cluster.processes().items()
+            if command.startswith("ray::") or "ray_zygote.py\0" in command
+        }
+        assert len(old) >= len(cluster.components())
+        install(cluster)
+        assert "run `raykube upgrade" in cluster.raykube("status").stderr
+        with writing(cluster):
+            cluster.raykube("upgrade")
+        assert "upgrade" not in cluster.raykube("status").stderr
+        eventually(lambda: old.isdisjoint(cluster.processes()))
+        assert cluster.components()["node-0"]["certificates_expire_s"]  # Only new code reports it.
+        cluster.assert_whole()
+        with cluster.api() as api:
+            (pod,) = api.list("pods", "default")
+        assert pod["status"]["containerStatuses"][0]["restartCount"] == 0
+
+
+@pytest.mark.more
+@pytest.mark.parametrize(
+    ("commit", "user"), [("1390259", None), ("580ab481", None), (LAST, None), (LAST, USER)]
+)
+def test_directories_and_backups_open_whole(commit: str, user: int | None) -> None:
+    with temporary(user) as cluster:
+        install(cluster, commit)
+        cluster.raykube("up", "--nodes=1")
+        cluster.fill()
+        cluster.raykube("store", "snapshot", "backup.db")
+        if commit == "1390259":  # This release has no `stop`.
+            install(cluster)
+        cluster.raykube("stop")
+        eventually(lambda: not cluster.processes())
+        install(cluster)
+        cluster.raykube("start")
+        cluster.assert_whole()
+        cluster.raykube("down")
+        cluster.raykube("up", "--nodes=1", "--members=1", "--restore=backup.db")
+        cluster.assert_whole(volume=False)

@@ -1,0 +1,76 @@
+"""Unfinished operations are reported, and incomplete data never starts."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+from pathlib import Path
+
+import pytest
+
+from actors import files
+from cluster.lifecycle import child, create, intents, requests, shutdown, start, status
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import AlreadyExists, NoCluster, UnfinishedOperation
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
+
+
+def reminders() -> list[str]:
+    return [": ".join(each) for each in status.reminders(clusters.load("one"), is_running=False)]
+
+
+def test_status_distinguishes_a_running_operation_from_an_interrupted_one() -> None:
+    directory, intent = clusters.create("one").folder, Intent(Operation.UPGRADE, "upgrade")
+    with contextlib.suppress(KeyboardInterrupt), intents.running(directory, intent):
+        assert reminders() == ["upgrade in progress: wait until it has finished"]
+        raise KeyboardInterrupt
+    assert reminders() == ["unfinished upgrade: `raykube upgrade --name one` finishes it"]
+    with intents.running(directory, intent):
+        pass
+    assert reminders() == []
+
+
+@pytest.mark.parametrize(
+    "intent",
+    [
+        Intent(Operation.CREATE, "up --restore /backup", {"restore": "/backup"}),
+        Intent(Operation.DELETE, "down", {"has_removed_data": True}),
+    ],
+)
+def test_incomplete_data_does_not_start(intent: Intent) -> None:
+    cluster = clusters.create("one")
+    intents.record(cluster.folder, intent)
+    shutdown.stop(cluster, Progress())
+    with pytest.raises(UnfinishedOperation) as refused:
+        start.start("one", 0, Progress())
+    assert intent.command in refused.value.hint
+    assert create.is_name_free("one")
+    with intents.active(cluster.folder, intent.operation):
+        assert not create.is_name_free("one")
+
+
+def test_a_directory_without_a_spec_is_reused_only_if_it_has_no_data() -> None:
+    for name in ("one", "two"):
+        Path(clusters.create(name).path("cluster.json")).unlink()
+    (clusters.folder("two") / "store/store-0").mkdir()
+    clusters.create("one")
+    with pytest.raises(AlreadyExists):
+        clusters.create("two")
+
+
+def test_a_full_disk_does_not_prevent_a_deletion(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*_arguments: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    cluster = clusters.create("one")
+    monkeypatch.setattr(files, "replace", fail)
+    shutdown.stop(cluster, Progress())
+    shutdown.delete(cluster, Progress())
+    assert clusters.names() == []
+
+
+def test_a_child_process_returns_the_type_and_hint_of_its_error() -> None:
+    with pytest.raises(NoCluster) as missing:
+        child.run(str(clusters.home()), "one", requests.Connect())
+    assert "raykube up" in missing.value.hint
