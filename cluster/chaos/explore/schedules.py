@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 
 from actors.seams import Randomness
 from cluster.chaos import partitions
-from cluster.chaos.consistency.spec import LABEL as CLIENT_LABEL
 from cluster.chaos.experiment import INSTANT
 from cluster.chaos.fault_settings import seconds
 from cluster.chaos.verdict import FAILED, Row
@@ -47,7 +46,7 @@ def default_faults(owners: Sequence[Object]) -> Iterator[Object]:
         for member in members:
             yield from (fault | {"target": member} for fault in _OF_ONE_POD)
             # Clients still reach the member, which is how a deposed primary accepts writes.
-            peers = {"pods": {"namespace": namespace, "selector": f"!{CLIENT_LABEL}"}}
+            peers = {"pods": {"namespace": namespace}}
             has_peers = replicas > 1 or len(owners) > 1
             yield {"action": "Partition", "target": member} | ({"to": peers} if has_peers else {})
         for shape, fewest in partitions.SIZE_MIN.items():
