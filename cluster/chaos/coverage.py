@@ -17,6 +17,7 @@ STATUS_LAG_S = 1.0
 """A pod can run for this long before its status shows it."""
 RELAYED = frozenset({"Partition", "Network", "HTTP"})
 """Actions during which all traffic of a target pod passes through its kubelet."""
+REPLACING = frozenset({"DeletePod", "EvictPod", "KillContainer", "FailPod", "PowerOff"})
 Row = dict[str, Any]
 
 
@@ -48,6 +49,20 @@ def leaks(faults: Sequence[Row], checks: Sequence[Row]) -> Iterator[str]:
             if any(start_s <= outage["untilSeconds"] <= end_s for outage in check["outages"]):
                 what = f"{evidence.title(fault)} {evidence.describe_gap(gap)}"
                 yield f"check {check['name']} recovered while {what}"
+
+
+def lifted_pauses(faults: Sequence[Row]) -> Iterator[str]:
+    """Yield a reason for each pause of a pod that another fault cut short.
+
+    A restart by a liveness probe does not count, because it is the application's own remedy.
+    """
+    for pause in (fault for fault in faults if fault["action"] == "Pause"):
+        for name, end_s in evidence.early_ends(pause).items():
+            for other in faults:
+                is_cause = other["action"] in REPLACING and name in other["targets"]
+                if is_cause and pause["atSeconds"] <= other["atSeconds"] <= end_s + STATUS_LAG_S:
+                    what = f"{evidence.title(pause)} was lifted early by {evidence.title(other)}"
+                    yield f"{what}; shorten its `for`"
 
 
 def side_effects(faults: Sequence[Row]) -> Iterator[tuple[float, str]]:

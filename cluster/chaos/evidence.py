@@ -182,6 +182,13 @@ def shortcomings(fault: Mapping[str, Any]) -> Iterator[str]:
         yield describe_gap(gaps[0])
 
 
+def early_ends(fault: Mapping[str, Any]) -> dict[str, float]:
+    """Return when the fault was last in force on each target, if earlier than planned."""
+    planned_s = fault["atSeconds"] + fault["forSeconds"]
+    last_s = {name: periods[-1][1] for name, periods in fault.get("inForce", {}).items()}
+    return {name: end_s for name, end_s in last_s.items() if end_s < planned_s - GAP_S}
+
+
 def describe_gap(gap: Mapping[str, Any]) -> str:
     period = f"for up to {gap['forSeconds']:.1f} s from {gap['atSeconds']:.1f} s"
     return f"was not in force on {listed(gap['targets'])} {period}, because {gap['cause']}"

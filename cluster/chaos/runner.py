@@ -390,6 +390,7 @@ class Runner:
         seen.histories = await asyncio.gather(
             *(each.finish(remaining_s, self._run.directory, faults) for each in self._clients)
         )
+        await wait_until(lambda: not any(unsettled()))  # Readiness can lag behind a failover.
         if self._load:
             with contextlib.suppress(TimeoutError):
                 await wait_for(self._load.catch_up(), SETTLE_S)

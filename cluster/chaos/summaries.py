@@ -57,6 +57,8 @@ def fault_scope(fault: Row, most: int) -> str:
 def fault_result(fault: Row) -> str:
     """Describe a fault's observed effects, or the reason why there were none."""
     parts = [evidence.describe(fault), fault["problem"], *evidence.shortcomings(fault)]
+    if early := [f"{name} at {s:.1f} s" for name, s in evidence.early_ends(fault).items()]:
+        parts.append(f"last in force on {evidence.listed(early, 3)}")
     return "; ".join(filter(None, parts))
 
 

@@ -251,6 +251,7 @@ def _undecided(experiment: Experiment, seen: Observations) -> Iterable[str]:
         yield "no write was acknowledged"
     yield from [*filter(None, map(evidence.doubt, seen.faults))][:SHOWN]
     yield from [*coverage.leaks(seen.faults, seen.checks)][:SHOWN]
+    yield from [*coverage.lifted_pauses(seen.faults)][:SHOWN]
     for history in (each for each in seen.histories if each["verdict"] == UNDECIDED):
         yield from (f"workload {history['name']}: {text}" for text in history["reasons"])
     started = {fault["place"] for fault in seen.faults}

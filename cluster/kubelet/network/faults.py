@@ -25,7 +25,13 @@ from cluster.kubelet.network.http_faults import PodHttpFaults
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.packet_rules import PacketRule, PodLinksSettings
 from cluster.kubelet.network.pod_networks import gateways
-from cluster.kubelet.network.shaper import DUPLICATED, MARK_MASK, TO_DUPLICATE, Shaper
+from cluster.kubelet.network.shaper import (
+    DUPLICATED,
+    MARK_MASK,
+    SERVICES_MISSED,
+    TO_DUPLICATE,
+    Shaper,
+)
 from cluster.machinery import ip_families
 from cluster.netfilter import command, families, host_routes, iptables, packet_queue
 from cluster.netfilter.families import Family
@@ -85,6 +91,7 @@ class PodLinkFaults:
                 await self._clean_up(node)
                 raise ActorError(f"{NEEDS_QUEUE}: {error}") from error
             self._rules.append(rule)
+        injection.measure = partial(_warn_about_services, injection)
         return partial(self._end, node, rule)
 
     async def _end(self, node: NodeNetwork, rule: PacketRule) -> None:
@@ -107,6 +114,11 @@ class PodLinkFaults:
             await asyncio.to_thread(node_network.forget_faults, node)
             self._shaper.close()
             self._shaper = None
+
+
+def _warn_about_services(injection: Injection) -> None:
+    if SERVICES_MISSED in injection.observed:
+        injection.warn("it missed traffic to a Service; use the proxy mode nftables or iptables")
 
 
 def _links(node: NodeNetwork, pods: Iterable[str]) -> dict[bytes, int]:

@@ -276,9 +276,9 @@ def test_no_experiment_with_a_mistake_passes(
     randomness = random.Random(seed)
     node = shop.get("pod", "web", "-n", SHOP)["spec"]["nodeName"]
     selector = {"names": ["web"], "nodes": [node], "nodeSelector": f"kubernetes.io/hostname={node}"}
-    slow = {"action": "Network", "network": {"delay": "1ms"}, "ports": [8080], "for": "2s"}
+    slow = {"action": "Network", "network": {"delay": "1ms"}, "ports": [8080], "for": "4s"}
     slow["target"] = {"pods": pods("web")["pods"] | selector}
-    clock = {"action": "Clock", "clock": {"ahead": "1ms"}, "for": "1s"}
+    clock = {"action": "Clock", "clock": {"ahead": "1ms"}, "for": "4s"}
     valid = document(slow, clock | {"target": {"name": "scheduler-0"}}, checks=[check("web")])
 
     def mutant() -> dict[str, Any]:

@@ -128,3 +128,20 @@ def test_only_failures_before_a_side_effect_are_the_applications(
     judged = result(observe(Check("db", 1, 5, 2), [(2, 12, False)]), harmful)
     assert judged["verdict"] == verdict
     assert "mmap failed" in judged["warnings"][0]
+
+
+def test_a_pause_may_be_cut_short_by_the_application_but_not_by_another_fault() -> None:
+    history = observe(Check("db", 1, 5, 10), [(1, 6, True)])
+    pause = fault(1, 20, action="Pause", inForce={"db": [[1, 5]]})
+    assert result(history, pause)["verdict"] == PASSED
+    assert result(history, pause, fault(4, 0, action="DeletePod"))["verdict"] == UNDECIDED
+
+
+def test_traffic_that_a_paused_kubelet_holds_back_is_not_blamed_on_the_application() -> None:
+    history = observe(Check("db", 1, 5, 2), [(5, 15, True)])
+    delay = fault(1, 20, action="Network", pods=["shop/db"], components=["node-0"])
+    for node, verdict in (("node-0", UNDECIDED), ("node-1", FAILED)):
+        assert (
+            result(history, delay, fault(5, 10, action="Pause", targets=[node]))["verdict"]
+            == verdict
+        )
