@@ -99,7 +99,7 @@ class Chart:
         rows = self._distinct({"atSeconds": start_s, "end": end_s} for start_s, end_s in merged)
         bands = "".join(self._span("band", r["atSeconds"], r["end"] - r["atSeconds"]) for r in rows)
         if fill_s := self._result.get("fillSeconds"):
-            bands += self._span("fill", 0, fill_s, "Objectives exclude this phase.", "filling")
+            bands += self._span("fill", 0, fill_s, "Latency limits exclude this phase.", "filling")
         return bands
 
     def _fault_lanes(self) -> Iterator[str]:

@@ -208,6 +208,11 @@ class Experiment:
     """The namespaces whose workloads are checked, besides that of the load. None for all."""
 
     @property
+    def runs_code_in_pods(self) -> bool:
+        ends = (end for fault in self.faults for end in (fault.target, fault.to) if end)
+        return bool(self.workloads) or any(e.pods and "exec" in (e.pods.where or ()) for e in ends)
+
+    @property
     def namespaces(self) -> set[str]:
         """The namespaces that the faults' targets refer to."""
         ends = (end for fault in self.faults for end in (fault.target, fault.to) if end)

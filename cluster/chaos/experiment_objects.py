@@ -94,8 +94,8 @@ async def _outcome(client: Client, obj: Object, perform: Perform, allow_commands
         return {"phase": INVALID, "reasons": [str(error)]}
     if refused := [c.name for c in found.checks if c.runs_code and not allow_commands]:
         return {"phase": INVALID, "reasons": [*map(NO_COMMANDS.format, refused)]}
-    if found.workloads and not allow_commands:
-        reason = "workloads run code in pods, which needs `raykube chaos enable --allow-commands`"
+    if found.runs_code_in_pods and not allow_commands:
+        reason = "workloads and where.exec need `raykube chaos enable --allow-commands`"
         return {"phase": INVALID, "reasons": [reason]}
     seed = (
         client.seams.randomness.randrange(experiments.SEEDS) if found.seed is None else found.seed

@@ -28,7 +28,7 @@ CARDS: Cards = (
 )
 ROWS_MAX, ROWS_OPEN = 1000, 12
 COLLAPSED = ("Faults", "Events", "Log lines")
-FILL = "The hatched period, in which the cluster was filled, does not count for the objectives."
+FILL = "The hatched period, in which the cluster was filled, does not count for latency limits."
 LEGEND = (
     "A check's strip is green while its probes succeed, red while they fail or hang, and grey "
     "where no probe shows the state. The bars above it are the slowest successful probe of each "

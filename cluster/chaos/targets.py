@@ -7,7 +7,7 @@ from typing import Any
 
 from actors.injection import Evidence
 from actors.seams import Randomness
-from actors.supervisor import NO_RESPONSE
+from actors.supervisor import UNRESPONSIVE
 from cluster.chaos.consistency.spec import LABEL as CLIENT_LABEL
 from cluster.chaos.experiment import Target
 from cluster.machinery.meta import Object
@@ -164,5 +164,5 @@ def changes(before: Mapping[str, Any], now: Mapping[str, Any], *, silence: bool)
     pid = before.get("pid")
     found: Evidence = {"processes exited": int(bool(pid and now) and now.get("pid") != pid)}
     if silence:
-        found["components not responding"] = int(now.get("detail") == NO_RESPONSE)
+        found["components not responding"] = int(now.get("reason") == UNRESPONSIVE)
     return found

@@ -109,7 +109,7 @@ def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
         "warnings": found.warnings,
         "figures": _figures(seen, found),
         "objectives": objectives,
-        "fillSeconds": round((found.steady_s or seen.ended_s) - seen.begun_s, 1),
+        "fillSeconds": max(0, round((found.steady_s or seen.ended_s) - seen.begun_s, 1)),
         "faults": [], "leaders": [], "checks": [], "timeline": timeline(seen),
     }  # fmt: skip
 
