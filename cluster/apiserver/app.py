@@ -326,7 +326,9 @@ class App:
 
     async def find(self, target: Target) -> tuple[Handler, ServedResource]:
         """Return the handler and the resource. Raises a 404, or a 405 for an unsupported verb."""
-        if target.resource_key == BINDINGS and not target.name and target.verb == "create":
+        if target.resource_key == BINDINGS and not target.name:
+            if target.verb != "create":
+                raise status.failure(405, "MethodNotAllowed", "bindings can only be created")
             return binding.bind, self._context.find(PODS)
         served = await self._context.catalogue.find(target.resource_key)
         if served is None or not self._has(served, target):

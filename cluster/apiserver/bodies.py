@@ -110,6 +110,8 @@ def require_kind(obj: Object, api_version: str, kind: str) -> None:
         if not isinstance(obj[field], str):
             raise status.bad_request(f"{field} must be a string")
     obj["apiVersion"] = obj["apiVersion"].removeprefix("/")  # "/v1" names the core group.
+    if (obj["apiVersion"], kind) == ("policy/v1beta1", "Eviction"):  # The fields are the same.
+        obj["apiVersion"] = api_version
     if obj["apiVersion"] != api_version:
         raise status.bad_request(
             f"the API version in the data ({obj['apiVersion']}) does not match "

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery.codec import json_codec
@@ -21,6 +21,11 @@ class Lookup:
         """Return the cache entry. The same instance is returned until the object changes."""
         registry = self._served[resource].registry
         return registry.cache.get(registry.key(namespace, name))
+
+    def all_cached(self, resource: str, containing: bytes) -> Iterator[Object]:
+        """Decode the cached objects whose JSON contains these bytes."""
+        entries = self._served[resource].registry.cache.entries("")
+        return (entry.decode() for entry in entries if containing in entry.data)
 
     def cached(self, resource: str, namespace: str, name: str) -> Object | None:
         """Return the object from the watch cache."""

@@ -48,5 +48,5 @@ class OpenIdPages:
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": sorted(algorithms),
-            "jwks_uri": f"https://{host}{JWKS}",
+            "jwks_uri": self._issuer.jwks_uri or f"https://{host}{JWKS}",
         }

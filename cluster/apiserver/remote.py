@@ -43,7 +43,7 @@ class KubeconfigWebhook:
     """Posts objects to the current cluster of a kubeconfig file, as its current user."""
 
     def __init__(self, seams: Seams, path: str, timeout_s: float = TIMEOUT_S) -> None:
-        self._timeout_s = timeout_s
+        self._timeout_s, self._clock = timeout_s, seams.clock
         config = ClientConfig.from_kubeconfig(path)
         (url,) = config.servers
         parts = urlsplit(url)
@@ -57,9 +57,14 @@ class KubeconfigWebhook:
         """Post an object and return the response object. Raises RemoteError."""
         headers = {"Content-Type": "application/json", **self._headers}
         body = json_codec.encode(dict(obj))
+        deadline_s = self._clock.now() + self._timeout_s
         try:
             return await self._ask(headers, body)
-        except RemoteError:  # the idle connection may be closed; queries are safe to retry
+        except (
+            RemoteError
+        ) as error:  # The idle connection may be closed; queries are safe to retry.
+            if isinstance(error.__cause__, BadRequest) or self._clock.now() >= deadline_s - 0.01:
+                raise
             return await self._ask(headers, body)
 
     async def tell(self, obj: Mapping[str, Any]) -> None:

@@ -28,6 +28,7 @@ from cluster.apiserver.authn.webhook import WebhookTokens
 from cluster.apiserver.authn.x509 import CertificateAuthenticator, subject_of
 from cluster.apiserver.authz import configuration as authorization
 from cluster.apiserver.authz import rbac
+from cluster.apiserver.authz.abac import AbacAuthorizer
 from cluster.apiserver.authz.attributes import Authorizer
 from cluster.apiserver.authz.chain import (
     CONSTANT_MODES,
@@ -125,8 +126,10 @@ def check(seams: Seams, settings: ApiServerSettings, issuer: str) -> None:
         Backends(seams, {"webhook": webhook})
 
 
-FIRST = (AlwaysAllowedPaths(), Superusers())
-"""These authorizers always run first, regardless of the configuration."""
+def _with_first(authorizers: Sequence[Authorizer], own: Own) -> list[Authorizer]:
+    """Prepend the fixed authorizers. With RBAC, probes must work before the roles exist."""
+    probes = [AlwaysAllowedPaths()] if own["RBAC"] in authorizers else []
+    return [*probes, Superusers(), *authorizers]
 
 
 def _authorizers(
@@ -138,21 +141,24 @@ def _authorizers(
     """
     path, webhook = settings.authorization_config, settings.authorization_webhook
     if not path:
-        more = {"Webhook": WebhookAuthorizer(seams, webhook)} if webhook else {}
+        abac = settings.authorization_policy_file
+        more: dict[str, Authorizer] = {"ABAC": AbacAuthorizer(abac)} if abac else {}
+        more |= {"Webhook": WebhookAuthorizer(seams, webhook)} if webhook else {}
         known: dict[str, Authorizer] = {**own, **more, **CONSTANT_MODES}
         modes = settings.authorization_modes or [*own, *more]
         if unknown := [mode for mode in modes if mode not in known]:
             text = f"authorization mode {unknown[0]} is not available"
-            raise ValueError(f"{text}; use {', '.join(known)}, or Webhook with its kubeconfig")
-        chain.replace([*FIRST, *(known[mode] for mode in modes)])
+            raise ValueError(f"{text}; use {', '.join(known)}, or ABAC or Webhook with its file")
+        chain.replace(_with_first([known[mode] for mode in modes], own))
         return []
-    if webhook:
-        text = "authorization_config and authorization_webhook are mutually exclusive"
+    if webhook or settings.authorization_policy_file:
+        other = "authorization_webhook" if webhook else "authorization_policy_file"
+        text = f"authorization_config and {other} are mutually exclusive"
         raise ValueError(text)
     found = authorization.parse(Path(path).read_bytes(), path, seams, own)
 
     def replace(authorizers: Sequence[Authorizer]) -> None:
-        chain.replace([*FIRST, *authorizers])
+        chain.replace(_with_first(authorizers, own))
 
     replace(found.authorizers)
     following = authorization.AuthorizerReloader(path, seams, own, found, replace)

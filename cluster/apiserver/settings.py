@@ -53,7 +53,8 @@ class ApiServerSettings:
     service_account: Section | None = None
     """Service account tokens: `issuer`, `key`, `keys`, `audiences` and `extend_expiration` (if
     true, pod tokens are valid for a year, for programs that read them only once). Instead of keys,
-    `signing_endpoint` can name the socket of an external signer.
+    `signing_endpoint` can name the socket of an external signer. `max_expiration_s` limits
+    requested lifetimes, and `jwks_uri` is published instead of this server's own.
     """
     token_file: str = ""
     """Like upstream's `--token-auth-file`."""
@@ -68,7 +69,9 @@ class ApiServerSettings:
     authentication_config: str = ""
     """Path of an AuthenticationConfiguration, which replaces `oidc` and `anonymous`."""
     authorization_modes: Sequence[str] = ()
-    """As upstream's `authorization-mode`, without ABAC. By default Node, RBAC and the webhook."""
+    """As upstream's `authorization-mode`. By default Node, RBAC, and the two below if set."""
+    authorization_policy_file: str = ""
+    """Path of an ABAC policy file."""
     authorization_webhook: Section | None = None
     """A webhook that runs after RBAC: `kubeconfig`, `timeout_s`, `allowed_ttl_s`, `other_ttl_s`."""
     authorization_config: str = ""

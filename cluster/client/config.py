@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from actors.tls import client_context
+from actors.tls import client_context, public_context
 from cluster.machinery import config_files
 
 _USER = config_files.strings(
@@ -37,13 +37,17 @@ class ClientConfig:
     cert: str = ""
     key: str = ""
     token: str = ""
+    is_insecure: bool = False
+    """Whether a kubeconfig without a CA has `insecure-skip-tls-verify: true`."""
 
     @classmethod
     def from_dict(cls, config: Mapping[str, Any]) -> ClientConfig:
         """Read the `client` section of a component's config. Raises KeyError if it lacks
         `servers`.
         """
-        texts = {name: config.get(name) or "" for name in ("ca", "cert", "key", "token")}
+        texts: dict[str, Any] = {
+            name: config.get(name) or "" for name in ("ca", "cert", "key", "token")
+        }
         return cls(tuple(config["servers"]), **texts)
 
     @classmethod
@@ -55,12 +59,21 @@ class ClientConfig:
         user = _named(document, "users", chosen["context"]["user"]).get("user") or {}
         folder = Path(path).parent
         authority = _file_or_data(cluster, "certificate-authority", folder)
-        return replace(_user(user, folder), servers=(cluster["server"],), ca=authority)
+        is_insecure = cluster.get("insecure-skip-tls-verify") is True
+        return replace(
+            _user(user, folder), servers=(cluster["server"],), ca=authority, is_insecure=is_insecure
+        )
 
     def tls(self) -> ssl.SSLContext | None:
         """Return an SSL context for the servers, or None if all of them use plain HTTP."""
         if not any(url.startswith("https:") for url in self.servers):
             return None
+        if not self.ca:
+            context = public_context("")
+            self.load_certificate(context)
+            if self.is_insecure:
+                context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            return context
         with tempfile.TemporaryDirectory() as folder:
             files = {name: _as_file(getattr(self, name), name, folder) for name in _FILES}
             context = client_context(files)

@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.apiserver.authz.configuration import seconds
 from cluster.envtest.options import parse_flags
 from cluster.machinery import feature_gates, runtime_config
+from cluster.machinery.durations import seconds
 from cluster.machinery.release import MAJOR, MINOR
 
 Values = Sequence[str]
@@ -37,7 +37,7 @@ def _int(values: Values) -> int:
 
 
 def _seconds(values: Values) -> float:
-    return 0.0 if values[-1] == "0" else seconds(values[-1])
+    return seconds(values[-1])
 
 
 def _pairs(values: Values) -> dict[str, str]:
@@ -61,6 +61,7 @@ HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "authentication-token-webhook-config-file": ("token_webhook.kubeconfig", _last),
     "authorization-config": ("authorization_config", _last),
     "authorization-mode": ("authorization_modes", _list),
+    "authorization-policy-file": ("authorization_policy_file", _last),
     "authorization-webhook-cache-authorized-ttl": ("authorization_webhook.allowed_ttl_s", _seconds),
     "authorization-webhook-cache-unauthorized-ttl": ("authorization_webhook.other_ttl_s", _seconds),
     "authorization-webhook-config-file": ("authorization_webhook.kubeconfig", _last),
@@ -94,6 +95,8 @@ HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "runtime-config": ("runtime_config", lambda values: runtime_config.parse(",".join(values))),
     "service-account-extend-token-expiration": ("service_account.extend_expiration", _bool),
     "service-account-issuer": ("service_account.issuer", lambda values: values[0]),
+    "service-account-jwks-uri": ("service_account.jwks_uri", _last),
+    "service-account-max-token-expiration": ("service_account.max_expiration_s", _seconds),
     "service-account-key-file": ("service_account.keys", list),
     "service-account-signing-endpoint": ("service_account.signing_endpoint", _last),
     "service-account-signing-key-file": ("service_account.key", _last),
@@ -115,7 +118,6 @@ FIXED: dict[str, tuple[str, ...]] = {
     "audit-log-version": ("audit.k8s.io/v1",),
     "audit-webhook-version": ("audit.k8s.io/v1",),
     "authentication-token-webhook-version": ("v1",),
-    "authorization-policy-file": (),
     "authorization-webhook-version": ("v1",),
     "cors-allowed-origins": (),
     "default-not-ready-toleration-seconds": ("300",),
@@ -127,9 +129,7 @@ FIXED: dict[str, tuple[str, ...]] = {
     "etcd-prefix": ("/registry",),
     "kubernetes-service-node-port": ("0",),
     "min-compatibility-version": (),
-    "service-account-jwks-uri": (),
     "service-account-lookup": ("true",),
-    "service-account-max-token-expiration": (),
     "service-node-port-range": ("30000-32767",),
     "storage-backend": ("etcd3",),
     "tls-sni-cert-key": (),
@@ -203,6 +203,7 @@ def translate(words: Sequence[str], *, whole_cluster: bool) -> Translation:
         "name": "api-server",
         "service_cidr": "10.0.0.0/24",
         "service_account": {"extend_expiration": True},
+        "request_header": {"uid_headers": []},
         "tls": {},
     }
     warnings = []

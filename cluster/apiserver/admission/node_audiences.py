@@ -16,6 +16,15 @@ from cluster.machinery import status
 from cluster.machinery.meta import Object
 
 VERB = "request-serviceaccounts-token-audience"
+_MIGRATED = {
+    "awsElasticBlockStore": "ebs.csi.aws.com",
+    "azureDisk": "disk.csi.azure.com",
+    "azureFile": "file.csi.azure.com",
+    "cinder": "cinder.csi.openstack.org",
+    "gcePersistentDisk": "pd.csi.storage.gke.io",
+    "portworxVolume": "pxd.portworx.com",
+    "vsphereVolume": "csi.vsphere.vmware.com",
+}
 
 
 class NodeAudiences:
@@ -48,7 +57,7 @@ class NodeAudiences:
     async def _drivers(self, pod: Object) -> AsyncIterator[Object]:
         """Yield the CSIDrivers of the pod's volumes."""
         for volume in pod["spec"].get("volumes") or ():
-            name = (volume.get("csi") or {}).get("driver") or await self._driver_of(pod, volume)
+            name = _driver(volume) or await self._driver_of(pod, volume)
             key = "storage.k8s.io/v1/csidrivers"
             driver = await self._lookup.find(key, "", name) if name else None
             if driver is not None:
@@ -65,7 +74,13 @@ class NodeAudiences:
         claim = await self._lookup.find("v1/persistentvolumeclaims", namespace, named) or {}
         bound = (claim.get("spec") or {}).get("volumeName")
         found = await self._lookup.find("v1/persistentvolumes", "", bound) if bound else None
-        return str((((found or {}).get("spec") or {}).get("csi") or {}).get("driver") or "")
+        return _driver((found or {}).get("spec") or {})
+
+
+def _driver(source: Object) -> str:
+    """Return the CSI driver of a volume source, or the one that has replaced its in-tree type."""
+    migrated = (driver for kind, driver in _MIGRATED.items() if kind in source)
+    return str((source.get("csi") or {}).get("driver") or next(migrated, ""))
 
 
 def _projected(pod: Object) -> set[str]:

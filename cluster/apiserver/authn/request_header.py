@@ -23,7 +23,7 @@ class FrontProxyAuthenticator:
         self.issuer = subject_of(config["ca"])
         self._allowed = frozenset(config.get("allowed_names") or ())
         self._names = _lower(config.get("username_headers") or ["X-Remote-User"])
-        self._uids = _lower(config.get("uid_headers") or ["X-Remote-Uid"])
+        self._uids = _lower(config.get("uid_headers", ["X-Remote-Uid"]) or ())
         self._groups = _lower(config.get("group_headers") or ["X-Remote-Group"])
         self._extra = _lower(config.get("extra_header_prefixes") or ["X-Remote-Extra-"])
 

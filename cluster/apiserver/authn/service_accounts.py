@@ -24,6 +24,7 @@ Claims = dict[str, Any]
 
 PRIVATE = "kubernetes.io"
 LEGACY_ISSUER = "kubernetes/serviceaccount"
+LEGACY_PREFIX = "kubernetes.io/serviceaccount/"
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 LEGACY_TYPE = "kubernetes.io/service-account-token"
 INJECTED_S = 3607
@@ -63,6 +64,8 @@ class Issuer:
         self.url = str(config.get("issuer") or "https://kubernetes.default.svc")
         self.audiences: tuple[str, ...] = tuple(config.get("audiences") or (self.url,))
         self._seams, self.signer = seams, signer
+        self.jwks_uri = str(config.get("jwks_uri") or "")
+        self.longest_s = float(config.get("max_expiration_s") or "inf")
         self._extends = bool(config.get("extend_expiration"))
         self.uses = Counter(stale=0, valid=0)
         """The uses of pod tokens. A stale token is one that its program has failed to reload."""
@@ -234,7 +237,8 @@ class ServiceAccountTokens:
         self, token: str, claims: Claims, audiences: tuple[str, ...]
     ) -> TokenIdentity:
         """Verify a legacy token, which is valid as long as its Secret and service account exist."""
-        start = f"{LEGACY_ISSUER}/"
+        # Releases up to 0.2 issued these claims with the issuer's name as their prefix.
+        start = LEGACY_PREFIX if f"{LEGACY_PREFIX}namespace" in claims else f"{LEGACY_ISSUER}/"
         namespace, secret_name, name, uid = (
             str(claims.get(start + part, ""))
             for part in ("namespace", "secret.name", "service-account.name", "service-account.uid")
@@ -249,6 +253,7 @@ class ServiceAccountTokens:
         if secret.get("type") != LEGACY_TYPE or not hmac.compare_digest(held, token.encode()):
             raise InvalidToken("the token is not that of its secret any more")
         if (secret["metadata"].get("labels") or {}).get(INVALID_SINCE):
+            self._used(secret)
             raise InvalidToken(f"the token in secret {namespace}/{secret_name} is invalid")
         await self._refuse_gone(BoundObject("v1/serviceaccounts", namespace, name, uid))
         self._used(secret)

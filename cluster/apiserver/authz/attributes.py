@@ -48,6 +48,8 @@ class Decision(NamedTuple):
 
     outcome: Literal["allow", "deny", "no opinion"]
     reason: str = ""
+    error: str = ""
+    """A webhook's `evaluationError`, which access reviews pass on."""
 
     @property
     def allowed(self) -> bool:

@@ -84,6 +84,7 @@ cluster_roles:
     - create,read certificates.k8s.io certificatesigningrequests
     - get,create,update,patch,delete coordination.k8s.io leases
     - get storage.k8s.io volumeattachments
+    - get core serviceaccounts
     - get,update,patch core persistentvolumeclaims/status
     - create core serviceaccounts/token
     - read storage.k8s.io csidrivers

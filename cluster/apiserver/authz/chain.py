@@ -66,11 +66,12 @@ class AuthorizerChain:
         self._authorizers = tuple(authorizers)
 
     async def decide(self, asked: Attributes) -> Decision:
-        reasons: list[str] = []
+        reasons, error = list[str](), ""
         for authorizer in self._authorizers:
             decision = await authorizer.decide(asked)
             if decision.outcome != NO_OPINION:
                 return decision
+            error = error or decision.error
             if decision.reason:
                 reasons.append(decision.reason)
-        return Decision(NO_OPINION, "\n".join(reasons)) if reasons else NONE
+        return Decision(NO_OPINION, "\n".join(reasons), error) if reasons or error else NONE

@@ -1,33 +1,32 @@
 """AuthorizationConfiguration: the order of authorizers and the settings of webhooks.
 
-The file (apiserver.config.k8s.io v1 or v1beta1) is reloaded while the server runs. As in
+The file (apiserver.config.k8s.io) is reloaded while the server runs. As in
 Kubernetes, a reload can add, remove and change webhooks, but not the other types.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from actors.seams import Seams
 from cluster.apiserver.authz.attributes import (
-    ALLOW,
     DENY,
     NONE,
-    Attributes,
     Authorizer,
     Decision,
 )
+from cluster.apiserver.authz.chain import CONSTANT_MODES, Constant
 from cluster.apiserver.authz.conditions import MatchConditions
 from cluster.apiserver.authz.webhook import WebhookAuthorizer
 from cluster.machinery import config_files
 from cluster.machinery.config_files import strings
+from cluster.machinery.durations import seconds
 
 Object = Mapping[str, Any]
 KIND = "AuthorizationConfiguration"
-VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1"))
+VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1", "v1alpha1"))
 _WEBHOOK_FIELDS = {
     **strings("authorizedTTL", "unauthorizedTTL", "timeout", "failurePolicy"),
     **strings("subjectAccessReviewVersion", "matchConditionSubjectAccessReviewVersion"),
@@ -39,25 +38,9 @@ _WEBHOOK_FIELDS = {
 FIELDS = {"authorizers": [{"type": str, "name": str, "webhook": _WEBHOOK_FIELDS}]}
 MAX_TIMEOUT_S = 30.0
 WEBHOOK = "Webhook"
+_DENY = Constant(Decision(DENY, "Everything is forbidden."))
 Own = Mapping[str, Authorizer]
 """The server's built-in authorizers by type, such as Node and RBAC."""
-_DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m(?!s))?(?:([\d.]+)s)?(?:([\d.]+)ms)?")
-
-
-class Always:
-    """The AlwaysAllow or AlwaysDeny authorizer."""
-
-    def __init__(self, decision: Decision) -> None:
-        self._decision = decision
-
-    async def decide(self, asked: Attributes) -> Decision:
-        return self._decision
-
-
-ALWAYS: Own = {
-    "AlwaysAllow": Always(Decision(ALLOW)),
-    "AlwaysDeny": Always(Decision(DENY, "Everything is forbidden.")),
-}
 
 
 @dataclass(frozen=True)
@@ -76,7 +59,10 @@ def parse(text: bytes, path: str, seams: Seams, own: Own) -> ConfiguredAuthorize
         if not entries:
             raise ValueError("authorizers: at least one authorization mode must be defined")
         _refuse_repeated(entries)
-        found = [_authorizer(entry, seams, {**ALWAYS, **own}) for entry in entries]
+        found = [
+            _authorizer(entry, seams, {**CONSTANT_MODES, "AlwaysDeny": _DENY, **own})
+            for entry in entries
+        ]
     return ConfiguredAuthorizers(
         found, frozenset(e["type"] for e in entries if e["type"] != WEBHOOK)
     )
@@ -138,15 +124,6 @@ def _denies(config: Object) -> bool:
 
 def _ttl_s(config: Object, ttl: str, cached: str, usual: str) -> float:
     return 0.0 if config.get(cached) in (False, 0) else seconds(str(config.get(ttl) or usual))
-
-
-def seconds(text: str) -> float:
-    """Parse a Go duration such as "1m30s". Raises ValueError."""
-    match = _DURATION.fullmatch(text)
-    if not text or match is None:
-        raise ValueError(f"{text!r} is not a valid duration")
-    hours, minutes, rest, milli = (float(part or 0) for part in match.groups())
-    return hours * 3600 + minutes * 60 + rest + milli / 1000
 
 
 class AuthorizerReloader:

@@ -14,6 +14,7 @@ from cluster.apiserver.authz.attributes import (
     ALLOW,
     NO_OPINION,
     NONE,
+    SELECTING,
     Attributes,
     Decision,
 )
@@ -85,11 +86,20 @@ class NodeAuthorizer:
             return _own_name(node, asked, "Node")
         if kind == "/pods" and asked.verb in READ and not asked.subresource:
             return await self._own_pods(node, asked)
-        if kind == "resource.k8s.io/resourceslices" and asked.verb not in ("create", "get"):
-            own = selecting.demanded(asked.fields, "spec.nodeName") == node
-            listed = asked.verb in ("list", "watch", "deletecollection")
-            return "" if own or not listed else "can only list slices with a selector of itself"
+        if kind in ("resource.k8s.io/resourceslices", "storage.k8s.io/volumeattachments"):
+            return await self._on_node(node, asked)
         return ""
+
+    async def _on_node(self, node: str, asked: Attributes) -> str:
+        """Allow access only to the objects whose `spec.nodeName` is this node."""
+        if asked.verb in SELECTING:
+            is_own = selecting.demanded(asked.fields, "spec.nodeName") == node
+            return "" if is_own else "can only list objects with a selector of its own node"
+        if asked.verb == "create":  # NodeRestriction checks the new object.
+            return ""
+        obj = await self._lookup.find(f"{asked.group}/v1/{asked.resource}", "", asked.name)
+        is_own = obj is None or obj["spec"].get("nodeName") == node
+        return "" if is_own else f"no relationship found between node '{node}' and this object"
 
     async def _readable(self, node: str, asked: Attributes, verbs: frozenset[str]) -> str:
         if asked.verb not in verbs:
@@ -99,7 +109,7 @@ class NodeAuthorizer:
         return await self._related(node, (asked.resource, asked.namespace, asked.name))
 
     async def _token(self, node: str, asked: Attributes) -> str:
-        if asked.subresource != "token" or asked.verb != "create":
+        if (asked.verb, asked.subresource) not in (("create", "token"), ("get", "")):
             return "can only create tokens for individual service accounts"
         return await self._related(node, ("serviceaccounts", asked.namespace, asked.name))
 
@@ -107,7 +117,8 @@ class NodeAuthorizer:
         if asked.verb != "get":
             if selecting.demanded(asked.fields, "spec.nodeName") == node:
                 return ""
-            return "can only list/watch pods with spec.nodeName field selector"
+            if not asked.name:
+                return "can only list/watch pods with spec.nodeName field selector"
         return await self._related(node, ("pods", asked.namespace, asked.name))
 
     async def _related(self, node: str, reference: Reference) -> str:
@@ -137,15 +148,12 @@ class NodeAuthorizer:
         return self._graph.refers(node, found)
 
     def _secret_of_volume(self, node: str, namespace: str, name: str) -> bool:
-        for _, claim_namespace, claim_name in self._graph.references(
-            node, "persistentvolumeclaims"
-        ):
-            claim = self._lookup.cached("v1/persistentvolumeclaims", claim_namespace, claim_name)
-            volume_name = ((claim or {}).get("spec") or {}).get("volumeName")
-            volume = volume_name and self._lookup.cached("v1/persistentvolumes", "", volume_name)
-            for where, secret in secret_refs((volume or {}).get("spec") or {}):
-                if (where or claim_namespace, secret) == (namespace, name):
-                    return True
+        """Follow only `claimRef`, because any user can name any volume in a claim."""
+        for volume in self._lookup.all_cached("v1/persistentvolumes", f'"{name}"'.encode()):
+            own = (volume["spec"].get("claimRef") or {}).get("namespace")
+            secrets = [(where or own, secret) for where, secret in secret_refs(volume["spec"])]
+            if (namespace, name) in secrets and self._uses_volume(node, volume["metadata"]["name"]):
+                return True
         return False
 
 

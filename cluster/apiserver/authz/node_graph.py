@@ -30,10 +30,6 @@ class NodeGraph:
         """Whether a pod on the node refers to this object."""
         return reference in self._nodes.get(node, ())
 
-    def references(self, node: str, plural: str) -> list[Reference]:
-        """Return the objects of one resource that the node's pods refer to."""
-        return [each for each in self._nodes.get(node, ()) if each[0] == plural]
-
     def _put(self, entry: Entry) -> None:
         self._drop(entry.key)
         pod = entry.decode()
@@ -111,6 +107,8 @@ def secret_refs(source: Object) -> Iterator[tuple[str, str]]:
     """Yield (namespace or "", name) for each Secret that a volume source refers to."""
     for plugin in source.values():
         for field, value in plugin.items() if isinstance(plugin, dict) else ():
+            if field.startswith("controller"):  # Only a CSI controller needs these Secrets.
+                continue
             if field.lower().endswith("secretref") and isinstance(value, dict):
                 yield value.get("namespace", ""), value.get("name", "")
             elif field == "secretName" and "shareName" in plugin:  # azureFile

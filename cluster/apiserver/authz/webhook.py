@@ -76,4 +76,8 @@ def _decision(status: Mapping[str, Any]) -> Decision:
     reason = str(status.get("reason") or "")
     if status.get("allowed"):
         return Decision(ALLOW, reason)
-    return Decision(DENY if status.get("denied") else NO_OPINION, reason)
+    return Decision(
+        DENY if status.get("denied") else NO_OPINION,
+        reason,
+        str(status.get("evaluationError") or ""),
+    )

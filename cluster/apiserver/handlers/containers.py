@@ -40,7 +40,8 @@ async def kubelet_of(call: Call, node: str) -> tuple[str, int]:
     nodes = call.context.find("v1/nodes").registry
     state = json_codec.decode(await nodes.get("", node)).get("status") or {}
     addresses = {a["type"]: a["address"] for a in reversed(state.get("addresses") or [])}
-    host = addresses.get("InternalIP") or addresses.get("Hostname")
+    kinds = ("InternalIP", "Hostname", "InternalDNS", "ExternalDNS", "ExternalIP")
+    host = next(filter(None, map(addresses.get, kinds)), "")
     if not host:
         raise status.internal_error(f"no address of node {node} is known")
     endpoint = (state.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}

@@ -178,11 +178,11 @@ async def _delete(call: Call, pod: Object, options: DeleteOptions) -> None:
         meta.set_condition(fresh, condition, call.context.seams.clock.wall())
         return fresh
 
-    if not _needs_no_budget(pod):
+    if not options.dry_run:
         written = await call.registry.update(
-            call.namespace, call.target.name, mark, subresource="status", dry_run=options.dry_run
+            call.namespace, call.target.name, mark, subresource="status"
         )
-        if asked and not options.dry_run:
+        if asked:
             version = written.obj["metadata"]["resourceVersion"]
             options = dataclasses.replace(options, preconditions=Preconditions(uid, version))
     await call.registry.delete(call.namespace, call.target.name, options)

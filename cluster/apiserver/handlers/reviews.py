@@ -139,7 +139,9 @@ class Reviews:
         found: Object = {"allowed": decision.allowed}
         if decision.outcome == DENY:
             found["denied"] = True
-        if errors := selecting.parse_errors(asked.spec.get("resourceAttributes") or {}):
+        if errors := decision.error or selecting.parse_errors(
+            asked.spec.get("resourceAttributes") or {}
+        ):
             found["evaluationError"] = errors
         return found | ({"reason": decision.reason} if decision.reason else {})
 

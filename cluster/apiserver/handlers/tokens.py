@@ -55,8 +55,9 @@ async def request(call: Call) -> Response:
 
 
 def _shorten(call: Call, spec: Object) -> None:
-    """Limit the requested lifetime to the signer's maximum."""
-    asked_s, longest_s = spec["expirationSeconds"], call.context.issuer.signer.longest_s
+    """Limit the requested lifetime to the configured maximum and the signer's."""
+    issuer = call.context.issuer
+    asked_s, longest_s = spec["expirationSeconds"], min(issuer.longest_s, issuer.signer.longest_s)
     if asked_s > longest_s:
         spec["expirationSeconds"] = int(longest_s)
         text = f"requested expiration of {asked_s} seconds shortened to {longest_s:.0f} seconds"

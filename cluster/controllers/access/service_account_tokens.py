@@ -16,7 +16,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 TYPE = "kubernetes.io/service-account-token"
-ISSUER = "kubernetes/serviceaccount"
+ISSUER, CLAIM_PREFIX = "kubernetes/serviceaccount", "kubernetes.io/serviceaccount"
 NAME, UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 
 
@@ -93,10 +93,10 @@ def claims(secret: Object, account: Object) -> dict[str, str]:
     namespace, name = meta.namespace(secret), meta.name(account)
     return {
         "iss": ISSUER,
-        f"{ISSUER}/namespace": namespace,
-        f"{ISSUER}/secret.name": meta.name(secret),
-        f"{ISSUER}/service-account.name": name,
-        f"{ISSUER}/service-account.uid": account["metadata"]["uid"],
+        f"{CLAIM_PREFIX}/namespace": namespace,
+        f"{CLAIM_PREFIX}/secret.name": meta.name(secret),
+        f"{CLAIM_PREFIX}/service-account.name": name,
+        f"{CLAIM_PREFIX}/service-account.uid": account["metadata"]["uid"],
         "sub": f"system:serviceaccount:{namespace}:{name}",
     }
 

@@ -5,6 +5,7 @@ Each check returns the details of a violation, or "" if the pod passes.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -177,7 +178,24 @@ def selinux(pod: Pod) -> str:
     return sentences(pod_too, names, text)
 
 
+def _seccomp_annotations(pod: Pod) -> str:
+    prefix, annotations = (
+        "seccomp.security.alpha.kubernetes.io",
+        pod.metadata.get("annotations") or {},
+    )
+    keys = {f"{prefix}/pod", *(f"container.{prefix}/{each['name']}" for each in pod.containers())}
+    forbidden = [
+        f'{key}="{annotations[key]}"'
+        for key in sorted(keys & annotations.keys())
+        if not re.fullmatch("(runtime|docker)/default|localhost/.*", annotations[key])
+    ]
+    noun = "annotations" if len(forbidden) > 1 else "annotation"
+    return f"forbidden {noun} {', '.join(forbidden)}" if forbidden else ""
+
+
 def seccomp(pod: Pod) -> str:
+    if pod.version < (1, 19):  # The fields did not exist yet.
+        return _seccomp_annotations(pod)
     pod_too, names = unconfined(pod)
     return sentences(
         pod_too, names, 'must not set securityContext.seccompProfile.type to "Unconfined"'

@@ -35,7 +35,7 @@ BASELINE = (
     Check("privileged", baseline.privileged),
     Check("procMount", baseline.proc_mount, replaced=35),
     Check("seLinuxOptions", baseline.selinux),
-    Check("seccompProfile", baseline.seccomp, since=19, replaced=19),
+    Check("seccompProfile", baseline.seccomp, replaced=19),
     Check("forbidden sysctls", baseline.sysctls),
     Check("hostProcess", baseline.host_process),
 )

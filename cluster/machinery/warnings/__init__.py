@@ -31,6 +31,7 @@ _REGISTERED = {
 }  # fmt: skip
 _ON_CREATE_ONLY = {"Pod", "Ingress", "ResourceQuota"}
 _ON_CHANGE_ONLY = {
+    "ServiceAccount": ("metadata", "annotations", others.MOUNTABLE_SECRETS),
     **dict.fromkeys((*_NAMES_PODS, "StatefulSet", "PodTemplate"), ("metadata", "generation")),
     "DaemonSet": ("spec", "template"),
     "CSIDriver": ("spec", "tokenRequests"),
@@ -63,6 +64,7 @@ _RULES: dict[tuple[str, str], _Rule] = {
     },
     ("v1", "ResourceQuota"): others.of_quota,
     ("v1", "Secret"): others.of_secret,
+    ("v1", "ServiceAccount"): others.of_service_account,
     ("v1", "Node"): others.of_node,
     ("node.k8s.io/v1", "RuntimeClass"): others.of_runtime_class,
     **{("admissionregistration.k8s.io/v1", kind): others.of_registration for kind in _REGISTERED},

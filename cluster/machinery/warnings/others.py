@@ -11,6 +11,14 @@ from cluster.machinery import quantity
 from cluster.machinery.warnings import addresses, node_labels
 from cluster.machinery.warnings.found import Object, WarningList
 
+MOUNTABLE_SECRETS = "kubernetes.io/enforce-mountable-secrets"
+
+
+def of_service_account(account: Object, found: WarningList) -> None:
+    if MOUNTABLE_SECRETS in (account["metadata"].get("annotations") or {}):
+        remedy = "prefer separate namespaces to isolate access to mounted secrets"
+        found.add(f"metadata.annotations[{MOUNTABLE_SECRETS}]", f"deprecated in v1.32+; {remedy}")
+
 
 def of_quota(quota: Object, found: WarningList) -> None:
     """Warn if a quota's requests exceed its limits."""
