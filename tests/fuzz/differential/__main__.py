@@ -13,8 +13,10 @@ import threading
 from concurrent import futures
 from pathlib import Path
 
+from fuzz.differential import workflows
 from fuzz.differential.runner import Results, Runner, Server, SetupError
 from unit.apiserver.api_fixture import RunningApi
+from unit.apiserver.webhook_fixture import WebhookServer
 
 _GATES = {"MaxUnavailableStatefulSet": False}  # Upstream's default.
 _ASPECTS = ("outcome", "object", "managedFields", "write", "status", "cause", "warning", "wording")
@@ -29,6 +31,11 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--replay", type=int, nargs="+", metavar="SEED", help="show these in full")
     parser.add_argument("--kind", nargs="+", help="only scenarios of these kinds")
     parser.add_argument("--wording", action="store_true", help="also fail on different messages")
+    names = [*workflows.WORKFLOWS]
+    parser.add_argument(
+        "--workflow", nargs="+", choices=names, help="run these instead of scenarios"
+    )
+    parser.add_argument("--rounds", type=int, default=20, help="seeds for each workflow")
     return parser.parse_args()
 
 
@@ -46,6 +53,7 @@ def report(results: Results, *, wording: bool) -> int:
             print(f"  at:     {difference.kind} {difference.place}")
             print(f"  ours:   {difference.ours}\n  peer:   {difference.peer}")
     print(f"\n{results.requests} requests, of which the peer accepted {results.accepted}")
+    print(f"exempted: {results.exempted} requests ({results.exempted / results.requests:.1%})")
     for name, count in results.explained.most_common():
         print(f"known, {name}: {count}")
     for aspect in _ASPECTS:
@@ -79,6 +87,24 @@ def run(runner: Runner, arguments: argparse.Namespace) -> None:
             worker.result()
 
 
+def run_workflows(runner: Runner, hooks: WebhookServer, arguments: argparse.Namespace) -> bool:
+    """Print the first differences of each run, and return whether there were any."""
+    first = secrets.randbelow(10**9) if arguments.seed is None else arguments.seed
+    has_failed = False
+    for name in arguments.workflow:
+        total = failed = 0
+        for seed in range(first, first + (1 if name == "permissions" else arguments.rounds)):
+            count, differences = workflows.compare(
+                name, seed, runner.servers, runner.namespace, hooks
+            )
+            total, failed = total + count, failed + len(differences)
+            for text in differences[: None if name == "permissions" else 1]:
+                print(f"{name}, --seed {seed}: {text}")
+        print(f"{name}, from seed {first}: {failed} of {total} observations differ", flush=True)
+        has_failed |= bool(failed)
+    return has_failed
+
+
 def main() -> int:
     arguments = parse_arguments()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Clean up and report.
@@ -89,6 +115,9 @@ def main() -> int:
         stack.callback(api.close)
         ours = stack.enter_context(contextlib.closing(Server(api.kubeconfig)))
         runner = Runner(ours, peer, verbose=bool(arguments.replay))
+        if arguments.workflow:
+            with runner.prepared(), contextlib.closing(WebhookServer(api.authority)) as hooks:
+                return int(run_workflows(runner, hooks, arguments))
         try:
             run(runner, arguments)
         finally:

@@ -26,9 +26,9 @@
   peer: 500 .*(does not contain declared merge key|doesn't match \$setElementOrder|list element types|expected a map\[string\]).*
 - name: zero values in pod templates
   aspect: object
-  place: .*\.(resourceFieldRef\.divisor|iscsi\.lun|(httpHeaders|sysctls)\[\d+\]\.value)
+  place: .*\.(resourceFieldRef\.divisor|iscsi\.lun)
   ours: <absent>
-  peer: '"0"|0|""'
+  peer: '"0"|0'
 - name: status of malformed patches
   verb: apply
   aspect: status

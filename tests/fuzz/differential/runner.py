@@ -24,6 +24,7 @@ from fuzz.differential.kinds import Kind, Object
 from fuzz.differential.scenarios import CONTENT_TYPES, Request, Scenario
 
 from cluster.client.config import ClientConfig
+from cluster.machinery.codec import protobuf
 
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _NAMESPACES = "/api/v1/namespaces"
@@ -61,19 +62,25 @@ class Server:
         self._last_used_s[thread] = time.monotonic()
         return self._connections[thread]
 
-    def send(self, request: Request) -> tuple[int, str, list[str]]:
-        """Return the status code, the body and the warnings."""
+    def send(
+        self, request: Request, extra_headers: dict[str, str] | None = None
+    ) -> tuple[int, str, list[str]]:
+        """Return the status code, the body as JSON text, and the warnings."""
         body = None if request.body is None else _encoded(request.body)
         headers = {"Content-Type": CONTENT_TYPES.get(request.verb, "application/json")}
+        headers |= extra_headers or {}
         connection = self._connection()
         try:
             connection.request(request.method, request.url, body, headers | self._headers)
             response = connection.getresponse()
-            text = response.read().decode()
+            data = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()  # The cleanup then starts with a new connection.
             target = f"{request.method} {request.url} on {self.address}"
             raise SetupError(f"{target}: {error!r}") from error
+        text = (
+            json.dumps(protobuf.decode(data)) if data.startswith(protobuf.MAGIC) else data.decode()
+        )
         warnings = _WARNING.findall(", ".join(response.headers.get_all("Warning") or ()))
         return response.status, text, [each.replace('\\"', '"') for each in warnings]
 
@@ -130,6 +137,7 @@ class Results:
 
     requests: int = 0
     accepted: int = 0
+    exempted: int = 0
     unexplained: Counter[str] = field(default_factory=Counter)
     explained: Counter[str] = field(default_factory=Counter)
     findings: dict[str, Finding] = field(default_factory=dict)
@@ -137,6 +145,7 @@ class Results:
     def record(self, differences: list[Difference], seed: int) -> None:
         entries = [known.explanation(difference) for difference in differences]
         self.explained.update({entry["name"] for entry in entries if entry})
+        self.exempted += any(entries)
         left = [each for each, entry in zip(differences, entries, strict=True) if entry is None]
         if not left:
             return
@@ -153,11 +162,11 @@ class Runner:
     """All names contain a random token, so a run never addresses an object of another client."""
 
     def __init__(self, ours: Server, peer: Server, *, verbose: bool = False) -> None:
-        self._servers, self._verbose = (ours, peer), verbose
+        self.servers, self._verbose = (ours, peer), verbose
         self._network = peer.service_network()
         self.token = secrets.token_hex(4)
-        self._namespace = f"fuzz-{self.token}"
-        self._custom = kinds.custom(f"{self._namespace}.ex.test")
+        self.namespace = f"fuzz-{self.token}"
+        self._custom = kinds.custom(f"{self.namespace}.ex.test")
         self._kinds = kinds.built_in() + [kind for kind, _ in self._custom]
         self.kind_names = {kind.name for kind in self._kinds}
         self.results = Results()
@@ -167,11 +176,11 @@ class Runner:
     def prepared(self) -> Iterator[None]:
         """Create the namespaces and CRDs on both servers, and remove them afterwards."""
         with contextlib.ExitStack() as cleanup:
-            for server in self._servers:
-                for name in (self._namespace, f"{self._namespace}-limits"):
+            for server in self.servers:
+                for name in (self.namespace, f"{self.namespace}-limits"):
                     server.require(Request("create", _NAMESPACES, {"metadata": {"name": name}}))
                     cleanup.callback(_remove_namespace, server, name)
-                accounts = f"{_NAMESPACES}/{self._namespace}/serviceaccounts"
+                accounts = f"{_NAMESPACES}/{self.namespace}/serviceaccounts"
                 account = {"metadata": {"name": "default"}, "automountServiceAccountToken": False}
                 server.require(Request("create", accounts, account))
                 cleanup.callback(server.remove, f"{accounts}/default")
@@ -179,7 +188,7 @@ class Runner:
                     server.require(Request("create", _DEFINITIONS, definition))
                     path = f"{_DEFINITIONS}/{definition['metadata']['name']}"
                     cleanup.callback(server.require, Request("delete", path))
-                    _wait_until_served(server, kind.collection(self._namespace))
+                    _wait_until_served(server, kind.collection(self.namespace))
             yield
 
     def kind_of(self, seed: int) -> Kind:
@@ -193,12 +202,12 @@ class Runner:
             self._run(seed, kind)
 
     def _run(self, seed: int, kind: Kind) -> None:
-        namespace = self._namespace + ("-limits" if kind.name in kinds.AFFECTS_NAMESPACE else "")
+        namespace = self.namespace + ("-limits" if kind.name in kinds.AFFECTS_NAMESPACE else "")
         name = f"f{self.token}-{seed}"
         if kind.name == "IPAddress":
             name = str(ipaddress.IPv6Address("2001:db8::") + (int(self.token, 16) << 64) + seed)
-        scenarios = [Scenario(seed, kind, name, namespace) for _ in self._servers]
-        pairs = list(zip(self._servers, scenarios, strict=True))
+        scenarios = [Scenario(seed, kind, name, namespace) for _ in self.servers]
+        pairs = list(zip(self.servers, scenarios, strict=True))
         try:
             for requests in zip(*(each.requests() for each in scenarios), strict=False):
                 before = scenarios[1].current
@@ -216,7 +225,7 @@ class Runner:
         except SetupError as error:
             # kube-apiserver closes the connection when a handler panics.
             is_closed = isinstance(error.__cause__, http.client.RemoteDisconnected)
-            if not is_closed or f" on {self._servers[1].address}:" not in str(error):
+            if not is_closed or f" on {self.servers[1].address}:" not in str(error):
                 raise
             print(f"skipped the rest of scenario {seed}: {error}")
         finally:
@@ -243,6 +252,8 @@ class Runner:
 
 def _encoded(body: object) -> bytes:
     """Sort the keys, because upstream compares raw JSON fields byte by byte."""
+    if isinstance(body, bytes):
+        return body
     return json.dumps(body, sort_keys=True, separators=(",", ":")).encode()
 
 
