@@ -106,3 +106,51 @@ def test_directories_and_backups_open_whole(commit: str, user: int | None) -> No
         cluster.raykube("down")
         cluster.raykube("up", "--nodes=1", "--members=1", "--restore=backup.db")
         cluster.assert_whole(volume=False)
+
+
+OPTIONS = """
+from cluster.cli.main import cli
+def show(command, path):
+    print(path)
+    for option in command.params:
+        for flag in (*option.opts, *option.secondary_opts):
+            print(path, flag)
+    for name, child in getattr(command, "commands", {}).items():
+        show(child, f"{path} {name}")
+show(cli, "raykube")
+"""
+SESSION = (
+    "status", "start", "down", "up --name=UPPER", "up --restore=garbage",
+    "up --members=1 --nodes=1", "up", "start", "kill typo", "kill store-0 --power-off",
+    "nodes add 1000", "nodes remove typo", "store replace-member typo",
+    "store replace-member store-0", "replace-machine typo", "certificates renew", "stop", "stop",
+    "status", "upgrade", "nodes add", "kill store-0", "certificates renew",
+    "certificates renew --all", "up --members=3", "up --restore=garbage", "down",
+)  # fmt: skip
+CONNECT = """
+import raykube
+try:
+    raykube.connect().close()
+except raykube.CommandFailed as error:
+    raise SystemExit(100 + error.code)
+"""
+
+
+@pytest.mark.more
+def test_commands_exit_codes_and_exceptions_are_those_of_the_last_release() -> None:
+    def observe(commit: str) -> tuple[set[str], list[tuple[str, int]]]:
+        with temporary() as cluster:
+            install(cluster, commit)
+            (cluster.home / "garbage").write_text("not a backup")
+            codes = []
+            for line in SESSION:
+                codes.append((line, cluster.python("-m", "raykube", *line.split()).returncode))
+                if line in ("status", "up"):
+                    codes.append(("connect", cluster.python("-c", CONNECT).returncode))
+            return set(cluster.python("-c", OPTIONS).stdout.splitlines()), codes
+
+    (old_options, old_codes), (options, codes) = observe(LAST), observe("")
+    assert "raykube up --restore" in old_options
+    assert old_options <= options
+    assert codes == old_codes
+    assert {code for _, code in codes} == {0, 1, 2, 3, 4, 6, 103, 106}

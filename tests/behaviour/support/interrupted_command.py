@@ -19,7 +19,7 @@ from actors import control, files
 from actors.hosts import ray_head
 from cluster.cli.main import main
 from cluster.compose import copies
-from cluster.lifecycle import supervisors
+from cluster.lifecycle import startup
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.progress import Progress
 
@@ -61,7 +61,7 @@ def interrupt_at(signal_name: str, step: int) -> None:
 
     before(Progress, "step", lambda _self, title: title)
     before(files, "replace_json", intents_change)
-    before(supervisors, "prepare", watch_launch)
+    before(startup, "save", watch_launch)
     before(control, "call", lambda _, request: "a move" * (request["verb"] == "replace"))
     before(ray_head, "end", lambda *_: "the stop of Ray")
     before(clusters, "forget", lambda _: "the directory's removal")
