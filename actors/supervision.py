@@ -65,9 +65,10 @@ class SupervisionState:
         self.phase = Phase.RUNNING
         self.running_since = now
 
-    def exited(self, now: float, error: str) -> float:
+    def exited(self, now: float, error: str, *, requested: bool = False) -> float:
         """Record an exit, and return the delay before the next start."""
-        if self.phase is Phase.RUNNING and now - self.running_since >= self.policy.forgiven_after_s:
+        ran_long = now - self.running_since >= self.policy.forgiven_after_s
+        if requested or (self.phase is Phase.RUNNING and ran_long):
             self.failures_in_a_row = 0
         self.phase = Phase.WAITING
         self.restarts += 1

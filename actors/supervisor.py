@@ -258,7 +258,9 @@ class Supervisor:
                 error = await self._run_once(charge)
                 if charge.health.failed:
                     error = charge.health.detail
-                delay_s = charge.state.exited(self._clock.now(), error)
+                delay_s = charge.state.exited(
+                    self._clock.now(), error, requested=charge.is_restarting
+                )
                 reason = charge.health.reason if charge.health.failed else ""
             except MachineAway as away:
                 error, delay_s = str(away), charge.state.missed(str(away))

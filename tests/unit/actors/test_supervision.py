@@ -60,3 +60,9 @@ def test_an_actor_on_hold_is_not_started_early():
     state.started(0.0)
     state.hold(31.0)
     assert state.exited(1.0, "killed") == 30.0
+
+
+def test_requested_restarts_do_not_back_off() -> None:
+    state = SupervisionState(Policy())
+    delays = {state.exited(0.0, "stopped", requested=True) for _ in range(20)}
+    assert delays == {state.policy.first_delay_s}
