@@ -30,7 +30,7 @@ WORKLOAD = """
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: kept}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+spec: {storageClassName: local, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 ---
 apiVersion: apps/v1
 kind: Deployment
