@@ -214,10 +214,11 @@ class Experiment:
 
     @property
     def namespaces(self) -> set[str]:
-        """The namespaces that the faults' targets refer to."""
+        """The namespaces that the faults' targets and the workloads refer to."""
         ends = (end for fault in self.faults for end in (fault.target, fault.to) if end)
         selectors = (end.pods for end in ends if end.pods and not end.pods.of_load)
-        return {name for selector in selectors for name in selector.namespaces}
+        targeted = {name for selector in selectors for name in selector.namespaces}
+        return targeted | {workload.namespace for workload in self.workloads}
 
 
 def read(given: Object, directory: str | None = None) -> Experiment:
@@ -253,7 +254,7 @@ def read(given: Object, directory: str | None = None) -> Experiment:
         if any(not name or "=" in name for name in check.env):
             raise ValueError(f"spec.checks[{number}].env: a name must not be empty or contain =")
     selectors = [fault.target.pods for fault in experiment.faults]
-    if selectors and all(pods and pods.namespaces for pods in selectors):
+    if (selectors or experiment.workloads) and all(pods and pods.namespaces for pods in selectors):
         # Faults in some pods cannot be blamed for what happens in other users' namespaces.
         return replace(experiment, judged_namespaces=frozenset(experiment.namespaces))
     return experiment

@@ -105,6 +105,8 @@ def _service(obj: Object, history: History) -> Iterator[str]:
         if meta.namespace(each) == space and given.get("kubernetes.io/service-name") == name:
             ready = [e for e in each.get("endpoints") or () if e["conditions"].get("ready")]
             told |= {e["targetRef"]["name"] for e in ready}
+    if obj["spec"].get("publishNotReadyAddresses"):  # Unready pods then count as ready too.
+        told &= wanted
     if told != wanted:
         yield f"the ready endpoints are {sorted(told)}, but the ready pods are {sorted(wanted)}"
 

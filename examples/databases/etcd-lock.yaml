@@ -5,7 +5,7 @@ kind: Experiment
 metadata: {name: etcd-lock}
 spec:
   description: A lock in etcd has one holder at a time, even if the holder is paused.
-  duration: 20s
+  duration: 28s
   load: {clients: 0}
   workloads:
   - name: lock
@@ -17,6 +17,6 @@ spec:
     pods: 2
     hold: 1s
     timeout: 10s
-  faults:   # If the first client does not hold the lock when it is paused, the second one will.
-  - {action: Pause, target: {pods: {namespace: etcd, names: [lock-client-0]}}, after: 3s, for: 6s}
-  - {action: Pause, target: {pods: {namespace: etcd, names: [lock-client-1]}}, after: 8s, for: 6s}
+  faults:   # The pauses overlap and repeat, so that one of them is likely to hit a holder.
+  - {action: Pause, target: {pods: {namespace: etcd, names: [lock-client-0]}}, after: 3s, for: 6s, every: 13s}
+  - {action: Pause, target: {pods: {namespace: etcd, names: [lock-client-1]}}, after: 8s, for: 6s, every: 13s}

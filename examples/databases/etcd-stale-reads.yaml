@@ -5,7 +5,7 @@ kind: Experiment
 metadata: {name: etcd-stale-reads}
 spec:
   description: Reads from etcd are linearizable while a member is cut off.
-  duration: 10s
+  duration: 15s
   load: {clients: 0}
   workloads:
   - name: registers
@@ -13,10 +13,9 @@ spec:
     namespace: etcd
     client: {driver: etcd, options: {serializable: true}}
     endpoints: [etcd-0.etcd, etcd-1.etcd, etcd-2.etcd]
-    timeout: 1s
   faults:
   - action: Partition
     target: {pods: {namespace: etcd, selector: app=etcd}}
     to: {pods: {namespace: etcd, selector: app=etcd}}
-    after: 1s
-    for: 8s
+    after: 4s
+    for: 10s

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 
 from actors.errors import ActorError
-from actors.injection import Injection, Undo
+from actors.injection import SIDE_EFFECT, Injection, Undo
 from cluster.kubelet.faults import stopping, targets, volume_io
 from cluster.kubelet.faults.helpers import open_files
 from cluster.kubelet.faults.targets import TargetPod
@@ -49,6 +49,7 @@ async def power_off(pod: TargetPod, injection: Injection) -> Undo:
             )  # fmt: skip
     except OSError as error:
         injection.warn(f"failed to discard the unsynced writes: {error}")
+        injection.warn(f"{SIDE_EFFECT}the file server of a prepared volume has failed")
     except BaseException:
         release()
         raise

@@ -55,6 +55,12 @@ def _count_killed(pod: TargetPod, injection: Injection, what: str) -> None:
 
 
 async def plan_pause(target: TargetContainer, _injection: Injection) -> Plan:
+    if target.pod.node.groups is None:
+        target.require_mount_namespace()
+        # All processes of the namespace are stopped, so it must be the container's own.
+        if (target.spec.get("securityContext") or {}).get("privileged"):
+            raise ActorError(f"{target} is privileged, so pausing it needs cgroups; run as root")
+        return Plan("stopper")
     tree, path = target.cgroup()
     if not (freezer := tree.freezer(path)):
         raise ActorError(

@@ -52,7 +52,7 @@ _REASONS = {
 }
 """Of parallel edges, the kind that is listed first proves the most."""
 _EXCLUDED_EDGES = {Level.UNCOMMITTED: ("wr", "rw"), Level.COMMITTED: ("rw",)}
-_COMPONENTS_MAX = 50
+_COMPONENTS_MAX, _SHORTCUT_EDGES_MAX = 50, 8
 _Violation = tuple[str, str, Sequence[int]]
 """An anomaly's kind, its explanation, and its transactions, of which the last one is wrong."""
 
@@ -169,7 +169,7 @@ def _cycles(index: Transactions, edges: list[Edge], level: Level) -> list[Anomal
             break
         for nodes in forbidden:
             cycle = [graph[source][target] for source, target in pairwise([*nodes, nodes[0]])]
-            anomalies[frozenset(nodes)] = _explain(index, cycle)
+            anomalies[frozenset(nodes)] = _explain(index, _shortcut(index, cycle))
     return sorted(anomalies.values(), key=lambda anomaly: len(anomaly.cycle))
 
 
@@ -183,6 +183,18 @@ def _forbidden_cycles(graph: list[dict[int, Edge]], level: Level) -> Iterator[li
     originals = [[n + size * (edge.kind == "rw") for n, edge in out.items()] for out in graph]
     copies = [[node for node in successors if node < size] for successors in originals]
     return ([node % size for node in cycle] for cycle in cycles.short_cycles(originals + copies))
+
+
+def _shortcut(index: Transactions, cycle: list[Edge]) -> list[Edge]:
+    """Close a short part of a real-time cycle by an edge that the transitive reduction omits."""
+    if any(edge.kind == "realtime" for edge in cycle):
+        twice = cycle * 2
+        for length in range(1, min(_SHORTCUT_EDGES_MAX, len(cycle) - 1)):
+            for path in (twice[start : start + length] for start in range(len(cycle))):
+                first, last = path[0].source, path[-1].target
+                if index.history[last].latest_effect_s < index.history[first].invoked_s:
+                    return [Edge(last, first, "realtime"), *path]
+    return cycle
 
 
 def _explain(index: Transactions, edges: list[Edge]) -> Anomaly:

@@ -1,4 +1,4 @@
-"""Stand-ins for the images of examples/databases, built from the host's Debian packages.
+"""Substitutes for the images of examples/databases, built from the host's Debian packages.
 
 To write them as OCI layouts for `raykube image load`, run:
 

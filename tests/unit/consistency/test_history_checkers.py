@@ -146,6 +146,13 @@ def test_each_isolation_level_forbids_its_anomalies(
     assert not (allowed_by and list_append.check(history, allowed_by).anomalies)
 
 
+def test_a_very_stale_transaction_is_proved_by_two_transactions() -> None:
+    stale = Operation(0, "transact", [[["read", "k3", None]]], 400, 400, "ok", [[]])
+    history = [*generate("list-append", 300, errors=0), stale]
+    (anomaly,) = list_append.check(history, "strict-serializable").anomalies
+    assert [edge.kind for edge in anomaly.cycle] == ["realtime", "rw"]
+
+
 def test_a_checker_that_exceeds_its_budget_decides_nothing(tmp_path: Path) -> None:
     checker_process.write_history(path := tmp_path / "history", generate("list-append", 3000))
 

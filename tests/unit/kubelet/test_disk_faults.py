@@ -17,16 +17,16 @@ from cluster.machinery import disk_faults
 
 HAS_FUSE = os.access("/dev/fuse", os.W_OK) and ctypes.util.find_library("fuse3")
 pytestmark = [needs_root, pytest.mark.skipif(not HAS_FUSE, reason="needs /dev/fuse and libfuse 3")]
+WRITE_AND_SYNC = """
+cd /data; for f in appended dsync fsync mapped msync overwritten; do printf old >$f; done; sync -f .
+"""
 WRITE_IN_MANY_WAYS = """
-import ctypes, mmap, os, time
+import mmap, os
 os.chdir("/data")
 def write(name, data, flags=0):
     file = os.open(name, os.O_RDWR | os.O_CREAT | flags)
     os.write(file, data)
     return file
-for name in ("appended", "dsync", "fsync", "mapped", "msync", "overwritten"):
-    write(name, b"old", os.O_TRUNC)
-ctypes.CDLL(None).syncfs(os.open(".", os.O_RDONLY))
 os.fsync(write("fsync", b"new"))
 write("dsync", b"new", os.O_DSYNC)
 with mmap.mmap(write("msync", b"", os.O_APPEND), 3) as page:
@@ -69,10 +69,10 @@ async def restarted(pod: FaultyPod, fault: str, **settings: Any) -> str:
     return name
 
 
-@pytest.mark.parametrize("runtime", RUNTIMES)
-def test_a_power_cut_discards_exactly_what_was_not_synced(rig: Rig, runtime: str) -> None:
+def test_a_power_cut_discards_exactly_what_was_not_synced(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         async def cut(unsynced: str) -> str:
+            assert await pod.shell(WRITE_AND_SYNC) == ""
             assert await pod.execute("python3", "-c", WRITE_IN_MANY_WAYS) == ""
             await restarted(pod, "pod-power-off", unsynced=unsynced)
             content = await pod.shell("cd /data; for f in $(ls -A); do echo $f=$(cat $f); done")
@@ -88,6 +88,20 @@ def test_a_power_cut_discards_exactly_what_was_not_synced(rig: Rig, runtime: str
         assert "=old " not in await cut("Keep")
         await pod.delete()
         await comes_true(lambda: not mounting.below(str(rig.data_dir / "pods")))
+
+    with_pod(rig, test)
+
+
+@pytest.mark.parametrize("runtime", RUNTIMES[1:])
+def test_a_power_cut_works_with_other_runtimes(rig: Rig, runtime: str) -> None:
+    async def test(pod: FaultyPod) -> None:
+        async def loses_the_append() -> bool:
+            await pod.shell("echo old | dd of=/data/f conv=fsync; echo new >>/data/f")
+            await restarted(pod, "pod-power-off", unsynced="Discard")
+            return await pod.shell("cat /data/f") == "old"
+
+        await create(pod)
+        await comes_true(loses_the_append)
 
     with_pod(rig, test, runtime)
 

@@ -224,7 +224,7 @@ def test_faults_that_cannot_work_are_refused_with_the_cause(rig: Rig) -> None:
         await pod.refuses("would not start again", "pod-failure")
         await pod.refuses("load must be from", "pod-cpu", load=50)
         await pod.refuses("amount of memory is 0", "pod-memory", bytes=0, share=0)
-        for fault in ("pod-pause", "pod-cpu", "pod-memory", "pids"):
+        for fault in ("pod-cpu", "pod-memory", "pids"):
             await pod.refuses("has no cgroup.*as root", fault, bytes=1)
         await pod.inject("container-kill", dry_run=True)
         assert pod.container().running
@@ -245,3 +245,16 @@ def test_a_gvisor_container_can_only_be_killed(rig: Rig) -> None:
         await pod.observes(await pod.inject("container-kill", 0), "containers exited")
 
     with_pod(rig, test, "runsc")
+
+
+def test_without_cgroups_a_pause_stops_the_processes_by_signal(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        await pod.create("sh", "-c", "sleep 100000 & trap 'echo resumed' CONT; echo up; wait; wait")
+        await comes_true(pod.log)
+        fault = await pod.inject("pod-pause")
+        await pod.observes(fault, "processes frozen", 2)
+        assert pod.log() == ["up"]
+        await pod.heal(fault)
+        await comes_true(lambda: "resumed" in pod.log())
+
+    with_pod(rig, test, cgroups=False)

@@ -84,7 +84,7 @@ class _Rule:
         self.free_bytes: int | None = settings["free_bytes"]
 
     def matches(self, method: str, path: str) -> bool:
-        """Test an operation on a path in the volume. An empty `method` stands for any method."""
+        """Test an operation on a path in the volume. An empty `method` matches any method."""
         inside = self.settings["sub_path"]
         if (method and method not in self.methods) or not f"{path}/".startswith(f"{inside}/"):
             return False

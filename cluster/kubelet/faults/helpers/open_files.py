@@ -15,15 +15,28 @@ def unescape(field: str) -> str:
     return re.sub(r"\\(\d{3})", lambda code: chr(int(code[1], 8)), field)
 
 
+def processes(namespace: os.stat_result) -> list[int]:
+    """Return the processes in a container's mount namespace."""
+    pids = []
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.stat(f"/proc/{pid}/ns/mnt"), namespace):
+                pids.append(int(pid))
+    return pids
+
+
 def in_volume(container_pid: int, volume_path: str) -> set[str]:
     """Return the paths that a container has open in a volume. Directories end with a slash."""
     paths: set[str] = set()
-    for pid in filter(str.isdigit, os.listdir("/proc")):
+    try:
+        namespace = os.stat(f"/proc/{container_pid}/ns/mnt")
+    except OSError:  # The container has exited, or cannot be inspected.
+        return paths
+    for pid in processes(namespace):
         with contextlib.suppress(OSError):
-            if os.path.samefile(f"/proc/{pid}/ns/mnt", f"/proc/{container_pid}/ns/mnt"):
-                for link, path in _open_paths(pid):
-                    if f"{path}/".startswith(f"{volume_path}/"):
-                        paths.add(path + "/" * _is_directory(link))
+            for link, path in _open_paths(pid):
+                if f"{path}/".startswith(f"{volume_path}/"):
+                    paths.add(path + "/" * _is_directory(link))
     return paths
 
 
@@ -33,7 +46,7 @@ def bypassing(paths: set[str], glob: str) -> str:
     return max((path for path in paths if path[-1] == "/" or pattern.fullmatch(path)), default="")
 
 
-def _open_paths(pid: str) -> Iterator[tuple[str, str]]:
+def _open_paths(pid: int) -> Iterator[tuple[str, str]]:
     for name in (*(f"fd/{number}" for number in os.listdir(f"/proc/{pid}/fd")), "cwd"):
         with contextlib.suppress(FileNotFoundError):
             yield f"/proc/{pid}/{name}", os.readlink(f"/proc/{pid}/{name}")

@@ -1,0 +1,55 @@
+"""Pauses a container that has no cgroup, by sending SIGSTOP to its processes."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from pathlib import Path
+
+from cluster.kubelet.faults.helpers import open_files, serving
+from cluster.kubelet.faults.helpers.serving import Rules, Target
+
+_STOPPED_STATES = (b"T", b"t", b"Z")
+
+
+class Stopper(serving.Effect):
+    def __init__(self, target: Target) -> None:
+        super().__init__(target)
+        self._namespace = os.open("ns/mnt", os.O_RDONLY, dir_fd=target.proc)
+        """Kept open, because the container's PID may be reused after its exit."""
+        self._rules: Rules = {}
+        self._confirmed: set[str] = set()
+
+    def apply(self, rules: Rules) -> None:
+        self._rules = rules
+        if rules:
+            self.tick()
+        else:
+            self.close()
+
+    def tick(self) -> None:
+        """Stop new processes too, and count the processes once all of them have stopped."""
+        states = self._signal(signal.SIGSTOP) if self._rules else []
+        if states and all(state in _STOPPED_STATES for state in states):
+            for key in self._rules.keys() - self._confirmed:
+                self.observed[key]["processes frozen"] += len(states)
+                self._confirmed.add(key)
+
+    def close(self) -> None:
+        self._signal(signal.SIGCONT)
+
+    def _signal(self, number: int) -> list[bytes]:
+        states = []
+        for pid in open_files.processes(os.fstat(self._namespace)):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                # An I/O fault's helpers are in the container's mount namespace too.
+                name, _, fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")
+                if not name.endswith(f"({serving.NAME}".encode()):
+                    os.kill(pid, number)
+                    states.append(fields.split()[0])
+        return states
+
+
+if __name__ == "__main__":
+    serving.main(Stopper)

@@ -1,0 +1,88 @@
+"""A user's own client finds the writes that an application loses in a power cut."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cluster_commands import Cluster
+from patience import eventually, timeout
+
+from cluster.kubelet.volumes import prepared
+
+pytestmark = pytest.mark.skipif(bool(why := prepared.missing_requirement()), reason=why)
+SERVER = """
+import os, signal, socketserver
+class Handler(socketserver.StreamRequestHandler):
+    def handle(self):
+        key, *element = self.rfile.readline().split()
+        with open(b"/data/" + key, "ab+", buffering=0) as file:
+            file.writelines(each + b" " for each in element)
+            if b"-synced-" in key: os.fsync(file.fileno())
+            file.seek(0); self.wfile.write(file.read() + b"OK")
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+socketserver.TCPServer.allow_reuse_address = True
+socketserver.TCPServer(("", 7000), Handler).serve_forever()
+"""
+CLIENT = """
+import socket
+class Client:
+    def __init__(self, endpoint): self.address = endpoint, 7000
+    def add(self, key, element): self.members(f"{key} {element}")
+    def members(self, key):
+        with socket.create_connection(self.address, 10) as server:
+            server.sendall(key.encode() + b"\\n")
+            *elements, status = server.makefile().read().split()
+        assert status == "OK"
+        return elements
+"""
+POD = {
+    "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"},
+    "spec": {
+        "volumes": [{"name": "data", "emptyDir": {}}],
+        "containers": [{
+            "name": "db", "image": "raykube.dev/host-files", "command": ["python3", "-Sc", SERVER],
+            "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+        }],
+    },
+}  # fmt: skip
+
+
+def test_a_power_cut_loses_only_unsynced_writes_and_needs_a_prepared_volume(
+    cluster: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    def run(*options: str, names: tuple[str, ...] = (), client: str = "Client") -> tuple[Any, str]:
+        usual = {"kind": "set", "namespace": namespace, "endpoints": [address], "settle": "0s",
+                 "clients": 2, "client": {"python": f"mine.py:{client}"}}  # fmt: skip
+        fault = {"action": "PowerOff", "target": {"pods": {"namespace": namespace}}, "for": "0s"}
+        spec = {"duration": f"{len(names) + 1}s", "load": {"clients": 0},
+                "workloads": [usual | {"name": name} for name in names],
+                "faults": [fault | {"after": f"{len(names)}s"}]}  # fmt: skip
+        head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
+        file.write_text(json.dumps(head | {"metadata": {"name": "cut"}, "spec": spec}))
+        done = cluster.raykube("chaos", "run", str(file), "-o", "json", *options, check=False)
+        assert done.stdout, done.stderr
+        return json.loads(done.stdout), done.stderr
+
+    file = tmp_path / "cut.yaml"
+    (tmp_path / "mine.py").write_text(CLIENT)
+    eventually(lambda: cluster.out("get", "serviceaccounts", "-n", namespace, "-o", "name"))
+    cluster.kubectl("create", "-n", namespace, "-f-", stdin=json.dumps(POD))
+    cluster.kubectl("wait", "-n", namespace, "--for=condition=Ready", "pod/db", timeout())
+    address = cluster.get("pod/db", "-n", namespace)["status"]["podIP"]
+
+    result, _ = run(names=("typo",), client="Cleint")
+    assert (result["verdict"], "Cleint" in result["reasons"][0]) == ("Undecided", True)
+    result, progress = run()
+    assert (result["verdict"], "not prepared" in result["reasons"][0]) == ("Undecided", True)
+    assert progress.index("--prepare-volumes") < progress.index("PowerOff db")
+    for _ in range(3):  # The kernel's writeback can happen just before the cut.
+        result, _ = run("--prepare-volumes", names=("synced", "cached"))
+        synced, cached = result["histories"]
+        assert synced["verdict"] == "Passed", synced["reasons"]
+        if cached["anomalies"]:
+            break
+    assert (result["verdict"], cached["anomalies"][0]["kind"]) == ("Failed", "lost-write")
+    assert cluster.out("get", "pods,secrets", "-n", namespace, "-o", "name") == "pod/db\n"
