@@ -103,9 +103,15 @@ class VolumeManager:
             if (placed := self._placements.get(uid, name)) is None:
                 raise OSError(f"the volume {name} is written by the kubelet, and is not a disk")
             await asyncio.to_thread(prepared.check, pod, placed.path)
-        for name in names:
-            await self._serve(self._standing(pod, name))
-        self._prepared.update(prepared.directory(self._data_dir, uid, name) for name in names)
+        directories = [prepared.directory(self._data_dir, uid, name) for name in names]
+        try:
+            for name in names:
+                await self._serve(self._standing(pod, name))
+        except OSError:
+            for directory in directories:  # The next kubelet would take them for prepared.
+                await asyncio.to_thread(prepared.remove, directory)
+            raise
+        self._prepared.update(directories)
 
     def prepared_directory(self, uid: str, name: str) -> str:
         """Return the directory of a volume that is prepared for disk faults, or ""."""

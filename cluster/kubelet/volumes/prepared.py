@@ -11,6 +11,7 @@ import ctypes.util
 import glob
 import importlib.util
 import os
+import shutil
 import subprocess
 
 from cluster.kubelet.faults import helper_pool
@@ -97,6 +98,14 @@ def discard_unsynced(data_dir: str, pod_uid: str = "*", *, torn: bool) -> int:
 def stop_all(data_dir: str, pod_uid: str = "*") -> None:
     for each in directories(data_dir, pod_uid):
         _stop(each)
+
+
+def remove(directory: str) -> None:
+    """Undo the preparation of a volume that no container uses yet."""
+    _stop(directory)
+    with contextlib.suppress(FileNotFoundError):
+        os.rmdir(mount_point(directory))  # This fails if the volume's files are still there.
+        shutil.rmtree(directory)
 
 
 def _stop(directory: str) -> None:

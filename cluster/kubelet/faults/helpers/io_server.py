@@ -16,7 +16,9 @@ import resource
 import select
 import signal
 import socket
+import sys
 import threading
+from importlib.machinery import BuiltinImporter
 from typing import NoReturn
 
 from cluster.kubelet.faults.helpers import passthrough
@@ -66,6 +68,8 @@ def run(target: Target, volume: int, device: int, proc: int, helper: socket.sock
 
 def confine(volume: int, status: dict[str, list[str]]) -> None:
     """Enter the volume, and take the identity in `status`, which is like /proc/PID/status."""
+    # From here on, an import would execute a file that the container can write.
+    sys.meta_path[:] = [BuiltinImporter]
     os.fchdir(volume)
     os.chroot(".")
     os.umask(0)  # The kernel has applied the client's umask.
