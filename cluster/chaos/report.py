@@ -27,7 +27,7 @@ CARDS: Cards = (
     ("wholeAgainAfterSeconds", "recovery time of components", " s"),
 )
 ROWS_MAX, ROWS_OPEN = 1000, 12
-COLLAPSED = ("Faults", "Events", "Log lines")
+COLLAPSED_ABOVE = {"Faults": ROWS_OPEN, "Events": ROWS_OPEN, "Log lines": 1}
 FILL = "The hatched period, in which the cluster was filled, does not count for latency limits."
 LEGEND = (
     "A check's strip is green while its probes succeed, red while they fail or hang, and grey "
@@ -211,7 +211,7 @@ def _table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> st
     )
     names = "".join(f"<th>{escape(name)}</th>" for name in head)
     table = f"<table><thead><tr>{names}</tr></thead>{lines}</table>"
-    if len(found) > ROWS_OPEN and title in COLLAPSED:
+    if len(found) > COLLAPSED_ABOVE.get(title, len(found)):
         count = f"the first {ROWS_MAX:,} of " * (len(found) > ROWS_MAX) + f"{len(found):,}"
         table = f"<details><summary>Show {count} {title.lower()}</summary>{table}</details>"
     return f"<h3>{title}</h3>{table}"

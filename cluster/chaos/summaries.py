@@ -30,7 +30,11 @@ def check_result(check: Row) -> str:
 
 def longest_outage(check: Row) -> str:
     """Format the bounds of a check's longest outage, unless the check never recovered."""
-    if not check["answers"] or check.get("atEnd") or check.get("heldAtEnd") is False:
+    if (
+        check["failures"] == check["answers"]
+        or check.get("atEnd")
+        or check.get("heldAtEnd") is False
+    ):
         return ""
     least_s = check["longestOutageSeconds"]
     most_s = check.get("longestOutageAtMostSeconds", least_s)

@@ -151,10 +151,10 @@ def _application_failures(seen: Observations) -> Iterable[tuple[float, str]]:
         is_down = check["heldAtEnd"] is False and "check" not in seen.crashed
         violation = check["violation"]
         at_s = violation["untilSeconds"] if violation else math.inf
-        # A check that never holds again, as after a loss of data, has no outage to measure.
-        is_permanent = is_down and len(check["outages"]) <= 1
-        if violation and not is_permanent:
+        # A check that never held in its period, as after a loss of data, has no outage to measure.
+        if violation and not (is_down and check["failures"] == check["answers"]):
             if limit_s := check["limitSeconds"]:
+                violation = max([violation, *check["outages"]], key=lambda row: row["forSeconds"])
                 extent = f"for at least {check['longestOutageSeconds']} s (limit: {limit_s:g} s)"
             else:
                 extent = f"in {check['failures']} of {check['answers']} probes"

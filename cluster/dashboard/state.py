@@ -169,7 +169,7 @@ class State:
             if not entry["ready"]:
                 holding["Not ready", name] = entry.get("detail") or entry["phase"]
         for fault in active_faults.collect(self.components):
-            holding[fault.action, fault.scope] = ""
+            holding |= {(fault.action, name): "" for name in sorted(fault.pods or fault.components)}
         self._disturbances.update(holding, now_s)
         for kind in ("scheduler", "controller-manager"):
             known = self._leaders[kind].leader if kind in self._leaders else None

@@ -126,7 +126,7 @@ def overview(page: Page) -> Content:
     return (
         tag("h1", "Workloads"),
         page.filter("Filter by namespace or name"),
-        page.section("Pods" if text else "Pods that are not healthy or under a fault",
+        page.section("Pods" if text else "Pods that are not healthy or have a fault",
                      _pods(page, pods) or soft("None."), source=api),
         page.section("Rollouts", _rollouts(page, rollouts) or soft("None."), source=api),
         page.section("Warnings", _warnings(page, recent) or soft("No recent warnings."),
