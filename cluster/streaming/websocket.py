@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -98,7 +99,8 @@ class WebSocket:
                 await self._send(event.response(), urgent=True)
             elif isinstance(event, CloseConnection):
                 self._over = True
-                await self._finish(event)
+                with contextlib.suppress(ConnectionError):  # Earlier messages remain readable.
+                    await self._finish(event)
 
     async def _finish(self, event: CloseConnection) -> None:
         """Reply to a close frame, or close with the error code of a protocol violation."""

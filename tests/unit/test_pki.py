@@ -37,3 +37,8 @@ def test_a_ca_with_an_rsa_key_issues_verifiable_certificates() -> None:
     issued = Authority(pair).issue("jane", ["dev"])
     authority = x509.load_pem_x509_certificate(pair.certificate)
     x509.load_pem_x509_certificate(issued.certificate).verify_directly_issued_by(authority)
+
+
+def test_a_client_key_names_its_algorithm_for_java_clients() -> None:
+    issued = Authority(_authority_as_kubeadm_makes_it()).issue("jane", ["dev"])
+    assert issued.key.startswith(b"-----BEGIN EC PRIVATE KEY-----")

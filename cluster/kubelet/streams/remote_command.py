@@ -18,10 +18,16 @@ STREAMS_TIMEOUT_S = 30.0
 PING_S = 10.0
 GOODBYE_S = 600.0
 """How long a slow client may take to read the final output."""
+UPLOAD_S = 30.0
+"""How long a command may take to process its input after the client has disconnected."""
 
 
 async def serve(
-    client: CommandClient, start: Callable[[], Awaitable[Running]], clock: Clock, what: str
+    client: CommandClient,
+    start: Callable[[], Awaitable[Running]],
+    clock: Clock,
+    what: str,
+    grace_s: float,
 ) -> None:
     """Run a command and send its final status. `what` names the operation in errors."""
     async with asyncio.timeout(STREAMS_TIMEOUT_S):
@@ -33,7 +39,7 @@ async def serve(
         return
     has_input = running.stdin is not None
     try:
-        status = statuses.exited(await carry(client, running, clock))
+        status = statuses.exited(await carry(client, running, clock, grace_s))
     except RuntimeFailure as error:  # Some runtimes report start failures only at the end.
         status = statuses.failed(f"error {what}: {error.message}")
     finally:
@@ -61,22 +67,24 @@ async def _discard(client: CommandClient) -> None:
         pass
 
 
-async def carry(client: CommandClient, running: Running, clock: Clock) -> int:
-    """Copy the streams and return the exit code. Raises ClientLeft or ConnectionError."""
+async def carry(client: CommandClient, running: Running, clock: Clock, grace_s: float) -> int:
+    """Copy the streams and return the exit code.
+
+    Raises ClientLeft if the command still runs `grace_s` after the client has disconnected.
+    """
     ending: list[Coroutine[Any, Any, Any]] = [running.wait()]
     if running.stdout is not None:
-        ending.append(_output(client, running.stdout, error=False))
+        ending.append(_output(client, running.stdout, error=False, grace_s=grace_s))
     if running.stderr is not None:
-        ending.append(_output(client, running.stderr, error=True))
+        ending.append(_output(client, running.stderr, error=True, grace_s=grace_s))
     beside = [_sizes(client, running), _pings(client, clock)]
     if running.stdin is not None:
         beside.append(_input(client, running))
-    works: list[Coroutine[Any, Any, Any]] = [client.left(), *ending, *beside]
-    async with alongside(*works) as [left, *others]:
-        ended = others[: len(ending)]
+    async with alongside(*ending, client.left(), *beside) as tasks:
+        ended, left = tasks[: len(ending)], tasks[len(ending)]
         while missing := [task for task in ended if not task.done()]:
             await asyncio.wait([*missing, left], return_when=asyncio.FIRST_COMPLETED)
-            if left.done() and not all(task.done() for task in ended):
+            if left.done() and (await asyncio.wait(ended, timeout=grace_s))[1]:
                 raise ClientLeft("the client disconnected before the command finished")
             for task in ended:
                 if task.done():
@@ -85,9 +93,18 @@ async def carry(client: CommandClient, running: Running, clock: Clock) -> int:
     return code
 
 
-async def _output(client: CommandClient, source: Output, *, error: bool) -> None:
-    while data := await source.read():
-        await client.write_output(data, error=error)
+async def _output(client: CommandClient, source: Output, *, error: bool, grace_s: float) -> None:
+    """Copy output to the client. If that fails, discard it for `grace_s`, and then raise."""
+    try:
+        while data := await source.read():
+            await client.write_output(data, error=error)
+    except ConnectionError as failure:
+        try:
+            async with asyncio.timeout(grace_s):
+                while await source.read():
+                    pass
+        except TimeoutError:
+            raise failure from None
 
 
 async def _input(client: CommandClient, running: Running) -> None:

@@ -109,9 +109,12 @@ class Streams:
         def start() -> Awaitable[Running]:
             return runtime.open(container_id, command, wanted)
 
-        return self._remote(request, wanted, start, what)
+        grace_s = remote_command.UPLOAD_S if wanted.stdin and not wanted.tty else 0.0
+        return self._remote(request, wanted, start, what, grace_s)
 
-    def _remote(self, request: Request, wanted: StreamOptions, start: Start, what: str) -> Upgrade:
+    def _remote(
+        self, request: Request, wanted: StreamOptions, start: Start, what: str, grace_s: float = 0.0
+    ) -> Upgrade:
         if not (wanted.stdin or wanted.stdout or wanted.stderr):
             raise NotHere("you must specify at least 1 of stdin, stdout, stderr", 400)
         clock = self._seams.clock
@@ -122,7 +125,7 @@ class Streams:
             async def over_websocket(link: Link) -> None:
                 client = WebSocketCommandClient(link, protocol or "channel.k8s.io")
                 try:
-                    await remote_command.serve(client, start, clock, what)
+                    await remote_command.serve(client, start, clock, what, grace_s)
                 finally:
                     await client.close()
 
@@ -132,7 +135,7 @@ class Streams:
         async def over_spdy(link: Link) -> None:
             client = SpdyCommandClient(link, protocol, wanted)
             try:
-                await remote_command.serve(client, start, clock, what)
+                await remote_command.serve(client, start, clock, what, grace_s)
             finally:
                 await client.close()
 

@@ -53,6 +53,8 @@ class WebSocketCommandClient:
             await self._refuse()
         finally:
             self._resized.set()
+            if not self._input.full():
+                self._input.put_nowait(b"")
 
     async def _refuse(self) -> None:
         try:
@@ -95,7 +97,7 @@ class WebSocketCommandClient:
 
     async def read_input(self) -> bytes:
         """Return data for stdin. Before v5, input stays open until the client disconnects."""
-        if self._input_ended:
+        if self._input_ended or (self._reading.done() and self._input.empty()):
             return b""
         data = await self._input.get()
         self._input_ended = not data

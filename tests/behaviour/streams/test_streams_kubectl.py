@@ -183,7 +183,10 @@ def _ask(master: int, question: bytes) -> bytes:
     return os.read(master, 65536)
 
 
-def test_a_killed_client_leaves_no_process_behind(streams: Streams) -> None:
+def test_a_killed_client_leaves_no_process_behind(
+    streams: Streams, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(remote_command, "UPLOAD_S", 0.5)
     mark = f"78{os.getpid()}.5"
     script = f"sleep {mark} & sleep {mark}"
     with streams.start(
@@ -198,6 +201,7 @@ def test_a_killed_client_with_unread_input_is_noticed(
     streams: Streams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_command, "PING_S", 0.5)
+    monkeypatch.setattr(remote_command, "UPLOAD_S", 0.5)
     mark = f"79{os.getpid()}.5"
     with (
         open("/dev/zero", "rb") as zeros,

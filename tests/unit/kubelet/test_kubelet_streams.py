@@ -12,6 +12,7 @@ import zlib
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 from patience import comes_true, seconds
@@ -358,6 +359,22 @@ def test_a_message_that_is_too_large_for_its_channel_ends_the_websocket(run: Any
         await answer.write(client.send(BytesMessage(b"\x04" + bytes(100_000))))
         client.receive_data(await until_closed(answer))
         assert [e.code for e in client.events() if isinstance(e, CloseConnection)] == [1002]
+
+    run(test)
+
+
+def test_an_upload_arrives_although_its_client_disconnects_at_once(
+    run: Any, tmp_path: Path
+) -> None:
+    async def test(rig: Rig) -> None:
+        script = quote(f"cd {tmp_path}; cat > part && seq 200000 && mv part whole")
+        path = f"/exec/ns/p/c?input=1&output=1&command=sh&command=-c&command={script}"
+        answer = await rig.websocket(path, "v4.channel.k8s.io")
+        client = WebSocketClient(ConnectionType.CLIENT)
+        events = [*[BytesMessage(b"\x00data")] * 50, CloseConnection(1000)]
+        await answer.write(b"".join(map(client.send, events)))
+        await until_closed(answer)
+        assert (tmp_path / "whole").read_text() == "data" * 50
 
     run(test)
 
