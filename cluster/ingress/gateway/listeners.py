@@ -58,7 +58,9 @@ class Listener:
         """The supported route kinds that the listener allows."""
         wanted = (self.spec.get("allowedRoutes") or {}).get("kinds") or [{"kind": ROUTE}]
         has = any(each["kind"] == ROUTE and each.get("group", GROUP) == GROUP for each in wanted)
-        return [{"group": GROUP, "kind": ROUTE}] if has else []
+        return (
+            [{"group": GROUP, "kind": ROUTE}] if has and self.spec["protocol"] in _PROTOCOLS else []
+        )
 
     def allows(self, route: Object, world: Snapshot) -> bool:
         allowed = (self.spec.get("allowedRoutes") or {}).get("namespaces") or {}
@@ -102,12 +104,30 @@ def listeners(world: Snapshot) -> Iterator[Listener]:
                 )
 
 
+def invalid_parameters(gateway: Object) -> Condition | None:
+    if not (gateway["spec"].get("infrastructure") or {}).get("parametersRef"):
+        return None
+    text = "raykube's Gateways take no parameters; remove infrastructure.parametersRef"
+    return Condition("Accepted", False, "InvalidParameters", text)
+
+
+def _validates_clients(gateway: Object, port: int) -> bool:
+    frontend = (gateway["spec"].get("tls") or {}).get("frontend") or {}
+    by_port = {each["port"]: each["tls"] for each in frontend.get("perPort") or ()}
+    return bool(by_port.get(port, frontend.get("default") or {}).get("validation"))
+
+
 def _listener(gateway: Object, spec: Object, world: Snapshot, ports: dict[int, bool]) -> Listener:
     protocol, port = spec["protocol"], int(spec["port"])
+    if refusal := invalid_parameters(gateway):
+        return Listener(gateway, spec, (refusal,))
     if protocol not in _PROTOCOLS:
         text = f"protocol {protocol} is not supported; use HTTP or HTTPS"
         return Listener(gateway, spec, (Condition("Accepted", False, "UnsupportedProtocol", text),))
     secure = _PROTOCOLS[protocol]
+    if secure and _validates_clients(gateway, port):  # Serving it would admit every client.
+        text = "client certificates cannot be validated; remove tls.frontend to admit all clients"
+        return Listener(gateway, spec, (Condition("Accepted", False, "UnsupportedValue", text),))
     if ports.setdefault(port, secure) != secure:
         text = f"port {port} is already used by a listener with another protocol"
         taken = Condition("Accepted", False, "PortUnavailable", text)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from cluster.ingress.gateway.attachment import AttachmentResult
 from cluster.ingress.gateway.conditions import Condition, holds
-from cluster.ingress.gateway.listeners import Listener
+from cluster.ingress.gateway.listeners import Listener, invalid_parameters
 from cluster.ingress.gateway.snapshot import CONTROLLER
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -48,7 +48,12 @@ def of_gateway(
                 "conditions": _conditions(gateway, known.get(name, {}), said, now_s),
             }
         )
-    said = [_accepted(mine), _programmed(any(each.is_served for each in mine), reached, report)]
+    programmed = _programmed(any(each.is_served for each in mine), reached, report)
+    wanted = {each["value"] for each in gateway["spec"].get("addresses") or () if each.get("value")}
+    if programmed.is_true and not wanted <= {_address(each)["value"] for each in reached}:
+        text = "spec.addresses is not supported; the Gateway is served at status.addresses"
+        programmed = Condition("Programmed", False, "AddressNotUsable", text)
+    said = [invalid_parameters(gateway) or _accepted(mine), programmed]
     return {
         "addresses": [_address(each) for each in reached],
         "conditions": _conditions(gateway, old, said, now_s),

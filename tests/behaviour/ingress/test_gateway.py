@@ -145,3 +145,24 @@ def test_statuses_report_what_is_served(gateway: Site) -> None:
     assert tls["attachedRoutes"] == 1
     assert conditions(web)["Programmed"] == ("True", "Programmed")
     assert conditions(mail)["Accepted"] == ("False", "UnsupportedProtocol")
+
+
+def test_a_gateway_reports_the_settings_that_cannot_be_applied(gateway: Site) -> None:
+    tls = {"certificateRefs": [{"name": "secure"}]}
+    listeners = [{"name": "tls", "port": 443, "protocol": "HTTPS", "tls": tls}]
+    reference = {"group": "", "kind": "ConfigMap", "name": "some"}
+    validation = {"validation": {"caCertificateRefs": [reference]}}
+    gateway.gateway("mutual", listeners, tls={"frontend": {"default": validation}})
+    gateway.gateway("tuned", listeners, infrastructure={"parametersRef": reference})
+    gateway.gateway("fixed", listeners, addresses=[{"value": "192.0.2.9"}])
+
+    def condition(name: str, type_: str) -> tuple[str, str]:
+        return conditions(gateway.get(GATEWAYS, name)["status"])[type_]
+
+    eventually(lambda: condition("mutual", "Accepted") == ("False", "ListenersNotValid"))
+    eventually(lambda: condition("tuned", "Accepted") == ("False", "InvalidParameters"))
+    front = front_of(gateway.get(GATEWAYS, "fixed"))
+    eventually(lambda: gateway.get("services", front, "kube-system"))
+    status = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.8", "ipMode": "VIP"}]}}}
+    gateway.patch_status("services", front, "kube-system", status)
+    eventually(lambda: condition("fixed", "Programmed") == ("False", "AddressNotUsable"))

@@ -165,10 +165,10 @@ class Site:
         head = {"apiVersion": API, "kind": "GatewayClass", "metadata": {"name": "ours"}}
         self.apply(CLASSES, head | {"spec": {"controllerName": "raykube.dev/gateway"}})
 
-    def gateway(self, name: str, listeners: list[Object]) -> None:
+    def gateway(self, name: str, listeners: list[Object], **more: Any) -> None:
         head = {"apiVersion": API, "kind": "Gateway"}
         metadata = {"name": name, "namespace": "default"}
-        spec = {"gatewayClassName": "ours", "listeners": listeners}
+        spec = {"gatewayClassName": "ours", "listeners": listeners, **more}
         self.apply(GATEWAYS, head | {"metadata": metadata, "spec": spec})
 
     def secret(self, name: str, *hosts: str, **data: bytes) -> None:
