@@ -71,7 +71,9 @@ class Piece:
 class WebSocket:
     """A WebSocket. Messages are passed on in fragments and never buffered whole."""
 
-    def __init__(self, link: Link, *, is_client: bool = False) -> None:
+    def __init__(self, link: Link, *, is_client: bool = False, defers_close: bool = False) -> None:
+        """With `defers_close`, the peer's close frame is answered only by `answer_close`."""
+        self._defers_close = defers_close
         self._link = link
         self._protocol = Connection(ConnectionType.CLIENT if is_client else ConnectionType.SERVER)
         self._pending: list[Piece] = []
@@ -104,7 +106,7 @@ class WebSocket:
 
     async def _finish(self, event: CloseConnection) -> None:
         """Reply to a close frame, or close with the error code of a protocol violation."""
-        if self._protocol.state is ConnectionState.REMOTE_CLOSING:
+        if self._protocol.state is ConnectionState.REMOTE_CLOSING and not self._defers_close:
             await self._send(event.response(), urgent=True)
         elif self._protocol.state is ConnectionState.OPEN:
             await self._send(CloseConnection(event.code, event.reason), urgent=True)
@@ -127,6 +129,10 @@ class WebSocket:
 
     async def ping(self) -> None:
         await self._send(Ping(), urgent=True)
+
+    async def answer_close(self) -> None:
+        if self._protocol.state is ConnectionState.REMOTE_CLOSING:
+            await self._send(CloseConnection(NORMAL), urgent=True)
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
         """Send a close frame, at most once. The caller closes the link."""

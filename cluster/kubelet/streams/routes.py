@@ -129,7 +129,7 @@ class Streams:
                 finally:
                     await client.close()
 
-            return self._upgrade(headers, over_websocket)
+            return self._upgrade(headers, over_websocket, grace_s)
         protocol = spdy_protocol(request.headers, spdy_client.PROTOCOLS)
 
         async def over_spdy(link: Link) -> None:
@@ -139,7 +139,7 @@ class Streams:
             finally:
                 await client.close()
 
-        return self._upgrade(spdy_headers(protocol), over_spdy)
+        return self._upgrade(spdy_headers(protocol), over_spdy, grace_s)
 
     def _port_forward(self, request: Request, namespace: str, pod: str) -> Upgrade:
         address = self._pods.pod_address(namespace, pod)
@@ -200,7 +200,10 @@ class Streams:
         raise PodUnreachable(f"error forwarding port {port} to pod {pod}: {text}")
 
     def _upgrade(
-        self, headers: Mapping[str, str], run: Callable[[Link], Awaitable[None]]
+        self,
+        headers: Mapping[str, str],
+        run: Callable[[Link], Awaitable[None]],
+        grace_s: float = 0.0,
     ) -> Upgrade:
         if self._open >= CONNECTIONS_MAX:
             raise NotHere(f"there are {CONNECTIONS_MAX} streams on this node already", 503)
@@ -212,7 +215,7 @@ class Streams:
                 async with alongside(run(link), idling, _gone(link)) as [work, idle, gone]:
                     await asyncio.wait([work, idle, gone], return_when=asyncio.FIRST_COMPLETED)
                     if gone.done():
-                        await asyncio.wait([work], timeout=AFTER_CLIENT_S)
+                        await asyncio.wait([work], timeout=AFTER_CLIENT_S + grace_s)
                     if work.done():
                         await work
             finally:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+import contextlib
 import json
 
 from actors.tasks import Tasks
@@ -31,7 +32,8 @@ class WebSocketCommandClient:
     def __init__(self, link: Link, protocol: str) -> None:
         self._protocol = protocol
         self._base64 = "base64" in protocol
-        self._socket = WebSocket(link)
+        # fabric8 checks an uploaded file as soon as its close frame is answered.
+        self._socket = WebSocket(link, defers_close=True)
         self._input: asyncio.Queue[bytes] = asyncio.Queue(_QUEUED)
         self._input_ended = False
         self._size: Size | None = None
@@ -43,7 +45,8 @@ class WebSocketCommandClient:
 
     async def opened(self) -> None:
         """Send an empty message, which signals that all channels are open."""
-        await self._send(STDOUT, b"")
+        with contextlib.suppress(ConnectionError):  # The client may have sent a whole upload.
+            await self._send(STDOUT, b"")
 
     async def _read(self) -> None:
         try:
@@ -134,3 +137,5 @@ class WebSocketCommandClient:
 
     async def close(self) -> None:
         await self._tasks.stop()
+        with contextlib.suppress(ConnectionError):
+            await self._socket.answer_close()

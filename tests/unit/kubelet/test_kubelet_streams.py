@@ -373,7 +373,8 @@ def test_an_upload_arrives_although_its_client_disconnects_at_once(
         client = WebSocketClient(ConnectionType.CLIENT)
         events = [*[BytesMessage(b"\x00data")] * 50, CloseConnection(1000)]
         await answer.write(b"".join(map(client.send, events)))
-        await until_closed(answer)
+        while not any(isinstance(event, CloseConnection) for event in client.events()):
+            client.receive_data(await answer.read() or None)
         assert (tmp_path / "whole").read_text() == "data" * 50
 
     run(test)
