@@ -93,7 +93,10 @@ class Runner:
         self._unprepared: list[disk_preparation.Unprepared] = []
         self.monitors: list[CheckMonitor] = []
         self.occurrences: list[Occurrence] = []
-        self._logs = PodLogs(self._admin, experiment.namespaces, self._target_pods, self.now)
+        logged = experiment.namespaces | {each.namespace for each in experiment.workloads}
+        if experiment.checks and not logged:  # The checked application can be in any namespace.
+            logged = {""}
+        self._logs = PodLogs(self._admin, logged, self._target_pods, self.now)
         self.phase = "preparing"
 
     @property
