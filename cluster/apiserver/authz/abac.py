@@ -26,6 +26,9 @@ class AbacAuthorizer:
             try:
                 if line and not line.startswith("#"):
                     self._policies.append(_parse(line))
+            except json.JSONDecodeError as error:
+                text = f"{error.msg}; write one JSON object per line"
+                raise ValueError(f"{path}:{number}: {text}") from None
             except ValueError as error:
                 raise ValueError(f"{path}:{number}: {error}") from None
 
