@@ -89,7 +89,7 @@ def _resource(
         return None
     if plural == "namespaces" and name and not namespace:
         namespace = name
-    watching = watch_prefix or flag("watch")
+    watching = watch_prefix or (not name and flag("watch"))
     verb = _verb(method, bool(name), bool(subresource), watching)
     return Target(verb, group, version, plural, namespace, name, subresource)
 

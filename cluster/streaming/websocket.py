@@ -72,7 +72,7 @@ class WebSocket:
     """A WebSocket. Messages are passed on in fragments and never buffered whole."""
 
     def __init__(self, link: Link, *, is_client: bool = False, defers_close: bool = False) -> None:
-        """With `defers_close`, the peer's close frame is answered only by `answer_close`."""
+        """With `defers_close`, only `reply_to_close` replies to the peer's close frame."""
         self._defers_close = defers_close
         self._link = link
         self._protocol = Connection(ConnectionType.CLIENT if is_client else ConnectionType.SERVER)
@@ -130,7 +130,7 @@ class WebSocket:
     async def ping(self) -> None:
         await self._send(Ping(), urgent=True)
 
-    async def answer_close(self) -> None:
+    async def reply_to_close(self) -> None:
         if self._protocol.state is ConnectionState.REMOTE_CLOSING:
             await self._send(CloseConnection(NORMAL), urgent=True)
 

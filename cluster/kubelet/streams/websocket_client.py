@@ -32,7 +32,7 @@ class WebSocketCommandClient:
     def __init__(self, link: Link, protocol: str) -> None:
         self._protocol = protocol
         self._base64 = "base64" in protocol
-        # fabric8 checks an uploaded file as soon as its close frame is answered.
+        # fabric8 checks an uploaded file as soon as it gets a reply to its close frame.
         self._socket = WebSocket(link, defers_close=True)
         self._input: asyncio.Queue[bytes] = asyncio.Queue(_QUEUED)
         self._input_ended = False
@@ -138,4 +138,4 @@ class WebSocketCommandClient:
     async def close(self) -> None:
         await self._tasks.stop()
         with contextlib.suppress(ConnectionError):
-            await self._socket.answer_close()
+            await self._socket.reply_to_close()

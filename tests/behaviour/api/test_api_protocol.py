@@ -600,6 +600,10 @@ def test_a_watch_from_a_compacted_version_gets_an_error_event(api: Any) -> None:
     watch.close()
 
 
+def test_a_get_by_name_ignores_the_watch_parameter(api: Any, seven: str) -> None:
+    assert api.json("GET", f"{seven}/m1?watch=1&timeoutSeconds=1")[1]["kind"] == "ConfigMap"
+
+
 def test_a_table_watch_describes_its_columns_once(api: Any, seven: str) -> None:
     connection = http.client.HTTPSConnection(
         "127.0.0.1", api.port, context=api._tls(api.admin), timeout=seconds()

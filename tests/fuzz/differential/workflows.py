@@ -105,9 +105,12 @@ def permissions(session: Session) -> Observations:
                 users[_grant(replace(session, cleanup=cleanup), user, rule)] = f"{verb} {named}"
             for user, part in itertools.product(users, parts):
                 for request in _harmless_requests(session, resource, part):
-                    code, text, _ = session.server.send(request, {"Impersonate-User": user})
+                    code, _, _ = session.server.send(request, {"Impersonate-User": user})
                     label = f"with {users[user]}, forbidden: {request.verb} {request.url}"
-                    yield label, code == 403 and " cannot " in text
+                    # Upstream validates the new object before it checks for `create` too.
+                    verb = {"update": "update", "apply": "patch"}.get(request.verb)
+                    would_create = not part and users[user] == f"{verb} {resource.plural}"
+                    yield label, code == 403 or (would_create and code == 422)
 
 
 def _grant(session: Session, user: str, rule: dict[str, list[str]]) -> str:
