@@ -113,7 +113,13 @@ def _warnings(seen: Observations) -> Iterable[str]:
     yield from seen.leftovers
     for name in seen.lives.retried[:SHOWN]:
         yield f"the container of the load's pod {name} failed to start at first"
+    has_disk_fault = any(fault["action"] in ("IO", "PowerOff") for fault in seen.faults)
     for check in seen.checks:
+        if has_disk_fault and check["violation"] and check["limitSeconds"] and check["heldAtEnd"]:
+            cause = (
+                f"a prepared volume is slow, and can lengthen the outage of check {check['name']}"
+            )
+            yield f"{cause}; to time the recovery alone, use KillContainer on an ordinary volume"
         is_flaky = len(check["outages"]) > len(seen.faults) + 3 and check["limitSeconds"]
         if is_flaky and not (check["broken"] or check["objectives"]):
             count = f"{check['failures']} of {check['answers']} probes"

@@ -130,6 +130,12 @@ def test_only_failures_before_a_side_effect_are_the_applications(
     assert "mmap failed" in judged["warnings"][0]
 
 
+def test_a_slow_recovery_from_a_disk_fault_warns_about_the_speed_of_prepared_volumes() -> None:
+    history = observe(Check("db", 1, 5, 2), [(2, 12, False)])
+    assert "prepared volume" in result(history, fault(1, 3, action="PowerOff"))["warnings"][0]
+    assert not result(history, fault(1, 3, action="KillContainer"))["warnings"]
+
+
 def test_a_pause_may_be_cut_short_by_the_application_but_not_by_another_fault() -> None:
     history = observe(Check("db", 1, 5, 10), [(1, 6, True)])
     pause = fault(1, 20, action="Pause", inForce={"db": [[1, 5]]})
