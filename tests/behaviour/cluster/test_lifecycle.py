@@ -87,8 +87,7 @@ def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small
     assert refused.returncode == 1
     assert "not a usable backup" in refused.stderr
     assert not small.folder.exists()
-    assert (kept_logs(refused) / "ray" / "raylet.out").read_text()
-    shutil.rmtree(kept_logs(refused))
+    assert "the logs are in" not in refused.stderr, "nothing was started"
 
 
 def test_other_users_cannot_reach_rays_session_directory(cluster):
@@ -111,6 +110,7 @@ def test_a_start_that_times_out_is_rolled_back(small):
     assert "--retain" in failed.stderr
     logs = kept_logs(failed)
     assert list(logs.glob("*.log")), "of as many parts as had begun"
+    assert (logs / "ray" / "raylet.out").read_text()
     shutil.rmtree(logs)
     assert not small.folder.exists()
     assert processes_naming(str(small.folder)) == []

@@ -170,8 +170,8 @@ def test_describe_reads_objects_and_their_events(kubectl: Any) -> None:
     assert "Resource Quotas" in kubectl("describe", "namespace", kubectl.namespace)
 
 
-def test_explain_reads_openapi_v3(kubectl: Any) -> None:
-    said = kubectl("explain", "deployment.spec.strategy")
+def test_explain_reads_openapi_v3(kubectl: Any, tmp_path: Any) -> None:
+    said = kubectl("explain", "deployment.spec.strategy", f"--cache-dir={tmp_path}")
     assert "GROUP:      apps" in said
     assert "rollingUpdate\t<RollingUpdateDeployment>" in said
     assert "/openapi/v3/apis/apps/v1" in {s.path for s in kubectl.sent}
