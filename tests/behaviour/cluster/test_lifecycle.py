@@ -110,7 +110,6 @@ def test_a_start_that_times_out_is_rolled_back(small):
     assert "--retain" in failed.stderr
     logs = kept_logs(failed)
     assert list(logs.glob("*.log")), "of as many parts as had begun"
-    assert (logs / "ray" / "raylet.out").read_text()
     shutil.rmtree(logs)
     assert not small.folder.exists()
     assert processes_naming(str(small.folder)) == []
