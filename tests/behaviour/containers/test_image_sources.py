@@ -22,11 +22,9 @@ OTHER = "raykube.test/busybocks:1"
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setenv("RAYKUBE_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr(clusters, "_reservations", reservations := [])
-    clusters.create("default")
+    cluster = clusters.create("default")
     yield
-    for reservation in reservations:
-        reservation.close()
+    clusters.release(cluster.network)
 
 
 def run(*arguments: str) -> str:
