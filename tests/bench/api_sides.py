@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import contextlib
 import json
+import os
 import re
 import statistics
 import subprocess
@@ -149,8 +150,20 @@ class Side:
     def note_memory(self, name: str) -> None:
         self.figures[name, "MB"].append(sum(map(resident_bytes, self._pids)) / 1e6)
 
+    def priorities(self) -> set[tuple[int, int]]:
+        """Return the nice values of each server process and of its session."""
+        groups = {pid: Path(f"/proc/{pid}/autogroup") for pid in self._pids}
+        return {
+            (os.getpriority(os.PRIO_PROCESS, pid), int(group.exists() and _last_word(group)))
+            for pid, group in groups.items()
+        }
+
     def _cpu_s(self) -> float:
         return sum(map(cpu_s, self._pids))
+
+
+def _last_word(file: Path) -> str:
+    return f"0 {file.read_text()}".split()[-1]
 
 
 def _pem(text: str) -> str:
@@ -198,6 +211,9 @@ def sides(asked: argparse.Namespace, home: Path) -> Iterator[list[Side]]:
         for name in OTHERS if asked.alone else ():
             cluster.raykube("kill", name, "--hold", "1h")
         found = [Side(each, home) for each in (cluster.kubeconfig, asked.peer) if each]
+        if len(priorities := {each for side in found for each in side.priorities()}) > 1:
+            text = f"the servers' nice values (process, session) differ: {sorted(priorities)}"
+            raise SystemExit(f"{text}; start the peer with the priority of this benchmark")
         try:
             yield found
         finally:
