@@ -22,18 +22,35 @@ class Usage:
     """Measures the CPU usage between two samples."""
 
     def __init__(self) -> None:
-        self._wall_s, self._cpu_s, self._percent = time.monotonic(), time.process_time(), 0
+        self._wall_s, self._cpu_s, self._idle_s = time.monotonic(), time.process_time(), _idle_s()
+        self._cores = os.cpu_count() or 1
+        self._percents = {"cpu_percent": 0}
 
     def sample(self) -> dict[str, int]:
-        """Return the CPU usage in percent of one core, and the resident memory."""
+        """Return the resident memory, and the CPU usage in percent of one core.
+
+        `host_busy_percent` is the share of time in which the host's CPUs were not idle.
+        """
         if (elapsed_s := time.monotonic() - self._wall_s) >= _SAMPLE_S:
-            cpu_s = time.process_time()
-            self._percent = round(100 * (cpu_s - self._cpu_s) / elapsed_s)
-            self._wall_s, self._cpu_s = self._wall_s + elapsed_s, cpu_s
+            cpu_s, idle_s = time.process_time(), _idle_s()
+            self._percents = {"cpu_percent": round(100 * (cpu_s - self._cpu_s) / elapsed_s)}
+            if idle_s and self._idle_s:
+                idle_share = (idle_s - self._idle_s) / elapsed_s / self._cores
+                self._percents["host_busy_percent"] = max(0, round(100 * (1 - idle_share)))
+            self._wall_s, self._cpu_s, self._idle_s = self._wall_s + elapsed_s, cpu_s, idle_s
         try:
-            return {"cpu_percent": self._percent, "memory_bytes": _resident_bytes()}
+            return {**self._percents, "memory_bytes": _resident_bytes()}
         except OSError:  # A process without free file descriptors must still report its health.
-            return {"cpu_percent": self._percent}
+            return {**self._percents}
+
+
+def _idle_s() -> float:
+    """Return the idle time of all CPUs, or 0 if it is unknown. /proc/stat costs more to read."""
+    try:
+        with open("/proc/uptime", "rb", buffering=0) as file:
+            return float(file.read(64).split()[1])
+    except OSError:
+        return 0.0
 
 
 def _resident_bytes() -> int:

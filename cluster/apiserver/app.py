@@ -237,6 +237,7 @@ class App:
         user = await self._identified(request, target)
         request.trace = self._tracer.begin(request, user, started_s)
         scope.user = user.name
+        self._context.metrics.count_user(user.name)
         asked = await _attributes(user, request, target)
         await self._note(request, asked)
         if impersonation.wanted(request):

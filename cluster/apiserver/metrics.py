@@ -14,6 +14,7 @@ BUCKETS_S = (0.005, 0.025, *SLOW_S)
 """The same bucket bounds as kube-apiserver's."""
 REQUESTS, TERMINATIONS = "apiserver_request_total", "apiserver_request_terminations_total"
 DURATION, OWN = "apiserver_request_duration_seconds", "apiserver_request_sli_duration_seconds"
+USER_REQUESTS, USERS_MAX = "raykube_user_requests_total", 200
 
 
 class Metrics:
@@ -22,6 +23,7 @@ class Metrics:
     def __init__(self) -> None:
         self.watchers = 0
         self._requests: Counter[tuple[Labels, int]] = Counter()
+        self._users: dict[str, int] = {}
         self._terminations: Counter[tuple[Labels, int]] = Counter()
         self._durations = defaultdict[str, Histogram](lambda: Histogram(BUCKETS_S))
         """Durations by verb only. The latency objectives use the other set, which excludes
@@ -41,6 +43,13 @@ class Metrics:
         if not labels.dry_run:
             self._own[labels].observe(duration_s - outside_s)
 
+    def count_user(self, name: str) -> None:
+        """Count a request. Only the most recently active users are kept, and no nodes."""
+        if not name.startswith("system:node:"):
+            self._users[name] = self._users.pop(name, 0) + 1
+            if len(self._users) > USERS_MAX:
+                del self._users[next(iter(self._users))]
+
     def terminated(self, labels: Labels, code: int) -> None:
         """Record a request that the server terminated because of overload or a timeout."""
         self._terminations[labels, code] += 1
@@ -50,6 +59,9 @@ class Metrics:
         lines = [
             *others,
             *_counts(REQUESTS, self._requests),
+            *prometheus.family(
+                USER_REQUESTS, "counter", [({"user": name}, n) for name, n in self._users.items()]
+            ),
             *_counts(TERMINATIONS, self._terminations),
             *prometheus.histograms(
                 DURATION, [({"verb": v}, d) for v, d in self._durations.items()]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
+from itertools import pairwise
 
 from cluster.chaos import evidence, placements, summaries
 from cluster.chaos.verdict import Row
@@ -57,17 +58,34 @@ class Chart:
             [(second, row[key]) for second, row in rows]
             for key in ("answered", "failed", "p99Milliseconds")
         )
-        lanes = [self._plot("Responses", "per second", done, "")]
+        lanes = [self._step_lane(), self._plot("Responses", "per second", done, "")]
         if any(value for _, value in failed):
             lanes.append(self._plot("Failed requests", "per second", failed, "bad"))
         return self._frame([*lanes, self._plot("p99 latency", "ms", p99, "late")])
 
+    def plots(self, *plots: tuple[str, str, Series, str]) -> str:
+        """Draw the steps of a stress test, and a lane for each (title, unit, series, CSS class)."""
+        return self._frame([self._step_lane(), *(self._plot(*plot) for plot in plots)])
+
+    def _step_lane(self) -> str:
+        marks = "".join(
+            self._span(
+                escape(step["verdict"]), step["atSeconds"], step["forSeconds"],
+                f"{step['load']:g}: {step['verdict']}", f"{step['load']:g}", LABEL_PERCENT / 3,
+            )
+            for step in self._result.get("steps", ())
+        )  # fmt: skip
+        return _lane("Steps", self._result["limit"]["unit"], marks, "thin") if marks else ""
+
     def _x(self, at_s: float) -> float:
         return min(100.0, max(0.0, 100 * at_s / self._seconds))
 
-    def _span(self, kind: str, at_s: float, for_s: float, title: str = "", text: str = "") -> str:
+    def _span(
+        self, kind: str, at_s: float, for_s: float, title: str = "", text: str = "",
+        text_percent: float = LABEL_PERCENT,
+    ) -> str:  # fmt: skip
         left, right = self._x(at_s), self._x(at_s + for_s)
-        label = escape(text) if right - left >= LABEL_PERCENT else ""
+        label = escape(text) if right - left >= text_percent else ""
         place = f'style="left:{left:.2f}%;width:{right - left:.2f}%"'
         return f'<i class="{kind}" {place} title="{escape(title)}">{label}</i>'
 
@@ -100,6 +118,9 @@ class Chart:
         bands = "".join(self._span("band", r["atSeconds"], r["end"] - r["atSeconds"]) for r in rows)
         if fill_s := self._result.get("fillSeconds"):
             bands += self._span("fill", 0, fill_s, "Latency limits exclude this phase.", "filling")
+        for step, following in pairwise(self._result.get("steps", ())):
+            end_s = step["atSeconds"] + step["forSeconds"]
+            bands += self._span("fill", end_s, following["atSeconds"] - end_s, "Recovery")
         return bands
 
     def _fault_lanes(self) -> Iterator[str]:

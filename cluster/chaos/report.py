@@ -28,7 +28,7 @@ CARDS: Cards = (
 )
 ROWS_MAX, ROWS_OPEN = 1000, 12
 COLLAPSED_ABOVE = {"Faults": ROWS_OPEN, "Events": ROWS_OPEN, "Log lines": 1}
-FILL = "The hatched period, in which the cluster was filled, does not count for latency limits."
+FILL = "Hatched periods, such as the filling of the cluster, do not count for latency limits."
 LEGEND = (
     "A check's strip is green while its probes succeed, red while they fail or hang, and grey "
     "where no probe shows the state. The bars above it are the slowest successful probe of each "
@@ -42,20 +42,23 @@ LOAD = (
 
 def page(result: Row, cards: Cards | None = None) -> str:
     """Return the HTML report of an experiment, or of a stress test if `cards` is given."""
-    return _page(result["experiment"], body(result, cards))
+    return document(result["experiment"], body(result, cards))
 
 
-def body(result: Row, cards: Cards | None = None) -> str:
-    """Return the report's HTML body, for embedding in a document that includes `style`."""
+def body(result: Row, cards: Cards | None = None, first: str = "") -> str:
+    """Return the report's HTML body, for embedding in a document that includes `style`.
+
+    A stress test passes its `cards`, and the HTML of the sections that come `first`.
+    """
     if cards is None:
         sections = [*_application(result), *_load(result, "Control-plane load", LOAD, CARDS)]
     else:
         sections = [
-            *_load(result, "Load", FILL * bool(result.get("fillSeconds")), cards),
+            *_load(result, "Control-plane load", FILL * bool(result.get("fillSeconds")), cards),
             *_application(result),
         ]
     origin = f"<h2>How to repeat it</h2>{_origin(result)}"
-    return "\n".join(filter(None, (_verdict(result), *sections, origin)))
+    return "\n".join(filter(None, (_verdict(result), first, *sections, origin)))
 
 
 def progress_body(progress: Row) -> str:
@@ -67,7 +70,7 @@ def progress_body(progress: Row) -> str:
 
 
 def comparison_page(one: Row, other: Row) -> str:
-    return _page("Two runs compared", comparison_body(one, other))
+    return document("Two runs compared", comparison_body(one, other))
 
 
 def comparison_body(one: Row, other: Row) -> str:
@@ -78,7 +81,7 @@ def comparison_body(one: Row, other: Row) -> str:
         return f"<h2>{escape(result['experiment'])}</h2>{_verdict(result)}{lanes}{_origin(result)}"
 
     head, *rows = comparison.table(one, other)
-    return "\n".join((_table("Measurements", head, rows), run(one), run(other)))
+    return "\n".join((table("Measurements", head, rows), run(one), run(other)))
 
 
 def style() -> str:
@@ -102,39 +105,39 @@ def _application(result: Row) -> Iterator[str]:
             probed
         )
         yield Chart(result).application()
-        yield _soft(
+        yield soft(
             LEGEND * bool(probed)
             if checks or histories
             else "The experiment has no checks of an application."
         )
     head = ("Check", "Result", "Longest outage", "Limit", "Failed probes", "Last problem")
-    yield _table("Checks", head, map(_check, checks))
-    goals = ((c["name"], *_objective(row)) for c in checks for row in c.get("objectives", ()))
-    yield _table(
+    yield table("Checks", head, map(_check, checks))
+    goals = ((c["name"], *objective_cells(row)) for c in checks for row in c.get("objectives", ()))
+    yield table(
         "Objectives of checks", ("Check", "Objective", "Result", "Measured", "Limit"), goals
     )
     head = ("At", "Action", "Targets", "Settings", "For", "Evidence")
-    yield _table("Faults", head, map(_fault, faults))
+    yield table("Faults", head, map(_fault, faults))
     yield from _logs(result)
     leaders = (
         {"atSeconds": row["atSeconds"], "object": row["name"], "reason": "NewLeader", "message": ""}
         for row in leader_changes(result)
     )
     events = sorted([*result.get("events", ()), *leaders], key=lambda row: row["atSeconds"])
-    yield _table("Events", ("At", "Object", "Reason", "Message"), map(_event, events))
+    yield table("Events", ("At", "Object", "Reason", "Message"), map(_event, events))
     if omitted := result.get("omittedEvents"):
-        yield _soft(f"{omitted:,} later events were not recorded.")
+        yield soft(f"{omitted:,} later events were not recorded.")
 
 
 def _logs(result: Row) -> Iterator[str]:
     lines, head = result.get("logs", ()), ("At", "Container", "Line")
     notable = [line for line in lines if line["level"] in ("error", "change")][:ROWS_OPEN]
-    yield _table("First fatal errors and role changes in the logs", head, map(_log_line, notable))
-    yield _table("Log lines", head, map(_log_line, lines))
+    yield table("First fatal errors and role changes in the logs", head, map(_log_line, notable))
+    yield table("Log lines", head, map(_log_line, lines))
     if omitted := result.get("omittedLogLines"):
-        yield _soft(f"{omitted:,} later log lines were not recorded.")
+        yield soft(f"{omitted:,} later log lines were not recorded.")
     if incomplete := result.get("incompleteLogs"):
-        yield _soft(f"Too many or too large logs. Not fully read: {evidence.listed(incomplete)}.")
+        yield soft(f"Too many or too large logs. Not fully read: {evidence.listed(incomplete)}.")
 
 
 def _log_line(line: Row) -> Sequence[str]:
@@ -145,27 +148,27 @@ def _log_line(line: Row) -> Sequence[str]:
 def _application_cards(checks: Sequence[Row], faults: Sequence[Row]) -> Iterator[str]:
     if checks:
         held = sum(summaries.check_result(check) == "held" for check in checks)
-        yield _card(f"{held} of {len(checks)}", "checks held")
+        yield card(f"{held} of {len(checks)}", "checks held")
     if lost := [check["name"] for check in checks if check.get("heldAtEnd") is False]:
-        yield _card(evidence.listed(lost, 1), "does not hold at the end")
+        yield card(evidence.listed(lost, 1), "does not hold at the end")
     elif measured := [*filter(summaries.longest_outage, checks)]:
         longest = max(measured, key=lambda check: check["longestOutageSeconds"])
-        yield _card(summaries.longest_outage(longest), "longest outage of a check")
+        yield card(summaries.longest_outage(longest), "longest outage of a check")
     if faults:
         proven = sum(fault.get("tookEffect", False) for fault in faults)
-        yield _card(f"{proven:,} of {len(faults):,}", "faults took full effect")
+        yield card(f"{proven:,} of {len(faults):,}", "faults took full effect")
 
 
 def _load(result: Row, title: str, text: str, cards: Cards) -> Iterator[str]:
     if result.get("hasLoad", True):
         figures = {**result["figures"], "wrongAnswers": result.get("wrongAnswers")}
-        shown = "".join(_card(_amount(figures[key], unit), label) for key, label, unit in cards)
-        yield f'<h2>{title}</h2>{_soft(text)}<div class="cards">{shown}</div>{Chart(result).load()}'
+        shown = "".join(card(_amount(figures[key], unit), label) for key, label, unit in cards)
+        yield f'<h2>{title}</h2>{soft(text)}<div class="cards">{shown}</div>{Chart(result).load()}'
     head = ("Objective", "Result", "Measured", "Limit")
-    yield _table("Objectives", head, map(_objective, result["objectives"]))
+    yield table("Objectives", head, map(objective_cells, result["objectives"]))
 
 
-def _page(title: str, content: str) -> str:
+def document(title: str, content: str) -> str:
     template = resources.files(__package__).joinpath("report.html").read_text(encoding="utf-8")
     return Template(template).substitute(title=escape(title), style=style(), body=content)
 
@@ -176,15 +179,15 @@ def _verdict(result: Row) -> str:
     texts = [*result["reasons"], *(f"Warning: {text}" for text in result.get("warnings", ()))]
     reasons = "".join(f"<li>{escape(text)}</li>" for text in texts)
     badge = f'<p><span class="verdict {verdict}">{verdict}</span>{note}</p>'
-    return _soft(result["description"]) + badge + f"<ul>{reasons}</ul>" * bool(reasons)
+    return soft(result["description"]) + badge + f"<ul>{reasons}</ul>" * bool(reasons)
 
 
 def _origin(result: Row) -> str:
     where = f"Cluster {result['cluster']}, {result['started']}, {result['version']}"
-    return f"<p><code>{escape(result['command'])}</code></p>{_soft(where)}"
+    return f"<p><code>{escape(result['command'])}</code></p>{soft(where)}"
 
 
-def _soft(text: str) -> str:
+def soft(text: str) -> str:
     return f'<p class="soft">{escape(text)}</p>' if text else ""
 
 
@@ -192,11 +195,11 @@ def _amount(value: Any, unit: str) -> str:
     return "unknown" if value is None else f"{value:,}{unit}"
 
 
-def _card(value: str, label: str) -> str:
+def card(value: str, label: str) -> str:
     return f"<div><b>{escape(value)}</b><span>{escape(label)}</span></div>"
 
 
-def _table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Render a table, or nothing if it has no rows. A long table is collapsed by default."""
     if not (found := [*rows]):
         return ""
@@ -210,14 +213,14 @@ def _table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> st
         for row in found[:ROWS_MAX]
     )
     names = "".join(f"<th>{escape(name)}</th>" for name in head)
-    table = f"<table><thead><tr>{names}</tr></thead>{lines}</table>"
+    html = f"<table><thead><tr>{names}</tr></thead>{lines}</table>"
     if len(found) > COLLAPSED_ABOVE.get(title, len(found)):
         count = f"the first {ROWS_MAX:,} of " * (len(found) > ROWS_MAX) + f"{len(found):,}"
-        table = f"<details><summary>Show {count} {title.lower()}</summary>{table}</details>"
-    return f"<h3>{title}</h3>{table}"
+        html = f"<details><summary>Show {count} {title.lower()}</summary>{html}</details>"
+    return f"<h3>{title}</h3>{html}"
 
 
-def _objective(row: Row) -> Sequence[str]:
+def objective_cells(row: Row) -> Sequence[str]:
     measured = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']}"
     return row["name"], summaries.objective_result(row), measured, f"{row['limit']:g} {row['unit']}"
 

@@ -67,7 +67,8 @@ def fault_result(fault: Row) -> str:
 
 
 def objective_result(row: Row) -> str:
-    return {True: "met", False: "missed", None: "not measured"}[row["met"]]
+    unknown = "not measured" if row["measured"] is None else "undecided"
+    return {True: "met", False: "missed", None: unknown}[row["met"]]
 
 
 def rows(result: Row) -> Iterator[tuple[str, str]]:

@@ -60,9 +60,18 @@ def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
 
 def of_tree(shim: int) -> Usage:
     """Sum the usage of a shim's descendants, counting shared pages once as far as possible."""
-    parts = [part for pid in _below(shim) if (part := _read(pid)) is not None]
+    parts = [*filter(None, map(_read, _below(shim)))]
     top = _read(shim)
-    ticks = sum(p.own_ticks + p.reaped_ticks for p in parts) + (top.reaped_ticks if top else 0)
+    return _total(parts, top.reaped_ticks if top else 0)
+
+
+def of_process(pid: int) -> Usage:
+    """Sum the usage of a process and its descendants."""
+    return _total([*filter(None, map(_read, [pid, *_below(pid)]))], 0)
+
+
+def _total(parts: list[_Process], reaped_ticks: int) -> Usage:
+    ticks = sum(p.own_ticks + p.reaped_ticks for p in parts) + reaped_ticks
     own_pages = sum(p.resident_pages - p.shared_pages for p in parts)
     shared_pages = max((p.shared_pages for p in parts), default=0)
     return Usage(

@@ -1,4 +1,4 @@
-"""Serves the runner's requests, `POST /TOKEN/VERB[/OFFSET]`, all of which are idempotent.
+"""Serves the runner's requests, `POST /TOKEN/VERB[/NUMBER...]`, all of which are idempotent.
 
 The clients do not depend on the runner between requests, so faults may disconnect the two.
 """
@@ -19,11 +19,17 @@ from typing import Any
 
 from .clients import Clients
 from .clock import clock_id
+from .open_loop import OpenLoop
 from .sessions import describe
 
 
-def serve(settings: dict[str, Any], clients: Clients, address: str) -> None:
-    verbs: dict[str, Any] = {
+def _verbs(settings: dict[str, Any], pod: int, directory: Path) -> dict[str, Any]:
+    """Return the handlers of a stress test's load generator, or of an experiment's clients."""
+    if settings.get("open_loop"):
+        load = OpenLoop(settings, pod)
+        return {"probe": load.probe, "start": load.start, "stop": load.stop, "read": load.read}
+    clients = Clients(settings, pod, directory)
+    return {
         "clock": lambda: (clock_id(), time.monotonic()),
         "probe": clients.probe,
         "start": clients.start,
@@ -31,6 +37,8 @@ def serve(settings: dict[str, Any], clients: Clients, address: str) -> None:
         "journal": clients.journal.page,
     }
 
+
+def serve(settings: dict[str, Any], verbs: dict[str, Any], address: str) -> None:
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             token, _, request = self.path[1:].partition("/")
@@ -58,10 +66,10 @@ def main(pod: str, directory: str) -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
     settings = json.loads(Path(__file__).with_name("settings.json").read_bytes())
     try:
-        clients = Clients(settings, int(pod), Path(directory))
+        verbs = _verbs(settings, int(pod), Path(directory))
     except Exception as error:
         sys.exit(describe(error))
-    serve(settings, clients, os.environ["POD_IP"])
+    serve(settings, verbs, os.environ["POD_IP"])
 
 
 if __name__ == "__main__":
