@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import errno
 import logging
 import platform
 import ssl
@@ -155,7 +154,8 @@ class ApiServer:
         await self._listener.start(host, int(port), tls)
         self.address = f"{host}:{self._listener.port}"
         if settings.address_for_pods:
-            self._tasks.keep("address for pods", partial(self._listen_for_pods, tls))
+            listen = partial(self._listener.start_when_routed, settings.address_for_pods, tls)
+            self._tasks.keep("address for pods", listen)
         if settings.control_plane_endpoint:
             self._tasks.keep("control plane endpoint", partial(self._join_endpoint, tls))
         own = (settings.advertise_address or host, self._listener.port)
@@ -175,20 +175,6 @@ class ApiServer:
             self._tasks.keep("auxiliary store probe", partial(self._probe_aux, aux))
             compact = partial(compactor.run, aux.store, seams, aux.feed, interval_s)
             self._tasks.keep("auxiliary store compaction", compact)
-
-    async def _listen_for_pods(self, tls: ssl.SSLContext) -> None:
-        """Listen on the address that pods use to reach this server.
-
-        The address exists only after a node has started on this host, so binding is retried.
-        """
-        assert self._listener is not None
-        while True:
-            try:
-                host, port = self._settings.address_for_pods, self._listener.port
-                return await self._listener.start(host, port, tls)
-            except OSError as error:
-                if error.errno != errno.EADDRNOTAVAIL:
-                    raise
 
     async def _join_endpoint(self, tls: ssl.SSLContext) -> None:
         """Listen on the shared control plane endpoint once this server is ready.

@@ -33,7 +33,7 @@ FOLLOW_S = 0.3
 """How often a lasting fault looks for replacements of its pods."""
 REQUESTS_AT_ONCE = 8
 _NOT_RUNNING = "is running; wait for one"
-"""Ends a kubelet's error if a container has exited but the pod's status does not show it yet."""
+"""The suffix of a kubelet's error for an exit that the pod's status does not show yet."""
 Pods = Mapping[str, Object]
 
 

@@ -16,6 +16,7 @@ from cluster.client.config import ClientConfig
 from cluster.client.leader_election import LeaderElector
 from cluster.client.pages import Pages, health_pages
 from cluster.client.rest import Client
+from cluster.client.reviews import Reviews
 from cluster.http import component_metrics
 
 ELECTION: Mapping[str, float] = {"lease_s": 15.0, "renew_s": 10.0, "retry_s": 2.0}
@@ -33,7 +34,7 @@ class ElectedSettings:
     election: Mapping[str, float] | None = None
     """Leader election timing: `lease_s` (15), `renew_s` (10), `retry_s` (2)."""
     pages: Mapping[str, Any] | None = None
-    """Where to serve `/metrics` and `/healthz`: `address`, `tls`."""
+    """Where to serve `/metrics` and `/healthz`: `address`, `tls`, `address_for_pods`."""
 
 
 class Elected(ABC):
@@ -87,8 +88,7 @@ class Elected(ABC):
         if config.get("pages"):
             texts = {"/metrics": self._text, **health_pages()}
             self._pages = Pages(seams, self.lease_name, texts, config)
-            pages = config["pages"]
-            self.address = await self._pages.start(pages["address"], pages["tls"])
+            self.address = await self._pages.start(config["pages"], Reviews(client, seams.clock))
         work = elector.run(lambda term: self.lead(client.during(term)))
         self._task = self._tasks.run(self.lease_name, work)
 

@@ -10,7 +10,7 @@ from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import user_settings
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.keys import Keys
-from cluster.compose.layout import Instance, Layout, own_port
+from cluster.compose.layout import Instance, Layout, address_for_pods, own_port
 from cluster.pki import Authority, KeyPair
 
 HOME = "home.json"
@@ -104,6 +104,11 @@ class ActorSpecBuilder:
         self, placed: Sequence[Instance], one: Instance, port: int
     ) -> tuple[dict[str, Any], Files]:
         """Return the config of an instance's metrics endpoint, and its certificate files."""
-        pair = self.authority.issue(f"raykube:{one.name}", names=[one.address, "localhost"])
+        for_pods = address_for_pods(self.cluster, one)
+        names = [*dict.fromkeys([one.address, for_pods, "localhost"])]
+        pair = self.authority.issue(f"raykube:{one.name}", names=names)
         tls, files = self.identity(f"{one.name}-server", pair)
-        return {"address": f"{one.address}:{own_port(placed, one, port)}", "tls": tls}, files
+        config = {"address": f"{one.address}:{own_port(placed, one, port)}", "tls": tls}
+        if for_pods != one.address and not self.cluster.node_namespaces:
+            config["address_for_pods"] = for_pods
+        return config, files

@@ -10,7 +10,14 @@ from typing import Any
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import cloud
 from cluster.compose.actor_spec_builder import ELECTION, ActorSpecBuilder, Files
-from cluster.compose.layout import MANAGER_PORT, METRICS_PORT, SCHEDULER_PORT, Instance, own_port
+from cluster.compose.layout import (
+    MANAGER_PORT,
+    METRICS_PORT,
+    SCHEDULER_PORT,
+    Instance,
+    own_port,
+    scrape_targets,
+)
 from cluster.metrics.registration import HOST as METRICS_HOST
 
 INGRESS_CONTROLLERS = ("gateway", "ingress", "ingress-front")
@@ -82,6 +89,10 @@ def _metrics(builder: ActorSpecBuilder, manager: Instance) -> tuple[ComponentSpe
         "client": {"servers": builder.layout.api_urls, **tls},
         "tls": tls,
         "request_header": front["request_header"],
+        "scrape_targets": {
+            component: [f"{for_pods}:{port}" for for_pods, _, port in targets]
+            for component, targets in scrape_targets(builder.cluster, builder.layout).items()
+        },
     }
     component = ComponentSpec("cluster.metrics.server:MetricsServer", config)
     return component, files + front_files[:1]

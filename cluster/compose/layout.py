@@ -231,6 +231,27 @@ def node_ip(cluster: ClusterSpec, node: Instance) -> str:
     return gateway(cluster.pod_range(int(node.name.rpartition("-")[2])))
 
 
+def address_for_pods(cluster: ClusterSpec, one: Instance) -> str:
+    """Return the IP address at which pods reach a scheduler or a controller manager."""
+    if one.address == one.machine.address or not cluster.pod_networks:
+        return one.address
+    return str(ip_network(cluster.range_without_pods)[int(one.address.rpartition(".")[2])])
+
+
+def scrape_targets(cluster: ClusterSpec, placed: Layout) -> dict[str, list[tuple[str, str, int]]]:
+    """Return, by component, each replica's address for pods, real address and metrics port."""
+    return {
+        component: [
+            (address_for_pods(cluster, one), one.address, own_port(replicas, one, port))
+            for one in replicas
+        ]
+        for component, replicas, port in (
+            ("scheduler", placed.schedulers, SCHEDULER_PORT),
+            ("controller-manager", placed.controller_managers, MANAGER_PORT),
+        )
+    }
+
+
 def api_address(network: int) -> str:
     """Return the address of the first API server in a single-host cluster."""
     return f"127.{network}.0.{API_SERVERS_AT}"

@@ -11,7 +11,15 @@ from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import cloud, translation
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
 from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
-from cluster.compose.layout import DNS_PORT, FLEET_PORT, KUBELET_PORT, Instance, node_ip, own_port
+from cluster.compose.layout import (
+    DNS_PORT,
+    FLEET_PORT,
+    KUBELET_PORT,
+    Instance,
+    node_ip,
+    own_port,
+    scrape_targets,
+)
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.machinery import ip_families
@@ -184,6 +192,12 @@ def _uplink(
         "data_dir": cluster.node_folder(node.name),
         "client": client,
         "api_range": _api_range(builder),
+        "metrics_relays": [
+            (for_pods, address, port)
+            for targets in scrape_targets(cluster, builder.layout).values()
+            for for_pods, address, port in targets
+            if for_pods != address
+        ],
         "uplink": uplink,
     }
     return [ComponentSpec("cluster.rootless.node:NodeUplink", config)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import ssl
 from collections.abc import Callable
 
@@ -63,6 +64,15 @@ class HttpListener:
                 if attempt == BIND_ATTEMPTS - 1:
                     raise
                 await self._seams.clock.sleep(BIND_RETRY_S)
+
+    async def start_when_routed(self, host: str, tls: ssl.SSLContext) -> None:
+        """Also listen on `host`, which may exist only after a node has started on this host."""
+        while True:
+            try:
+                return await self.start(host, self.port, tls)
+            except OSError as error:
+                if error.errno != errno.EADDRNOTAVAIL:
+                    raise
 
     async def stop(self) -> None:
         """Stop accepting connections and shut down the open connections gracefully.

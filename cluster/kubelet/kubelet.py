@@ -56,6 +56,7 @@ from cluster.kubelet.serving.certificate_rotation import Rotation
 from cluster.kubelet.serving.server import KubeletServer
 from cluster.kubelet.settings import KubeletSettings
 from cluster.kubelet.stats import probe_results
+from cluster.kubelet.stats.operations import Operations, Relisting
 from cluster.kubelet.stats.pages import StatsPages
 from cluster.kubelet.volumes.csi_drivers import CsiDrivers
 from cluster.kubelet.volumes.local_store import LocalStore
@@ -252,6 +253,7 @@ class Kubelet:
             events=events,
             handlers=Handlers(self._runtime, seams),
             limits=Limits(config["backoff_initial_s"], config["backoff_max_s"]),
+            operations=Operations(seams.clock),
             allocatable=capacity,
             services=self._services.list,
             images=self._images.manager if self._images is not None else None,
@@ -566,7 +568,10 @@ class Kubelet:
 
     def _metrics(self) -> Iterator[str]:
         yield from self._node.client.metrics.lines()
-        yield from self._node.pod_times.lines()
+        yield from self._node.operations.lines()
+        yield from self._node.volumes.metrics()
+        if isinstance(self._runtime, Relisting):
+            yield from self._runtime.relists.lines()
         yield from self._evictions.metrics()
         for each in self._rotations:
             yield from each.metrics()

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from actors import prometheus
-from actors.prometheus import Histogram
 from actors.seams import Seams
 from cluster.client import Client, EventRecorder
 from cluster.kubelet.allocation import resources
@@ -24,30 +22,10 @@ from cluster.kubelet.pods.status_manager import StatusManager
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.probing.handlers import Handlers
 from cluster.kubelet.runtimes.base import Resources, Runtime
+from cluster.kubelet.stats.operations import Operations
 from cluster.kubelet.stats.terminations import Terminations
 from cluster.kubelet.volumes.manager import VolumeManager
 from cluster.machinery.meta import Object
-
-STARTS_S = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900,
-            1200, 1800, 2700, 3600)  # fmt: skip
-"""Upstream's histogram buckets."""
-START, PASS = "kubelet_pod_start_duration_seconds", "kubelet_pod_worker_duration_seconds"
-
-
-class PodTimes:
-    """Histograms of pod start and pod worker durations."""
-
-    def __init__(self) -> None:
-        self.starts = Histogram(STARTS_S)
-        """The time from when the kubelet first sees a pod until it runs."""
-        self.passes = {"create": Histogram(), "sync": Histogram()}
-        """The durations of a pod worker's first pass and of its later passes."""
-
-    def lines(self) -> Iterator[str]:
-        """Yield the metrics as Prometheus text."""
-        yield from prometheus.histograms(START, [({}, self.starts)])
-        passes = [({"operation_type": kind}, each) for kind, each in self.passes.items()]
-        yield from prometheus.histograms(PASS, passes)
 
 
 @dataclass
@@ -69,6 +47,7 @@ class Node:
     events: EventRecorder
     handlers: Handlers
     limits: Limits
+    operations: Operations
     allocatable: Mapping[str, str]
     services: Callable[[], Iterable[Object]]
     groups: PodGroups | None = None
@@ -84,7 +63,6 @@ class Node:
     unsafe_sysctls: Sequence[str] | None = None
     """The unsafe sysctls that pods may set. None allows all namespaced sysctls."""
     terminations: Terminations = field(default_factory=Terminations)
-    pod_times: PodTimes = field(default_factory=PodTimes)
 
     def resources_of(self, pod: Object, container: Object) -> Resources:
         """Return the resources that the kernel should enforce for a container."""

@@ -1,8 +1,9 @@
-"""Registers the metrics server through a Service and an APIService."""
+"""Registers the metrics server, and publishes the control plane's scrape targets."""
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator, Mapping, Sequence
 
 from actors.seams import Seams
 from cluster.client import Client, ClientError
@@ -53,6 +54,23 @@ def objects(host: str, port: int, started: str) -> list[tuple[str, Object]]:
     ]  # fmt: skip
 
 
+def scrape_services(targets: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, Object]]:
+    """Yield a headless Service and Endpoints for each component, as kube-prometheus selects them.
+
+    Endpoints are mirrored to EndpointSlices, so both of Prometheus' discovery roles find them.
+    """
+    for component, addresses in targets.items():
+        name, labels = f"raykube-{component}", {"app.kubernetes.io/name": f"kube-{component}"}
+        port = {"name": "https-metrics", "port": 443, "protocol": "TCP"}
+        subsets = [
+            {"addresses": [{"ip": host}], "ports": [port | {"port": int(number)}]}
+            for host, _, number in (address.rpartition(":") for address in addresses)
+        ]
+        spec = {"clusterIP": "None", "ports": [port]}
+        yield "v1/services", _object("v1/services", name, labels, {"spec": spec})
+        yield "v1/endpoints", _object("v1/endpoints", name, labels, {"subsets": subsets})
+
+
 SLICES = "discovery.k8s.io/v1/endpointslices"
 API_SERVICES = "apiregistration.k8s.io/v1/apiservices"
 
@@ -72,7 +90,8 @@ async def unregister(client: Client) -> list[str]:
     APIService without a server breaks API discovery, which blocks namespace deletion.
     """
     kept = []
-    for resource, obj in reversed(objects("", 0, "")):
+    targets = scrape_services({"scheduler": [], "controller-manager": []})
+    for resource, obj in reversed([*targets, *objects("", 0, "")]):
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
         try:
             stored = await client.get(resources.find(resource), name, namespace)

@@ -35,6 +35,8 @@ class MetricsServerSettings:
     """Authentication of the API servers that proxy to it: `ca`, `allowed_names`."""
     resolution_s: Annotated[float, POSITIVE] = 15.0
     """Interval between scrapes."""
+    scrape_targets: Mapping[str, Any] | None = None
+    """Each `host:port` to publish for Prometheus, under `scheduler` and `controller-manager`."""
 
 
 class MetricsServer:
@@ -64,6 +66,7 @@ class MetricsServer:
         self._scraper.start()
         started = meta.format_micro_time(seams.clock.wall())
         wanted = registration.objects(host, self._listener.port, started)
+        wanted += registration.scrape_services(settings.scrape_targets or {})
         self._tasks = Tasks(seams.clock)
         self._registration = registration.Registration(self._client, seams, wanted)
         self._tasks.keep("registration", self._registration.run)

@@ -51,7 +51,7 @@ class UplinkSettings:
     """Whether the cluster is confined to this host."""
     tunnel_endpoint: str = ""
     api_relays: Sequence[tuple[str, str, int]] = ()
-    """For each API server outside: its address for pods, its real address, and its port."""
+    """For each server outside: its address for pods, its real address, and its port."""
     same_addresses: Sequence[tuple[str, int]] = ()
     """Addresses to forward to the same address inside."""
     published_ports: Sequence[Mapping[str, Any]] = ()

@@ -7,7 +7,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_network
 from pathlib import Path
@@ -81,6 +81,8 @@ class NodeUplinkSettings:
     """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     api_range: str
     """The CIDR in which pods reach the API servers."""
+    metrics_relays: Sequence[Any] = ()
+    """The address for pods, loopback address and port of each scheduler and controller manager."""
     uplink: Mapping[str, Any]
     """Further fields of `forwarding.UplinkSettings`."""
 
@@ -103,6 +105,7 @@ class NodeUplink:
         uplink, for_pods = Uplink(own), ip_network(settings.api_range)
         servers = enumerate(map(urlsplit, settings.client["servers"]), API_SERVERS_AT)
         relays = [(str(for_pods[index]), url.hostname, url.port) for index, url in servers]
+        relays += settings.metrics_relays
         fields = {"client": settings.client, "api_relays": relays, **settings.uplink}
         await asyncio.to_thread(uplink.request, "configure", **fields)
 

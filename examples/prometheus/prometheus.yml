@@ -52,6 +52,20 @@ scrape_configs:
         action: keep
         regex: default;kubernetes;https
 
+  # Schedulers and controller managers.
+  - job_name: control-plane
+    scheme: https
+    tls_config: *ca
+    authorization: *token
+    kubernetes_sd_configs:
+      - role: endpoints
+    relabel_configs:
+      - source_labels: [__meta_kubernetes_namespace, __meta_kubernetes_service_name]
+        action: keep
+        regex: kube-system;raykube-(scheduler|controller-manager)
+      - source_labels: [__meta_kubernetes_service_label_app_kubernetes_io_name]
+        target_label: job
+
   # Pods with the annotation prometheus.io/scrape: "true", at each port that they name.
   - job_name: pods
     kubernetes_sd_configs:

@@ -513,6 +513,7 @@ roles:
       - create core services
       - create discovery.k8s.io endpointslices
       - get,update,patch core services metrics-server
+      - create,patch core services,endpoints raykube-scheduler,raykube-controller-manager
       - get,update,patch discovery.k8s.io endpointslices metrics-server
     subjects: [user:system:metrics-server]
   kube-system/raykube:service-rejections:

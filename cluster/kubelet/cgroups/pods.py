@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import logging
+import os
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
@@ -88,6 +89,18 @@ class PodGroups:
     def path(self, uid: str) -> str:
         """Return the path of a pod's cgroup, or "" if it has none."""
         return self._paths.get(uid, "")
+
+    def v2_directories(self, uid: str, container_ids: Iterable[str]) -> tuple[str, dict[str, str]]:
+        """Return the cgroup v2 directory of a pod, or "", and those of its containers by ID."""
+        if self.tree.version != 2 or not (path := self.path(uid)):
+            return "", {}
+        (directory,), children = self.tree.folders(path), self.tree.children(path)
+        return directory, {
+            container_id: os.path.join(directory, name)
+            for container_id in container_ids
+            for name in children
+            if container_id in name  # Container runtimes prefix their own name.
+        }
 
     def balance(self, pods: Iterable[Object]) -> None:
         """Set the CPU shares of the Burstable class to the sum of its pods' requests."""

@@ -25,7 +25,7 @@ from cluster.kubelet.cgroups.limits import (
 )
 from cluster.kubelet.runtimes.base import Usage
 
-CONTROLLERS = ("cpu", "cpuacct", "memory", "pids", "freezer")
+CONTROLLERS = ("cpu", "cpuacct", "memory", "pids", "freezer", "io")
 _QUOTA = "cpu.cfs_quota_us"
 _KILL_ROUNDS = 200
 _ROUND_S = 0.01

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from actors.seams import Clock
 from actors.tasks import Tasks
 from cluster.kubelet.probing.handlers import HandlerFailed, Handlers
-from cluster.kubelet.runtimes.base import Runtime
 from cluster.machinery.meta import Object
 
 log = logging.getLogger(__name__)
@@ -25,9 +24,13 @@ class ContainerKiller:
     """
 
     def __init__(
-        self, clock: Clock, runtime: Runtime, handlers: Handlers, on_done: Callable[[], None]
+        self,
+        clock: Clock,
+        stop_container: Callable[[str, float], Awaitable[None]],
+        handlers: Handlers,
+        on_done: Callable[[], None],
     ) -> None:
-        self._runtime = runtime
+        self._stop_container = stop_container
         self._handlers = handlers
         self._on_done = on_done
         self._tasks = Tasks(clock)
@@ -66,7 +69,7 @@ class ContainerKiller:
             await self._run_hook(action, container, container_id, pod_ip, grace_s)
             spent_s = asyncio.get_running_loop().time() - began_s
             grace_s = max(_GRACE_AFTER_HOOK_S, grace_s - spent_s)
-        await self._runtime.end(container_id, grace_s)
+        await self._stop_container(container_id, grace_s)
         del self._killing[container_id]
         self._on_done()
 

@@ -103,8 +103,10 @@ class ContainerStarter:
         name = node.sandboxes.hostname(pod)
         shared = container_config.sandbox(pod, node.data_dir, name, handler, self._group(pod), ips)
         shared = replace(shared, first_user=self._first_user(pod, handler))
-        if given := await node.runtime.run_pod(shared):
-            ips = node.sandboxes.set_up(pod, given)
+        with node.operations.runtime.timed("run_podsandbox"):
+            assigned = await node.runtime.run_pod(shared)
+        if assigned:
+            ips = node.sandboxes.set_up(pod, assigned)
         node.sandboxes.sandbox_runs(pod["metadata"]["uid"])
         pod["status"] |= pod_status.addresses("pod", ips) | pod_status.addresses("host", node.ips)
         return shared
@@ -123,9 +125,12 @@ class ContainerStarter:
 
     def _group(self, pod: Object) -> str:
         """Create the pod's cgroup if needed and return it, or "" if the host offers no cgroups."""
-        groups = self._node.groups
+        if (groups := self._node.groups) is None:
+            return ""
+        operation = "update" if groups.path(pod["metadata"]["uid"]) else "create"
         try:
-            return groups.set_up(pod) if groups is not None else ""
+            with self._node.operations.cgroups.timed(operation):
+                return groups.set_up(pod)
         except OSError as error:
             raise RuntimeFailure("CreateContainerError", f"control group: {error}") from error
 
@@ -187,7 +192,8 @@ class ContainerStarter:
         runtime, name = self._node.runtime, spec.name
         self._tell("Normal", "Created", f"Created container: {name}", name)
         self._resizer.first(pod)
-        started = await runtime.run(spec)
+        with self._node.operations.runtime.timed("start_container"):
+            started = await runtime.run(spec)
         self._resizer.started(name)
         log_links.tidy(self._node.data_dir, pod)
         log_links.add(self._node.data_dir, pod, name, started.container_id, started.log_path)

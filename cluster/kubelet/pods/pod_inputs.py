@@ -58,7 +58,9 @@ class PodInputs:
         if any(volume.get("image") is not None for volume in volumes):
             wanted |= {("secrets", name) for name in pull_secrets(pod)}
         try:
-            await self._node.volumes.set_up(pod, await self.fetch(wanted))
+            objects = await self.fetch(wanted)
+            with self._node.operations.volumes.timed("volume_mount"):
+                await self._node.volumes.set_up(pod, objects)
         except NotMounted as error:
             if isinstance(error.__cause__, AttachLimitExceeded):
                 text = f"Node has reached its volume attachment limit, rejecting pod. {error}"

@@ -81,7 +81,7 @@ class PodRunner:
         self.probe_results = ProbeResults()
         clock = node.seams.clock
         self._seen_s = clock.now()
-        self._killer = ContainerKiller(clock, node.runtime, node.handlers, self.wake)
+        self._killer = ContainerKiller(clock, self._stop_container, node.handlers, self.wake)
         self._gone = False
         self._refresh = True  # An adopted pod must watch its ConfigMaps and Secrets again.
         self._reclaimed = False
@@ -251,11 +251,8 @@ class PodRunner:
         self._wake.clear()
 
     async def _timed_sync(self) -> float | None:
-        clock, kind = self._node.seams.clock, "sync" if self._status else "create"
-        began_s = clock.now()
-        delay_s = await self._sync()
-        self._node.pod_times.passes[kind].observe(clock.now() - began_s)
-        return delay_s
+        with self._node.operations.pod_workers.timed("sync" if self._status else "create"):
+            return await self._sync()
 
     async def _sync(self) -> float | None:
         """Sync the pod once, and return the maximum delay before the next sync."""
@@ -384,7 +381,7 @@ class PodRunner:
         self._status = pod_status.build(pod, observed, decision, now_s, self._node.ips)
         self._node.terminations.note(old, self._status)
         if self._status["phase"] == "Running" != old.get("phase"):
-            self._node.pod_times.starts.observe(self._node.seams.clock.now() - self._seen_s)
+            self._node.operations.pod_starts.observe(self._node.seams.clock.now() - self._seen_s)
         shown = self.mirror() if self.mirror is not None else self.pod
         # Nothing more is reported once cleaned up.
         if shown and not self._gone and not self._reclaimed:
@@ -510,6 +507,10 @@ class PodRunner:
         if self._killer.kill(action.container_id, container, ip, grace):
             self._event("Normal", "Killing", action.message, action.name)
 
+    async def _stop_container(self, container_id: str, grace_s: float) -> None:
+        with self._node.operations.runtime.timed("stop_container"):
+            await self._node.runtime.end(container_id, grace_s)
+
     async def drop_old_attempts(self, keep: int) -> None:
         """Remove old, exited instances of the pod's containers to free disk space."""
         for container in pod_worker.all_containers(self.pod):
@@ -519,7 +520,8 @@ class PodRunner:
         for old in self.containers(name)[:-keep]:
             if old.running:
                 continue
-            await self._node.runtime.remove(old.container_id)
+            with self._node.operations.runtime.timed("remove_container"):
+                await self._node.runtime.remove(old.container_id)
             for path in (old.log_path, self._messages.file(name, old.attempt)):
                 if os.path.exists(path):
                     os.unlink(path)
@@ -548,7 +550,8 @@ class PodRunner:
     async def _settle(self) -> None:
         """Clean up a finished pod that has not been deleted, keeping only its logs and records."""
         if not self._settled:
-            await self._node.runtime.stop_pod(self.uid)
+            with self._node.operations.runtime.timed("stop_podsandbox"):
+                await self._node.runtime.stop_pod(self.uid)
             await self._node.volumes.tear_down(self.uid)
             self._node.sandboxes.retire(self.uid)
             self._settled = True
@@ -557,10 +560,13 @@ class PodRunner:
         self._reclaimed = True
         if self._node.images is not None:
             await self._node.images.forget(self.uid)
-        await self._node.runtime.remove_pod(self.uid)
+        with self._node.operations.runtime.timed("remove_podsandbox"):
+            await self._node.runtime.remove_pod(self.uid)
         if self._node.groups is not None:
-            await asyncio.to_thread(self._node.groups.remove, self.uid)
-        await self._node.volumes.tear_down(self.uid)
+            with self._node.operations.cgroups.timed("destroy"):
+                await asyncio.to_thread(self._node.groups.remove, self.uid)
+        with self._node.operations.volumes.timed("volume_unmount"):
+            await self._node.volumes.tear_down(self.uid)
         data_dir = self._node.data_dir
         logs_of_pod = container_config.log_folder(data_dir, self.pod)
         for path in (os.path.join(data_dir, "pods", self.uid), logs_of_pod):

@@ -60,14 +60,14 @@ def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
 
 def of_tree(shim: int) -> Usage:
     """Sum the usage of a shim's descendants, counting shared pages once as far as possible."""
-    parts = [*filter(None, map(_read, _below(shim)))]
+    parts = [*filter(None, map(_read, descendants(shim)))]
     top = _read(shim)
     return _total(parts, top.reaped_ticks if top else 0)
 
 
 def of_process(pid: int) -> Usage:
     """Sum the usage of a process and its descendants."""
-    return _total([*filter(None, map(_read, [pid, *_below(pid)]))], 0)
+    return _total([*filter(None, map(_read, [pid, *descendants(pid)]))], 0)
 
 
 def _total(parts: list[_Process], reaped_ticks: int) -> Usage:
@@ -84,7 +84,7 @@ def _total(parts: list[_Process], reaped_ticks: int) -> Usage:
     )
 
 
-def _below(root: int) -> list[int]:
+def descendants(root: int) -> list[int]:
     found: list[int] = []
     waiting = [root]
     while waiting and len(found) < _PROCESSES_MAX:

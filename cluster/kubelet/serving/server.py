@@ -12,12 +12,12 @@ from actors import tls
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client.pages import health_pages
+from cluster.client.reviews import Unauthenticated
 from cluster.http.listener import HttpListener
 from cluster.kubelet.containers import logs
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.interactive import Interactive
 from cluster.kubelet.serving import log_files, log_query
-from cluster.kubelet.serving.authentication import Unauthenticated
 from cluster.kubelet.serving.http_server import HandlerAdapter, Request, Response, Upgrade, once
 from cluster.kubelet.stats.pages import Page
 from cluster.kubelet.streams import routes

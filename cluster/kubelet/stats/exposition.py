@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from actors import prometheus
+from cluster.kubelet.stats.disk_io import DiskIo
 from cluster.kubelet.stats.node_usage import FileSystem
 from cluster.kubelet.stats.pressure import RESOURCES
 from cluster.kubelet.stats.snapshot import ContainerUsage, PodUsage, Snapshot
@@ -155,6 +156,23 @@ def _disk(disk: FileSystem) -> Iterator[Family]:
         yield Family(f"container_fs_{name}", "gauge", about, [({"id": "/"}, value)])
 
 
+def disk_io(now: Snapshot, counters: Mapping[str, DiskIo]) -> Iterator[Family]:
+    """Yield the disk I/O families of /metrics/cadvisor. `counters` is keyed by container ID."""
+    for name, field, about in (
+        ("reads_bytes", "rbytes", "Bytes read from the device."),
+        ("writes_bytes", "wbytes", "Bytes written to the device."),
+        ("reads", "rios", "Read operations on the device."),
+        ("writes", "wios", "Write operations on the device."),
+    ):
+        samples = [
+            ({**_long(pod, each), "device": device}, values[field])
+            for pod, each in _containers(now)
+            for device, values in counters.get(each.container.container_id, {}).items()
+            if field in values
+        ]
+        yield Family(f"container_fs_{name}_total", "counter", about, samples)
+
+
 def _network(now: Snapshot) -> Iterator[Family]:
     """Yield network metrics for the host and for pods with their own network."""
     found = [({"id": "/"}, each) for each in now.node.interfaces]
@@ -198,6 +216,7 @@ _VOLUME_FAMILIES = (
     ("used_bytes", "Number of used bytes in the volume", "used_bytes"),
     ("inodes", "Maximum number of inodes in the volume", "inodes"),
     ("inodes_free", "Number of free inodes in the volume", "inodes_free"),
+    ("inodes_used", "Number of used inodes in the volume", "inodes_used"),
 )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -12,8 +13,9 @@ from actors.seams import Seams
 from cluster.http import component_metrics
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.network.pod_networks import LINK, PREFIX, link_name
-from cluster.kubelet.runtimes.base import NetworkedRuntime, Runtime
-from cluster.kubelet.stats import exposition, node_usage, pressure, summary
+from cluster.kubelet.runtimes.base import HostProcesses, NetworkedRuntime, Runtime
+from cluster.kubelet.stats import disk_io, exposition, node_usage, pressure, summary
+from cluster.kubelet.stats.disk_io import DiskIo
 from cluster.kubelet.stats.node_usage import Interface
 from cluster.kubelet.stats.snapshot import (
     ContainerUsage,
@@ -85,7 +87,23 @@ class StatsPages:
 
     async def _cadvisor(self) -> tuple[bytes, str]:
         now = await self.measured()
-        return exposition.text(exposition.cadvisor(now), now.at_s), prometheus.CONTENT_TYPE
+        counters = {
+            each.container.container_id: await self._disk_io(pod.uid, each.container.container_id)
+            for pod in now.pods
+            for each in pod.containers
+        }
+        families = *exposition.cadvisor(now), *exposition.disk_io(now, counters)
+        return exposition.text(families, now.at_s), prometheus.CONTENT_TYPE
+
+    async def _disk_io(self, uid: str, container_id: str) -> DiskIo:
+        directories = self._groups.v2_directories(uid, [container_id])[1] if self._groups else {}
+        if directories and (counters := disk_io.of_cgroup(directories[container_id])) is not None:
+            return counters
+        runtime = self._runtime
+        with contextlib.suppress(OSError):  # The container has exited.
+            if isinstance(runtime, HostProcesses) and (pid := await runtime.host_pid(container_id)):
+                return await asyncio.to_thread(disk_io.of_processes, pid, self._folder)
+        return {}
 
     async def _own(self) -> tuple[bytes, str]:
         ends = self._terminations.counts

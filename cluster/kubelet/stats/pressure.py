@@ -49,18 +49,10 @@ def of_pod(
     groups: PodGroups | None, uid: str, container_ids: Iterable[str]
 ) -> tuple[Pressures, Mapping[str, Pressures]]:
     """Return the pressure of a pod and of each container by ID."""
-    path = groups.path(uid) if groups is not None and groups.tree.version == 2 else ""
-    if groups is None or not path:
+    pod, containers = groups.v2_directories(uid, container_ids) if groups else ("", {})
+    if not pod:
         return NONE, {}
-    (folder,) = groups.tree.folders(path)
-    by_name = {name: os.path.join(folder, name) for name in groups.tree.children(path)}
-    found = {
-        container_id: _of_group(below)
-        for container_id in container_ids
-        for name, below in by_name.items()
-        if container_id in name  # Container runtimes prefix their own name.
-    }
-    return _of_group(folder), found
+    return _of_group(pod), {key: _of_group(directory) for key, directory in containers.items()}
 
 
 def _of_group(folder: str) -> Pressures:

@@ -33,6 +33,10 @@ class VolumeUsage:
     inodes: int = 0
     inodes_free: int = 0
 
+    @property
+    def inodes_used(self) -> int:
+        return self.inodes - self.inodes_free
+
 
 @dataclass(frozen=True)
 class PodUsage:

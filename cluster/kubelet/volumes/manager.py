@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 import stat
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol, runtime_checkable
 
+from actors import prometheus
 from cluster.client import Client
 from cluster.kubelet.containers.environment import ConfigError, expand
 from cluster.kubelet.runtimes.base import Mount
@@ -126,6 +127,17 @@ class VolumeManager:
         directory = prepared.directory(self._data_dir, placed.pod_uid, placed.name)
         async with self._preparing:
             await asyncio.to_thread(prepared.serve, placed.path, directory)
+
+    def metrics(self) -> list[str]:
+        """Return the number of volumes of each plugin, as lines of Prometheus text."""
+        counts: Counter[tuple[str, str]] = Counter()
+        for volume in self._placements.all():
+            counts[volume.plugin, "desired_state_of_world"] += 1
+            counts[volume.plugin, "actual_state_of_world"] += self._placements.is_ready(volume)
+        samples = (
+            ({"plugin_name": name, "state": state}, n) for (name, state), n in counts.items()
+        )
+        return prometheus.family("volume_manager_total_volumes", "gauge", samples)
 
     def shared(self, uid: str) -> list[str]:
         """Return the names of a pod's volumes whose storage is mounted more than once."""

@@ -81,10 +81,14 @@ class LostComponents:
         """Yield the actors that must be restarted after the loss of a host, API servers first.
 
         If the host ran the only API server, all API clients are included, because they need the
-        server's new address.
+        server's new address. The first controller manager publishes the addresses of schedulers
+        and controller managers.
         """
+        names = set(self.others)
+        if any(a.name in names and a.kind in ("scheduler", "controller-manager") for a in actors):
+            names.add("controller-manager-0")
         for actor in sorted(actors, key=lambda actor: actor.kind != SERVER):
-            if actor.name in self.others or not (self.servers_left or actor.kind in STORES):
+            if actor.name in names or not (self.servers_left or actor.kind in STORES):
                 yield actor
 
 

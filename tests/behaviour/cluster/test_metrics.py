@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import pytest
+import scrape_targets
 from patience import eventually
 
 pytestmark = pytest.mark.cluster
@@ -38,3 +39,7 @@ def test_kubectl_top_reports_node_and_container_usage(cluster: Any, namespace: s
         return int(told[2].removesuffix("m")) if told[:2] == ["busy", "c"] else 0
 
     eventually(lambda: used() > 50, "the container is measured")
+
+
+def test_a_pod_discovers_and_scrapes_the_control_plane(cluster: Any, namespace: str) -> None:
+    scrape_targets.check(lambda *words: cluster.kubectl(*words).stdout, namespace)

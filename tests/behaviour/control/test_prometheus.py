@@ -81,6 +81,7 @@ def test_prometheus_jobs_find_nodes_pods_and_api_servers_and_scrape_all_of_them(
                 for metric, job in {
                     "kubelet_running_pods": "nodes",
                     "container_memory_rss": "containers",
+                    "container_fs_writes_bytes_total": "containers",
                     "node_cpu_usage_seconds_total": "resources",
                     "apiserver_request_total": "api-servers",
                 }.items():
@@ -143,6 +144,9 @@ def test_a_kubelet_counts_starts_and_probes_of_its_pods(control_plane):
             assert f'prober_probe_duration_seconds_count{{{whose}"Startup"}} 1\n' in text
             assert f'prober_probe_duration_seconds_count{{{whose}"Readiness"' not in text
             assert "kubelet_pod_start_duration_seconds_count 1\n" in await told("metrics")
+            started = '_total{operation_type="start_container"}'
+            for sample in (f"{started} 1", f"_errors{started} 0"):
+                assert f"kubelet_runtime_operations{sample}\n" in await told("metrics")
             await plane.client.delete("pods", "shop", "default", grace_period_s=0)
             await plane.until(gone)
 

@@ -85,6 +85,12 @@ def test_pods_reach_the_api_and_outside_networks_but_not_ray(site: Site) -> None
     assert site.connects(address(1), 6443)
 
 
+def test_pods_reach_the_scrape_targets_of_the_control_plane(site: Site) -> None:
+    for name in ("raykube-scheduler", "raykube-controller-manager"):
+        for subset in site.get("endpoints", name, "--namespace=kube-system")["subsets"]:
+            assert site.connects(subset["addresses"][0]["ip"], subset["ports"][0]["port"])
+
+
 def test_the_api_server_and_the_hosts_reach_pods(site: Site) -> None:
     proxied = "/api/v1/namespaces/default/services/web:80/proxy/"
     assert WEB_PAGE in site.user.kubectl("get", "--raw", proxied)

@@ -200,11 +200,11 @@ def test_v2_enables_controllers_in_every_group_except_leaves(tmp_path: Path) -> 
     tree = _v2(tmp_path)
     assert tree is not None
     assert tree.version == 2
-    assert tree.controllers == {"cpu", "memory", "pids"}
+    assert tree.controllers == {"cpu", "io", "memory", "pids"}
     tree.create("a/b", Limits(memory_bytes=MIB))
     root = tmp_path / "v2" / "x"
     for folder in (root.parent, root, root / "a"):
-        assert (folder / "cgroup.subtree_control").read_text() == "+cpu +memory +pids"
+        assert (folder / "cgroup.subtree_control").read_text() == "+cpu +io +memory +pids"
     assert not (root / "a" / "b" / "cgroup.subtree_control").exists()
     assert (root / "a" / "b" / "memory.max").read_text() == str(MIB)
     assert tree.kills_file("a/b") == str(root / "a" / "b" / "memory.events")

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from actors.seams import system_seams
-from cluster.kubelet.serving import authorization
 from cluster.kubelet.serving.authorization import DelegatedAuthorization
 from cluster.kubelet.serving.http_server import Request
 
@@ -24,16 +23,12 @@ class Reviews:
         return {"status": {"allowed": (asked["verb"], asked["subresource"]) in self._rights}}
 
 
-class Known:
-    async def who(self, _request: Request) -> tuple[str, tuple[str, ...]]:
-        return "reader", ()
-
-
-def may(monkeypatch: pytest.MonkeyPatch, path: str, *rights: tuple[str, str]) -> bool:
-    monkeypatch.setattr(authorization, "DelegatedAuthentication", lambda *_: Known())
+def may(path: str, *rights: tuple[str, str]) -> bool:
     client: Any = Reviews(*rights)
     found = DelegatedAuthorization(client, system_seams(), "node-1")
-    return asyncio.run(found.may(Request("GET", path, {}, {}, b"")))
+    return asyncio.run(
+        found.may(Request("GET", path, {}, {"subject": [[("commonName", "reader")]]}))
+    )
 
 
 @pytest.mark.parametrize(
@@ -45,14 +40,12 @@ def may(monkeypatch: pytest.MonkeyPatch, path: str, *rights: tuple[str, str]) ->
         ("/runningpods/", "pods"),
     ],
 )
-def test_endpoints_accept_their_own_permission_or_the_general_one(
-    monkeypatch: pytest.MonkeyPatch, path: str, right: str
-) -> None:
-    assert may(monkeypatch, path, ("get", right))
-    assert may(monkeypatch, path, ("get", "proxy"))
-    assert not may(monkeypatch, path, ("get", "stats"))
+def test_endpoints_accept_their_own_permission_or_the_general_one(path: str, right: str) -> None:
+    assert may(path, ("get", right))
+    assert may(path, ("get", "proxy"))
+    assert not may(path, ("get", "stats"))
 
 
-def test_read_permission_does_not_allow_exec(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert not may(monkeypatch, "/exec/ns/pod/container", ("get", "proxy"))
-    assert may(monkeypatch, "/exec/ns/pod/container", ("create", "proxy"))
+def test_read_permission_does_not_allow_exec() -> None:
+    assert not may("/exec/ns/pod/container", ("get", "proxy"))
+    assert may("/exec/ns/pod/container", ("create", "proxy"))

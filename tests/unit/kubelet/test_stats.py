@@ -18,7 +18,7 @@ from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.runtimes.base import Container, ContainerSpec, Usage
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
-from cluster.kubelet.stats import exposition, node_usage, pressure, snapshot, summary
+from cluster.kubelet.stats import disk_io, exposition, node_usage, pressure, snapshot, summary
 from cluster.kubelet.stats.node_usage import FileSystem, Interface, NodeUsage, Traffic
 from cluster.kubelet.stats.pages import StatsPages
 from cluster.kubelet.stats.snapshot import ContainerUsage, PodUsage, Snapshot
@@ -250,3 +250,17 @@ def test_cgroup_v2_reports_pod_and_container_stats(tmp_path: Path) -> None:
     assert whole == {"cpu": pressure.parse(PSI)}
     assert parts == {"id1": {"io": pressure.parse(PSI)}}
     assert pressure.of_pod(groups, "another", ["id1"]) == ({}, {})
+
+
+def test_disk_io_of_a_cgroup_is_reported_for_each_device(tmp_path: Path) -> None:
+    assert disk_io.of_cgroup(str(tmp_path)) is None
+    (tmp_path / "io.stat").write_text("0:7 rbytes=4096 wbytes=8192 rios=1 wios=2 depth=max\n0:8 \n")
+    now = at(0, 10)
+    container_id = now.pods[0].containers[0].container.container_id
+    families = exposition.disk_io(now, {container_id: disk_io.of_cgroup(str(tmp_path))})
+    assert {f.name: [(labels["device"], n) for labels, n in f.samples] for f in families} == {
+        "container_fs_reads_bytes_total": [("0:7", 4096)],
+        "container_fs_writes_bytes_total": [("0:7", 8192)],
+        "container_fs_reads_total": [("0:7", 1)],
+        "container_fs_writes_total": [("0:7", 2)],
+    }

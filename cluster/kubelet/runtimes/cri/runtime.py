@@ -38,6 +38,7 @@ from cluster.kubelet.runtimes.cri.log_files import LogFiles
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
 from cluster.kubelet.runtimes.managed import ManagedRuntime, unless_sandboxed
 from cluster.kubelet.runtimes.users import refuse_root
+from cluster.kubelet.stats.operations import Relists
 
 log = logging.getLogger(__name__)
 
@@ -91,7 +92,7 @@ class CriRuntime(ManagedRuntime):
         self._shared: dict[str, _ExistingSandbox] = {}
         self._sandboxes: dict[str, set[str]] = defaultdict(set)
         self._look = asyncio.Event()
-        self._list_s = _LIST_S
+        self._list_s, self.relists = _LIST_S, Relists(seams.clock)
         self._misses_events = False
         """containerd 1 sends each event to only one listener, which may be another node."""
 
@@ -173,7 +174,8 @@ class CriRuntime(ManagedRuntime):
         while True:
             self._look.clear()
             try:
-                await self._look_at_all()
+                with self.relists.timed():
+                    await self._look_at_all()
             except CriError as error:
                 log.info("failed to list the containers at %s: %s", self._client.endpoint, error)
             with contextlib.suppress(TimeoutError):

@@ -1,0 +1,39 @@
+"""Scrapes the schedulers and controller managers from a pod that has the host's curl."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+
+from patience import eventually
+
+_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+
+def check(kubectl: Callable[..., str], namespace: str) -> None:
+    """Check that every replica is published, and responds only to an authorized token."""
+    selector = "app.kubernetes.io/name in (kube-scheduler,kube-controller-manager)"
+
+    def urls() -> list[str]:
+        slices = kubectl("get", "endpointslices", "-nkube-system", "-l", selector, "-ojson")
+        return [
+            f"https://{endpoint['addresses'][0]}:{each['ports'][0]['port']}/metrics"
+            for each in json.loads(slices)["items"]
+            for endpoint in each["endpoints"]
+        ]
+
+    def scrape(token: str, suffix: str = "") -> str:
+        curl = f'curl -sS --cacert {_ACCOUNT}/ca.crt -H "Authorization: Bearer {token}" '
+        script = curl + " ".join(url + suffix for url in urls())
+        return kubectl("exec", "-n", namespace, "scraper", "--", "sh", "-c", script)
+
+    kubectl("run", "-n", namespace, "scraper", "--image=any", "--command", "--", "sleep", "999")
+    kubectl("create", "clusterrole", "scraper", "--verb=get", "--non-resource-url=/metrics")
+    account = f"--serviceaccount={namespace}:default"
+    kubectl("create", "clusterrolebinding", "scraper", "--clusterrole=scraper", account)
+    token = f"$(cat {_ACCOUNT}/token)"
+    eventually(lambda: scrape(token).count("leader_election_master_status{") == 4, urls)
+    assert scrape(token, "/slis").count("may not get the path /metrics/slis") == 4
+    assert scrape("wrong").count("valid bearer token") == 4
+    kubectl("delete", "clusterrole,clusterrolebinding", "scraper")
+    kubectl("delete", "-n", namespace, "pod", "scraper", "--now")
