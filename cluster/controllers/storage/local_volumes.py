@@ -11,14 +11,14 @@ import logging
 from collections.abc import Iterable, Sequence
 
 from cluster.client import ClientError
-from cluster.controllers.framework import Watch
+from cluster.controllers.framework import Result, Watch
 from cluster.controllers.storage.provisioner import (
     CLASSES,
     ProvisionedVolume,
     Provisioner,
     ProvisioningError,
 )
-from cluster.machinery import local_volumes, meta, node_selector
+from cluster.machinery import local_volumes, meta, node_selector, volume_matching
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -27,6 +27,10 @@ log = logging.getLogger(__name__)
 
 RETRY_S = 1.0
 DRIVERS = "csidrivers.storage.k8s.io"
+STANDARD_CLASS = "standard"
+"""The name of the default class in kind, minikube and GKE."""
+STANDARD_AFTER_S = 10.0
+"""The time for a user's own class or volume to arrive, if it is applied together with the claim."""
 _SINGLE_NODE = {"ReadWriteOnce", "ReadWriteOncePod"}
 
 
@@ -34,7 +38,8 @@ class LocalVolumeProvisioner(Provisioner):
     """Provisions local volumes.
 
     With `config["default_storage_class"]`, it creates the default class `local` once per leadership
-    term, unless the class exists.
+    term, unless the class exists. The class `standard` is created only for a claim that waits for
+    it, because a user could not change the provisioner of an existing class.
     """
 
     name = "local-volume-provisioner"
@@ -65,6 +70,25 @@ class LocalVolumeProvisioner(Provisioner):
             for resource, obj in ((DRIVERS, driver()), (CLASSES, default_class())):
                 while not await self._made(resource, obj):
                     await self.clock.sleep(RETRY_S)
+
+    async def reconcile(self, key: str) -> Result | None:
+        claim = self._claims.get(key)
+        if claim is None or not self._lacks_standard_class(claim):
+            return await super().reconcile(key)
+        age_s = self.clock.wall() - meta.parse_time(claim["metadata"]["creationTimestamp"])
+        if age_s < STANDARD_AFTER_S:
+            return Result(STANDARD_AFTER_S - age_s)
+        standard = default_class() | {"metadata": {"name": STANDARD_CLASS}}
+        return None if await self._made(CLASSES, standard) else Result(RETRY_S)
+
+    def _lacks_standard_class(self, claim: Object) -> bool:
+        return bool(
+            self.context.config["default_storage_class"]
+            and volume_matching.class_of(claim) == STANDARD_CLASS
+            and not claim["spec"].get("volumeName")
+            and self._classes.get(STANDARD_CLASS) is None
+            and all(volume_matching.class_of(v) != STANDARD_CLASS for v in self._volumes.list())
+        )
 
     async def _made(self, resource: str, obj: Object) -> bool:
         """Create an object. Return False if the attempt should be retried."""

@@ -161,3 +161,25 @@ def test_a_claim_without_a_class_gets_a_default_class_that_is_created_later(cont
         assert await plane.until(assigned) == {"none": "", "unset": "late"}
 
     control_plane(test)
+
+
+def test_the_class_standard_is_created_when_a_claim_waits_for_it(control_plane, monkeypatch):
+    monkeypatch.setattr("cluster.controllers.storage.local_volumes.STANDARD_AFTER_S", 1.0)
+
+    async def test(plane):
+        await plane.manager(use_service_account_credentials=True, default_storage_class=True)
+
+        async def classes():
+            page = await plane.client.list("storageclasses.storage.k8s.io")
+            return {each["metadata"]["name"]: each for each in page["items"]}
+
+        async def standard():
+            return (await classes()).get("standard")
+
+        assert [*await plane.until(classes)] == ["local"]
+        await plane.client.create(CLAIMS, make_claim("data", storageClassName="standard"))
+        created = await plane.until(standard)
+        assert created["provisioner"] == "raykube.io/local"
+        assert "annotations" not in created["metadata"], "the default class stays the same"
+
+    control_plane(test)
