@@ -80,6 +80,15 @@ class Network(Protocol):
         ...
 
 
+def send_datagram(transport: asyncio.DatagramTransport, data: bytes, to: tuple[str, int]) -> None:
+    """Send a datagram, including an empty one, which uvloop and Python before 3.13 would drop."""
+    if data or transport.is_closing() or (sock := transport.get_extra_info("socket")) is None:
+        transport.sendto(data, to)
+        return
+    with contextlib.suppress(OSError), socket.fromfd(sock.fileno(), sock.family, sock.type) as copy:
+        copy.sendto(data, to)
+
+
 class _ServerListener:
     def __init__(self, server: asyncio.Server) -> None:
         self._server = server

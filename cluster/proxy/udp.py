@@ -8,6 +8,7 @@ from typing import Protocol, cast, runtime_checkable
 
 from actors.seams import Seams
 from actors.seams.clock import TimerHandle
+from actors.seams.network import send_datagram
 from actors.tasks import Tasks
 from cluster.machinery.endpoints import Backend
 from cluster.proxy.balancer import Balancer
@@ -44,14 +45,14 @@ class _Flow(asyncio.DatagramProtocol):
     def opened(self, transport: asyncio.DatagramTransport) -> None:
         self._transport = transport
         for data in self.waiting:
-            transport.sendto(data, (self.backend.host, self.backend.port))
+            send_datagram(transport, data, (self.backend.host, self.backend.port))
         self.waiting.clear()
         if self.is_closed:
             transport.close()
 
     def send(self, data: bytes) -> None:
         if self._transport is not None:
-            self._transport.sendto(data, (self.backend.host, self.backend.port))
+            send_datagram(self._transport, data, (self.backend.host, self.backend.port))
         elif len(self.waiting) < _WAITING_MAX:
             self.waiting.append(data)
 
@@ -143,7 +144,7 @@ class UdpFrontend(asyncio.DatagramProtocol):
 
     def reply(self, data: bytes, client: Address) -> None:
         if self._transport is not None and not self._transport.is_closing():
-            self._transport.sendto(data, client)
+            send_datagram(self._transport, data, client)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._timer is not None:

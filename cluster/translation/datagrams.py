@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
+from actors.seams.network import send_datagram
 from cluster.translation.addresses import Address, NodeMap
 
 _BUFFERED_BYTES_MAX = 1 << 18
@@ -21,7 +22,7 @@ class Translated(asyncio.DatagramProtocol):
         real = cast(asyncio.DatagramTransport, transport)
 
         def send(data: bytes, to: Address) -> None:
-            real.sendto(data, self._node.to_real(to) if self._node.serves(to) else to)
+            send_datagram(real, data, self._node.to_real(to) if self._node.serves(to) else to)
 
         self.transport = _Transport(real, send)
         self._protocol.connection_made(self.transport)

@@ -10,6 +10,7 @@ import socket
 from functools import partial
 from typing import Any
 
+from actors.seams.network import send_datagram
 from actors.tasks import Tasks
 from cluster.proxy.tcp import Half, Limit
 from cluster.translation import relay_protocol, sockets
@@ -107,7 +108,7 @@ class _Forwarder(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
         if self.target is not None:
-            self.target.sendto(data, addr)
+            send_datagram(self.target, data, addr)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self.target is not None:

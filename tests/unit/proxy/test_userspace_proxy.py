@@ -246,8 +246,8 @@ def test_udp_responses_come_from_the_service_address() -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
             client.setblocking(False)
             await loop.sock_connect(client, (HOST, frontend.port))
-            for text in (b"1", b"2"):
-                await loop.sock_sendall(client, text)
+            for text in (b"1", b"", b"2"):
+                client.send(text)
                 assert await loop.sock_recv(client, 100) == b"echo " + text
         await proxy.stop()
         server.close()
