@@ -109,9 +109,9 @@ def _undo(cluster: ClusterSpec, error: BaseException, retain: bool, progress: Pr
         progress.say(f"kept as it is (--retain): logs are in {cluster.path('logs')}")
         return
     with progress.step("Cleaning up"):
-        saved = _keep_logs(cluster)
+        saved = None if isinstance(error, KeyboardInterrupt) else _keep_logs(cluster)
         shutdown.delete(cluster, progress)
-    if not isinstance(error, KeyboardInterrupt):
+    if saved:
         progress.say(f"   the logs are in {saved}")
 
 
