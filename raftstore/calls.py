@@ -11,15 +11,12 @@ from collections.abc import Sequence
 from typing import Any
 
 from raftstore.types import (
-    Alarm,
-    AlarmKind,
     AuthStatus,
     Compare,
     Delete,
     DeleteResult,
     Lease,
     Op,
-    Permission,
     PermissionKind,
     Put,
     PutResult,
@@ -93,21 +90,7 @@ class StoreCalls(ABC):
     async def lease_revoke(self, lease_id: int) -> None:
         await self.command([Kind.LEASE_REVOKE, lease_id])
 
-    async def lease_list(self) -> list[int]:
-        """Return the IDs of all leases, in the order in which they were granted."""
-        found: list[int] = await self.query([Kind.LEASES])
-        return found
-
     # ---- maintenance
-
-    async def alarm_list(self) -> list[Alarm]:
-        return [Alarm(*fields) for fields in await self.query([Kind.ALARMS])]
-
-    async def alarm_raise(self, member_id: int, kind: AlarmKind) -> None:
-        await self.command([Kind.ALARM, "raise", member_id, kind])
-
-    async def alarm_clear(self, member_id: int, kind: AlarmKind) -> None:
-        await self.command([Kind.ALARM, "clear", member_id, kind])
 
     # ---- users and roles
 
@@ -122,18 +105,9 @@ class StoreCalls(ABC):
         found: list[str] = await self._auth("users")
         return found
 
-    async def user_roles(self, name: str) -> list[str]:
-        """Return the names of a user's roles. Raises UserNotFound."""
-        found: list[str] = await self._auth("user", name)
-        return found
-
     async def roles(self) -> list[str]:
         found: list[str] = await self._auth("roles")
         return found
-
-    async def role_permissions(self, name: str) -> list[Permission]:
-        """Return a role's permissions. Raises RoleNotFound."""
-        return [Permission(*fields) for fields in await self._auth("role", name)]
 
     async def role_grant(
         self, name: str, kind: PermissionKind, key: bytes, range_end: bytes = b""

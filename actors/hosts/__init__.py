@@ -1,4 +1,4 @@
 """The hosts that run components.
 
-`ray` runs each actor in its own process, and `local` runs all actors in the current process.
+`ray` runs each actor in its own process.
 """

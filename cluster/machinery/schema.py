@@ -184,8 +184,3 @@ def _by_kind() -> dict[tuple[str, str], str]:
 def type_for(api_version: str, kind: str) -> str | None:
     """Return the type name for this apiVersion and kind, or None."""
     return _by_kind().get((api_version, kind))
-
-
-def all_types() -> tuple[str, ...]:
-    """Return the names of all types in the schema tables."""
-    return tuple(_rows())

@@ -1,4 +1,4 @@
-"""`python -m cluster.simulation` simulates control planes: see docs/simulation.md."""
+"""`python -m cluster.simulation` simulates an experiment, for `raykube chaos simulate`."""
 
 from __future__ import annotations
 
@@ -6,74 +6,31 @@ import json
 import multiprocessing
 import shlex
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 
 from cluster.chaos.experiment import read
 from cluster.machinery import config_files
-from cluster.search.shrinking import smallest
-from cluster.simulation import scheduling
 from cluster.simulation.experiments import OfExperiment, refusals
-from cluster.simulation.planted import PLANTED
-from cluster.simulation.planted import planted as plant
 from cluster.simulation.run import Report, run_seed
-from cluster.simulation.schedules import AT_RANDOM, AtRandom, Schedule
 from cluster.simulation.whole_cluster import WholeCluster
-from cluster.simulation.world import World
 
 SEEDS = click.option("--seeds", default="1..20", show_default=True, help="A..B, or one seed")
-FAULTS = click.option("--faults", default="", metavar="N,N", help="only these of a seed's faults")
-SHRINK = click.option("--shrink", is_flag=True, help="find a minimal set of faults that fails")
-BARE = click.argument("bare", default="", metavar="")
-"""The seeds as a positional argument, which earlier releases accepted instead of `--seeds`."""
-
-_FORK = multiprocessing.get_context("fork")
+FORK = multiprocessing.get_context("fork")
 """Workers that start in another way, the default since Python 3.14, cannot import this module."""
 
 
-@click.group()
-def main() -> None:
-    """Deterministic simulation of whole control planes."""
-
-
-@main.command()
-@SEEDS
-@BARE
-@click.option("--workers", default=1, show_default=True)
-@click.option("--verbose", is_flag=True, help="also print faults and user actions")
-@click.option("--bug", default="", help="plant this bug")
-@FAULTS
-@SHRINK
-def controllers(seeds: str, bare: str, **options: Any) -> None:
-    """Simulate control planes. Prints one JSON line per seed and exits with 1 on a violation."""
-    _run(World, bare or seeds, **options)
-
-
-@main.command()
-@SEEDS
-@click.option("--workers", default=1, show_default=True)
-@click.option("--verbose", is_flag=True, help="also print faults and user actions")
-@click.option("--bug", default="", help="plant this bug")
-@FAULTS
-@SHRINK
-def cluster(seeds: str, **options: Any) -> None:
-    """Like `controllers`, but with a three-member store that is also subject to faults."""
-    _run(WholeCluster, seeds, **options)
-
-
-@main.command()
+@click.command()
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @SEEDS
 @click.option("--workers", default=1, show_default=True)
 @click.option("--verbose", is_flag=True, help="also print faults and user actions")
 def experiment(file: Path, seeds: str, workers: int, verbose: bool) -> None:
-    """Like `cluster`, but with the faults of a `raykube chaos` experiment."""
+    """Simulate a whole cluster with the faults of a `raykube chaos` experiment."""
     try:
         found = config_files.read(file.read_bytes(), str(file), read)
     except ValueError as error:
@@ -82,10 +39,10 @@ def experiment(file: Path, seeds: str, workers: int, verbose: bool) -> None:
         raise click.ClickException(f"{file}: {'; '.join(refused)}")
     schedule = OfExperiment(found, f"scripts/simulate experiment {shlex.quote(str(file))} --seeds ")
     work = partial(run_seed, kind=WholeCluster, schedule=schedule)
-    _end(_numbers(seeds), workers, work, partial(_tell, verbose=verbose))
+    run_seeds(seed_range(seeds), workers, work, partial(print_report, verbose=verbose))
 
 
-def _numbers(seeds: str) -> range:
+def seed_range(seeds: str) -> range:
     first, _, last = seeds.partition("..")
     try:
         return range(int(first), int(last or first) + 1)
@@ -93,95 +50,16 @@ def _numbers(seeds: str) -> range:
         raise click.ClickException(f"--seeds: {seeds!r} is neither A..B nor a number") from None
 
 
-def _run(
-    kind: type[World], seeds: str, workers: int, verbose: bool, bug: str, faults: str, shrink: bool
-) -> None:
-    schedule = AtRandom([int(number) for number in faults.split(",")]) if faults else AT_RANDOM
-
-    def tell(report: Report) -> bool:
-        failed = _tell(report, verbose)
-        if failed and shrink:
-            _tell(_shrunk(report, kind, bug), verbose=True)
-        return failed
-
-    work = partial(run_with, bug, kind=kind, schedule=schedule)
-    _end(_numbers(seeds), workers, work, tell)
-
-
-def _end(
+def run_seeds(
     numbers: range, workers: int, work: Callable[[int], Report], tell: Callable[[Report], bool]
 ) -> None:
-    with ProcessPoolExecutor(workers, _FORK) as pool:
+    with ProcessPoolExecutor(workers, FORK) as pool:
         failed = sum(map(tell, pool.map(work, numbers)))
     click.echo(json.dumps({"seeds": len(numbers), "failed": failed}))
     sys.exit(1 if failed else 0)
 
 
-def _shrunk(report: Report, kind: type[World], bug: str) -> Report:
-    """Find a minimal subset of a failed run's faults that still fails, and return its report."""
-
-    def run(numbers: Sequence[int]) -> Report:
-        return run_with(bug, report.seed, kind, AtRandom(numbers))
-
-    return run(smallest(range(1, len(report.faults) + 1), lambda some: bool(run(some).violations)))
-
-
-@main.command()
-@SEEDS
-@BARE
-@click.option("--workers", default=1, show_default=True)
-def scheduler(seeds: str, bare: str, workers: int) -> None:
-    """Simulate competing schedulers. Prints one JSON line per seed and exits with 1 on a
-    violation.
-    """
-    numbers = _numbers(bare or seeds)
-    failed = bindings = 0
-    with ProcessPoolExecutor(workers, _FORK) as pool:
-        for report in pool.map(scheduling.run_seed, numbers):
-            line = {"seed": report.seed, "violations": report.violations}
-            line |= {"bindings": report.bindings, "faults": len(report.faults)}
-            click.echo(json.dumps(line | {"trace": report.trace_hash, "replay": report.replay}))
-            failed += bool(report.violations)
-            bindings += report.bindings
-    click.echo(json.dumps({"seeds": len(numbers), "bindings": bindings, "failed": failed}))
-    sys.exit(1 if failed else 0)
-
-
-@main.command("controllers-planted")
-@click.option("--seeds", default=60, show_default=True, help="number of seeds to try per bug")
-@click.option("--only", default="", help="plant only bugs whose name contains this")
-@click.option("--workers", default=1, show_default=True)
-def controllers_planted(seeds: int, only: str, workers: int) -> None:
-    """Plant bugs one at a time. Prints one JSON line per bug and exits with 1 if one is missed."""
-    names = [name for name in PLANTED if only in name]
-    with ProcessPoolExecutor(workers, _FORK) as pool:
-        found = sum(map(_tell_found, names, pool.map(partial(find, seeds), names)))
-    click.echo(json.dumps({"bugs": len(names), "found": found}))
-    sys.exit(0 if names and found == len(names) else 1)
-
-
-def run_with(
-    bug: str, seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDOM
-) -> Report:
-    with plant(bug) if bug else nullcontext():
-        return run_seed(seed, kind, schedule)
-
-
-def find(seeds: int, bug: str) -> Report | None:
-    """Run each seed with a deliberate bug, and return the first failing run's report."""
-    reports = (run_with(bug, seed) for seed in range(1, seeds + 1))
-    return next((report for report in reports if report.violations), None)
-
-
-def _tell_found(name: str, report: Report | None) -> bool:
-    line = {"bug": name, "seed": report.seed if report else None}
-    if report is not None:
-        line |= {"shown": report.violations[0][:200], "replay": f"{report.replay} --bug '{name}'"}
-    click.echo(json.dumps(line))
-    return report is not None
-
-
-def _tell(report: Report, verbose: bool) -> bool:
+def print_report(report: Report, verbose: bool) -> bool:
     line = {
         "seed": report.seed, "violations": report.violations, "undecided": report.undecided,
         "revisions": report.revisions,
@@ -196,4 +74,4 @@ def _tell(report: Report, verbose: bool) -> bool:
 
 
 if __name__ == "__main__":
-    main()
+    experiment()

@@ -182,7 +182,7 @@ def simulate(experiment: str, seeds: str) -> None:
     summary = None
     environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
     with files.as_experiment(file) as path:
-        command = [sys.executable, "-P", "-m", "cluster.simulation", "experiment", str(path)]
+        command = [sys.executable, "-P", "-m", "cluster.simulation", str(path)]
         with subprocess.Popen(
             [*command, "--seeds", seeds], env=environment, stdout=subprocess.PIPE, text=True
         ) as process:

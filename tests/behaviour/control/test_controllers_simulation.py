@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from patience import seconds
 
-from cluster.simulation.planted import planted
+from campaigns.simulations.controller_bugs import planted
 from cluster.simulation.run import run_seed
 from cluster.simulation.whole_cluster import WholeCluster
 

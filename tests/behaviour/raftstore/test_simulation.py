@@ -11,7 +11,7 @@ import sys
 import pytest
 from patience import seconds
 
-from raftstore.simulation.planted import planted
+from campaigns.simulations.store_bugs import planted
 from raftstore.simulation.run import run_seed
 
 USUAL = (1, 2, 4, 29)
@@ -99,7 +99,7 @@ def test_without_our_overrides_the_library_loses_an_acknowledged_write() -> None
 
 def _simulate(arguments: list[str], hash_seed: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-m", "raftstore.simulation", *arguments],
+        [sys.executable, "-m", "campaigns.simulations.store", *arguments],
         env={**os.environ, "PYTHONHASHSEED": hash_seed},
         capture_output=True,
         text=True,

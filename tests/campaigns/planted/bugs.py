@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from actors.simulation.patching import Patch
+from campaigns.patching import Patch
 from campaigns.planted import clients, control, nodes, servers, store, supervision
 
 VARIABLE = "RAYKUBE_PLANTED_BUG"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from actors.simulation.patching import Patch, replace
+from campaigns.patching import Patch, replace
 from cluster.client import transport
 
 

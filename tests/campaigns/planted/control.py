@@ -6,8 +6,8 @@ import asyncio
 from functools import partial
 from typing import Any
 
-from actors.simulation.patching import Patch, replace, several
 from actors.supervision import SupervisionState
+from campaigns.patching import Patch, replace, several
 from cluster.client import elected, reflector, rest, term, transport
 from cluster.client.errors import ClientError
 from cluster.client.leader_election import LeaderElector

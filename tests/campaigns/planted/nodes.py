@@ -9,7 +9,7 @@ from typing import Any
 
 from dnslib import RCODE
 
-from actors.simulation.patching import Patch, replace, several
+from campaigns.patching import Patch, replace, several
 from cluster.dns.server import UdpServer
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.eviction.thresholds import Threshold

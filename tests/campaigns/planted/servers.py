@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from actors.simulation.patching import Patch, replace, several
+from campaigns.patching import Patch, replace, several
 from cluster.apiserver.handlers import eviction
 from cluster.machinery.status import ApiError
 from cluster.storage import feed

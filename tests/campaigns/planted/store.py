@@ -6,12 +6,12 @@ import asyncio
 from dataclasses import replace as changed
 from typing import Any
 
-from actors.simulation.patching import Patch, replace, several
+from campaigns.patching import Patch, replace, several
+from campaigns.simulations.store_bugs.consensus import PLANTED as SIMULATED
+from campaigns.simulations.store_bugs.durability import PLANTED as OF_DISKS
 from raftstore import client, connection
 from raftstore.member import Member
 from raftstore.raft import core, node, transport, wal
-from raftstore.simulation.planted.consensus import PLANTED as SIMULATED
-from raftstore.simulation.planted.durability import PLANTED as OF_DISKS
 
 LATE_S = 0.09
 LEASE_S = 0.4

@@ -9,7 +9,7 @@ from typing import Any
 
 from actors.group import ComponentGroup
 from actors.repairs import Repair
-from actors.simulation.patching import Patch, replace
+from campaigns.patching import Patch, replace
 
 HEAD = "--gcs-address="
 

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from local_host import LocalActor
 from patience import eventually, seconds
 
 from actors.component import ActorSpec
 from actors.errors import ActorError
-from actors.hosts.local import LocalActor
 from actors.injection import Injection
 from actors.injection.inject import EVIDENCE, HEAL, inject
 from actors.injection.links import LinkRule

@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import ClassVar
 
 import pytest
+from local_host import LocalHost
 from patience import within
 
 from actors import added, control, discovery, overrides
 from actors.component import ActorSpec, ComponentSpec, Health
 from actors.errors import ActorError, HostUnavailable, MachineAway, NotFound
-from actors.hosts.local import LocalHost
 from actors.seams import system_seams
 from actors.supervision import Policy
 from actors.supervisor import Supervisor, stop_waves

@@ -14,7 +14,7 @@ def test_nearly_every_field_of_the_api_is_described() -> None:
     known = Descriptions()
     fields = [
         (name, part)
-        for name in schema.all_types()
+        for name in schema._rows()
         if name.startswith("k8s.io.api.")
         for part in schema.definition(name).fields
         if part not in UNTOLD

@@ -99,7 +99,7 @@ def test_every_resource_has_a_schema() -> None:
 def test_every_definition_can_be_built_and_refers_to_known_types() -> None:
     scalars = {"string", "boolean", "integer:int32", "integer:int64", "number:double"}
     scalars |= {"string:byte"}
-    for name in schema.all_types():
+    for name in schema._rows():
         for field in schema.definition(name).fields.values():
             leaf = field.type.replace("[]", "").replace("{}", "")
             assert leaf in scalars or schema.find(leaf), (name, field)

@@ -138,7 +138,7 @@ def test_packed_numbers_are_read_like_plain_ones() -> None:
 
 
 def test_every_type_has_a_plan() -> None:
-    for name in schema.all_types():
+    for name in schema._rows():
         for slot in layouts.layout(name).slots.values():
             leaf = protobuf.map_element(slot.wire)
             known = leaf in layouts.SCALARS or leaf in layouts.SPECIAL or schema.find(leaf)

@@ -40,7 +40,8 @@ from raftstore.mvcc import store as mvcc_store
 from raftstore.raft.snapshotter import SnapshotPolicy
 from raftstore.state import ReplicatedState
 from raftstore.testing import MemoryStore
-from raftstore.types import ALL_FROM, Compare, HashKv, Put, Range, Txn
+from raftstore.types import ALL_FROM, Alarm, Compare, HashKv, Put, Range, Txn
+from raftstore.wire import Kind
 
 
 class LocalStore:
@@ -341,9 +342,9 @@ def test_a_full_store_refuses_puts_and_still_deletes(tmp_path: pathlib.Path) -> 
         await client.compact((await client.range(b"0")).revision)
         with pytest.raises(NoSpace):
             await client.put(b"k", b"would fit, but the alarm stands")
-        [alarm] = await client.alarm_list()
+        [alarm] = [Alarm(*fields) for fields in await client.query([Kind.ALARMS])]
         assert alarm.kind == "nospace"
-        await client.alarm_clear(*alarm)
+        await client.command([Kind.ALARM, "clear", *alarm])
         await client.put(b"k", b"fits again")
 
     run(tmp_path, 1, scenario, quota_bytes=20_000)
@@ -425,12 +426,12 @@ def test_with_tls_only_certificates_of_the_stores_organization_are_served(
 
 def test_members_agree_on_the_hash_and_leases_are_listed(tmp_path: pathlib.Path) -> None:
     async def scenario(store: LocalStore, client: StoreClient) -> None:
-        assert await client.lease_list() == []
+        assert await client.query([Kind.LEASES]) == []
         lease = await client.lease_grant(60)
         for number in range(20):
             await client.put(b"k%d" % (number % 3), b"%d" % number, lease=lease.id)
         await client.compact(10)
-        assert await client.lease_list() == [lease.id]
+        assert await client.query([Kind.LEASES]) == [lease.id]
         for endpoint in store.endpoints:
             async with client.member(endpoint) as member:
                 while (hashed := await member.hash_kv()).revision < 21:
@@ -664,11 +665,11 @@ def test_the_write_that_would_cross_the_quota_is_rejected_and_alarms_can_be_disa
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         with pytest.raises(NoSpace):
             await client.put(b"k", b"x" * 20_000)
-        await client.alarm_raise(1, "corrupt")
-        alarms = await client.alarm_list()
+        await client.command([Kind.ALARM, "raise", 1, "corrupt"])
+        alarms = [Alarm(*fields) for fields in await client.query([Kind.ALARMS])]
         assert {alarm.kind for alarm in alarms} == {"nospace", "corrupt"}
         for alarm in alarms:
-            await client.alarm_clear(*alarm)
+            await client.command([Kind.ALARM, "clear", *alarm])
         await client.put(b"k", b"small")
 
     run(tmp_path, 1, scenario, quota_bytes=10_000)

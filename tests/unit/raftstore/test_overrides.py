@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from campaigns.simulations.store_bugs.overrides import OVERRIDES, without
 from raftstore.failures import ApplyFailed
 from raftstore.raft import library
 from raftstore.raft.consensus import SafetyViolation
@@ -18,7 +19,6 @@ from raftstore.raft.engine import MAX_MESSAGE_BYTES
 from raftstore.raft.interface import Outcome
 from raftstore.raft.membership import Peer
 from raftstore.raft.wal import Wal
-from raftstore.simulation.planted.overrides import OVERRIDES, without
 
 
 def is_applied(outcomes: list[tuple[Outcome, Any]]) -> bool:

@@ -200,22 +200,24 @@ def test_authentication_is_required_only_once_root_is_there() -> None:
 def test_a_deleted_role_is_taken_from_its_users() -> None:
     async def body(store: MemoryStore) -> None:
         await store.auth_change("role_delete", "some")
-        assert await store.user_roles("ann") == []
+        assert await store.query([Kind.AUTH_STATE, "user", "ann"]) == []
         with pytest.raises(RoleNotFound):
-            await store.role_permissions("some")
+            await store.query([Kind.AUTH_STATE, "role", "some"])
 
     run(body)
 
 
 def test_users_and_alarms_survive_a_snapshot() -> None:
     async def body(store: MemoryStore) -> None:
-        await store.alarm_raise(5, "nospace")
+        await store.command([Kind.ALARM, "raise", 5, "nospace"])
         old: Machine = store._machine
         state = ReplicatedState()
         state.machine.load(wire.unpack(wire.pack(old.dump())), [])
         assert state.machine.auth.dump() == old.auth.dump()
         assert state.machine.alarms.all() == old.alarms.all() != []
-        assert state.machine.auth.role("some") == await store.role_permissions("some")
+        assert state.machine.auth.role("some") == [
+            Permission(*fields) for fields in await store.query([Kind.AUTH_STATE, "role", "some"])
+        ]
 
     run(body)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from actors.simulation.patching import Patch, replace, several
+from campaigns.patching import Patch, replace, several
 from raftstore.member import Member
 from raftstore.raft import consensus, core, engine, node
 

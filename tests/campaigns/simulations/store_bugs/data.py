@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from actors.simulation.patching import Patch, replace
+from campaigns.patching import Patch, replace
 from raftstore import client, watch, wire
 from raftstore.errors import Unavailable
 from raftstore.mvcc import key_index, selection, sessions, state_machine, store, txn

@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from typing import Any
 
-from actors.simulation.patching import Patch, replace
+from campaigns.patching import Patch, replace
 from raftstore import wire
 from raftstore.errors import StoreError
 from raftstore.lease import Lessor

@@ -1,4 +1,4 @@
-"""The command line of the store simulation: `python -m raftstore.simulation`.
+"""The commands of `scripts/simulate` that simulate the store.
 
 The commands are `store --seeds A..B` and `planted`. See docs/simulation.md.
 """
@@ -14,9 +14,9 @@ from functools import partial
 
 import click
 
-from raftstore.simulation.planted import PLANTED
-from raftstore.simulation.planted import planted as plant
-from raftstore.simulation.planted.overrides import FORMER_NAMES, OVERRIDES, without
+from campaigns.simulations.store_bugs import PLANTED
+from campaigns.simulations.store_bugs import planted as plant
+from campaigns.simulations.store_bugs.overrides import FORMER_NAMES, OVERRIDES, without
 from raftstore.simulation.run import Report, run_seed
 
 _FORK = multiprocessing.get_context("fork")

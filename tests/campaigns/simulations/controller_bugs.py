@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
-from actors.simulation.patching import Patch, replace, several
+from campaigns.patching import Patch, replace, several
 from cluster.apiserver.handlers import eviction
 from cluster.client import informers, leader_election, reflector, term
 from cluster.controllers import pods

@@ -1,0 +1,1 @@
+"""The commands of `scripts/simulate`, and the bugs that they plant."""
