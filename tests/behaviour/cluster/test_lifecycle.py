@@ -14,6 +14,8 @@ from cluster_commands import Cluster, run
 from patience import seconds, timeout
 
 from actors.hosts import ray_head
+from cluster.lifecycle import create
+from cluster.lifecycle.directory import clusters
 
 
 @pytest.fixture
@@ -88,6 +90,14 @@ def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small
     assert "not a usable backup" in refused.stderr
     assert not small.folder.exists()
     assert "the logs are in" not in refused.stderr, "nothing was started"
+
+
+def test_the_logs_that_a_failed_start_keeps_include_rays(cluster, monkeypatch, tmp_path):
+    monkeypatch.setenv("RAYKUBE_HOME", cluster.home)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    logs = create._keep_logs(clusters.load(cluster.name))
+    assert (logs / "store-0.log").exists()
+    assert list((logs / "ray").glob("raylet.*"))
 
 
 def test_other_users_cannot_reach_rays_session_directory(cluster):

@@ -150,7 +150,6 @@ def test_a_file_that_is_open_at_the_end_keeps_its_locks_and_its_data(rig: Rig) -
     with_pod(rig, test)
 
 
-@pytest.mark.more
 def test_the_volume_is_restored_when_the_helpers_are_killed(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await create(pod)

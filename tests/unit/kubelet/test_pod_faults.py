@@ -119,7 +119,6 @@ def test_a_pause_ends_when_its_helper_or_the_kubelet_is_gone(rig: Rig) -> None:
     with_pod(rig, test)
 
 
-@pytest.mark.more
 def test_a_pause_ends_on_time_while_the_kubelet_hangs(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await pod.create(*TICKING)
@@ -131,7 +130,6 @@ def test_a_pause_ends_on_time_while_the_kubelet_hangs(rig: Rig) -> None:
     with_pod(rig, test)
 
 
-@pytest.mark.more
 def test_the_next_kubelet_ends_a_pause_whose_helper_was_killed_too(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await pod.create(*TICKING)
@@ -157,11 +155,20 @@ def test_cpu_stress_is_charged_to_the_container_and_follows_a_restart(
             first = (await pod.shell(CGROUP.format("cpuacct/cpuacct.usage", "cpu.stat"))).split()
             return int(first[1]) / 1e6 if first[0] == "usage_usec" else int(first[0]) / 1e9
 
-        await pod.create(container={"resources": {"limits": {"cpu": "500m"}}})
+        async def throttled_periods() -> int:
+            words = (await pod.shell(CGROUP.format("cpu.stat", "cpu/cpu.stat"))).split()
+            return int(words[words.index("nr_throttled") + 1])
+
+        async def is_throttled() -> bool:
+            return await throttled_periods() >= throttled_before + 8
+
+        await pod.create(container={"resources": {"limits": {"cpu": "200m"}}})
+        throttled_before = await throttled_periods()
         before_s = await used_s()
         stress = await pod.inject("pod-cpu", processes=2, load=1.0)
         await pod.observes(stress, "CPU seconds used", 0.2)
         assert await used_s() - before_s > 0.15
+        await comes_true(is_throttled)
         await pod.inject("container-kill", 0)
         seen_s = (await pod.evidence(stress))["CPU seconds used"]
         await comes_true(lambda: pod.container().attempt == 1)

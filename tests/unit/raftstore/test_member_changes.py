@@ -253,6 +253,7 @@ def test_a_wiped_directory_is_rejected_because_its_votes_are_lost(
             """A directory's incarnation is recorded together with its member's addresses."""
             return all(member.client_addresses for member in (await client.member_list()).members)
 
+        # Before that, an emptied directory cannot be distinguished from a first start.
         await until(are_all_recorded)
         await client.put(b"commits", b"the configuration")
         lost = next(name for name in store.names if name != store.leader())

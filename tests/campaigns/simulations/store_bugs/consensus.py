@@ -12,6 +12,10 @@ from raftstore.raft import consensus, core, engine, node
 def _stock_truncation(original: Any) -> Any:
     """Inject a bug that treats entries the log already has as conflicts, unless they are
     committed.
+
+    The assertion against truncating committed entries reports this bug. Losing an acknowledged
+    write takes an exact order of messages, so `test_overrides` shows the loss with a fixed schedule
+    and the library's own truncation.
     """
 
     def skip_present(log: Any, commit_index: int, previous: Any, entries: Any) -> Any:
