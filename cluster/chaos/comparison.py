@@ -18,6 +18,13 @@ def table(one: Row, other: Row) -> list[tuple[str, ...]]:
     return rows
 
 
+def document(one: Row, other: Row) -> Row:
+    """Return the start times, the verdicts and each measurement as a pair of values."""
+    names = one["figures"] | other["figures"]
+    pairs = {name: [one["figures"].get(name), other["figures"].get(name)] for name in names}
+    return {key: [one[key], other[key]] for key in ("started", "verdict")} | {"figures": pairs}
+
+
 def _words(name: str) -> str:
     """Convert `longestOutageSeconds` to "longest outage seconds"."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", " ", name).lower()

@@ -29,7 +29,7 @@ spec:
               phase: {type: string}
               reasons: {type: array, items: {type: string}}
               observedGeneration: {type: integer, description: The generation of the spec that this status describes.}
-              run: {type: string, description: The name of the run in `raykube chaos report`.}
+              run: {type: string, description: The name of the run in `raykube chaos list-runs`.}
               seed: {type: integer}
               figures: {type: object, x-kubernetes-preserve-unknown-fields: true}
           spec:

@@ -1,4 +1,4 @@
-"""Aliases and hints for the commands that users of kind, k3d and minikube expect."""
+"""Aliases for the commands that users of kind expect."""
 
 from __future__ import annotations
 
@@ -10,32 +10,6 @@ import click
 
 from cluster.cli.errors import EXIT_CODES
 from cluster.cli.options import NAME, QUIET, of_copy
-
-POINTERS = {
-    "addons": "Ingress and metrics are built in; for a registry see `raykube up --local-registry`",
-    "build": "raykube needs no node image; for your own images see `raykube image load`",
-    "cluster": "see `raykube up`, `raykube stop`, `raykube down` and `raykube clusters`",
-    "ip": "see `kubectl get nodes -o wide`, or publish a port: `raykube up -p 8080:80`",
-    "mount": "see `raykube up --mount HOST_PATH:NODE_PATH`",
-    "node": "see `raykube nodes add` and `raykube nodes remove`",
-    "pause": "see `raykube stop` and `raykube start`",
-    "profile": "see `raykube clusters`, and the option --name",
-    "registry": "see `raykube up --local-registry 5001`",
-    "service": "NodePorts are open on localhost: see `kubectl get services`",
-    "ssh": "nodes are processes of their host; see `raykube logs node-0` and `kubectl debug`",
-    "tunnel": "LoadBalancer Services need no tunnel: see `kubectl get services`",
-}
-
-
-class PointingGroup(click.Group):
-    """A command group that suggests the raykube equivalent when given another tool's command."""
-
-    def resolve_command(
-        self, ctx: click.Context, args: list[str]
-    ) -> tuple[str | None, click.Command | None, list[str]]:
-        if args[0] in POINTERS and args[0] not in self.commands and not ctx.resilient_parsing:
-            ctx.fail(f"No such command {args[0]!r}: {POINTERS[args[0]]}")
-        return super().resolve_command(ctx, args)
 
 
 def _module(name: str) -> Any:
@@ -102,7 +76,7 @@ def get_nodes(name: str) -> None:
 
 @click.group(hidden=True)
 def load() -> None:
-    """kind's names for `raykube image load`."""
+    """kind's names for `raykube images load`."""
 
 
 @load.command("docker-image")
@@ -132,7 +106,7 @@ def export() -> None:
 @NAME
 @click.argument("directory", required=False, type=click.Path(file_okay=False))
 def export_logs(name: str, directory: str | None) -> None:
-    """Copy the logs of all components and containers, with the cluster's state, to DIRECTORY.
+    """Copy all logs and the cluster's state to DIRECTORY.
 
     The default is a new temporary directory. Its path is printed. Secrets, keys and the values of
     environment variables are left out.
@@ -144,5 +118,5 @@ def export_logs(name: str, directory: str | None) -> None:
 @NAME
 @click.option("--kubeconfig", "path", default="", metavar="FILE", help="Default: kubectl's file.")
 def export_kubeconfig(name: str, path: str) -> None:
-    """Merge the cluster's context into a kubeconfig file, and make it the current context."""
+    """Merge the cluster's context into a kubeconfig, and select it."""
     _module("cli.inspection.show_kubeconfig").export(name, path)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import json
 import signal
 import sys
 from pathlib import Path
@@ -13,7 +14,7 @@ import click
 from actors import collector
 from actors.hosts import helper_programs
 from actors.version import VERSION
-from cluster.cli import kind_verbs
+from cluster.cli import groups, kind_verbs
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK
 from cluster.cli.experiments.chaos import chaos
@@ -64,9 +65,12 @@ def _run(module: str, **options: Any) -> None:
 
 
 @click.group(
-    cls=kind_verbs.PointingGroup,
+    cls=groups.RootGroup,
     epilog=EXIT_CODES,
-    context_settings={"help_option_names": ["-h", "--help"]},
+    context_settings={
+        "help_option_names": ["-h", "--help"],
+        "token_normalize_func": groups.current_option,
+    },
 )
 @click.version_option(VERSION)
 def cli() -> None:
@@ -104,7 +108,7 @@ def cli() -> None:
               "NodePort.")  # fmt: skip
 @click.option("--local-registry", type=click.IntRange(0, 65535), default=0, metavar="PORT",
               help="Run an image registry at localhost:PORT, from which nodes pull.")  # fmt: skip
-@click.option("--machine-grace-period", type=Seconds(), default="10m", show_default=True,
+@click.option("--host-grace-period", type=Seconds(), default="10m", show_default=True,
               help="How long a Ray host may be unavailable before its components move to other "
               "hosts; 0s never moves them.")  # fmt: skip
 @click.option("--max-nodes", type=click.IntRange(0, 200), default=0,
@@ -281,7 +285,7 @@ def stop(name: str, everything: bool, force: bool, quiet: bool) -> None:
 @WAIT
 @QUIET
 def upgrade(name: str, wait: float, quiet: bool) -> None:
-    """Restart a cluster's components, one at a time, on the currently installed version.
+    """Restart components one at a time on the installed version.
 
     Pods keep running, and no write is lost.
     """
@@ -299,10 +303,10 @@ def unit(**options: Any) -> None:
     _run("lifecycle.systemd_unit", **options)
 
 
-@cli.command()
+@cli.command("list")
 @OUTPUT
 def clusters(**options: Any) -> None:
-    """List the current user's clusters and whether they are running."""
+    """List your clusters and whether they are running."""
     _run("inspection.list_clusters", **options)
 
 
@@ -312,7 +316,7 @@ def clusters(**options: Any) -> None:
 @FORCE
 @QUIET
 def down(name: str, everything: bool, force: bool, quiet: bool) -> None:
-    """Stop a cluster and remove its processes, files and kubeconfig entries."""
+    """Delete a cluster, with its data and kubeconfig entries."""
     from cluster.lifecycle import shutdown
     from cluster.lifecycle.directory import clusters
 
@@ -346,7 +350,7 @@ def kubeconfig(**options: Any) -> None:
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new lines.")
 @click.option("--tail", type=click.IntRange(0), default=200, show_default=True, metavar="LINES")
 def logs(**options: Any) -> None:
-    """Print a component's log, e.g. `raykube logs store-0`."""
+    """Print the log of a component, such as store-0."""
     _run("inspection.logs", **options)
 
 
@@ -359,7 +363,7 @@ def logs(**options: Any) -> None:
 @click.option("--power-off", is_flag=True,
               help="For a node, also kill its pods, as a power failure would.")  # fmt: skip
 def kill(name: str, component: str, hold_s: float, release: bool, power_off: bool) -> None:
-    """Send SIGKILL to a component, e.g. `raykube kill store-0`. The supervisor restarts it."""
+    """Send SIGKILL to a component, such as store-0. The supervisor restarts it."""
     from cluster.lifecycle import killing
 
     if release:
@@ -370,34 +374,38 @@ def kill(name: str, component: str, hold_s: float, release: bool, power_off: boo
         click.echo(f"{component} killed (process {pid})")
 
 
-@cli.command("replace-machine", epilog=EXIT_CODES)
+@cli.command("replace-host", epilog=EXIT_CODES)
 @of_cluster
-@click.argument("machine")
+@click.argument("host")
 @WAIT
-def replace_machine(name: str, machine: str, wait: float) -> None:
-    """Move the components of MACHINE, a permanently lost host, to the remaining hosts.
+def replace_host(name: str, host: str, wait: float) -> None:
+    """Move a permanently lost host's components to other hosts.
 
     Store members copy their data from the other members. Nodes are not replaced, but their pods
     are.
     """
     from cluster.lifecycle.hosts.replace_machine import replace_host
 
-    replace_host(name, machine, wait, Progress())
+    replace_host(name, host, wait, Progress())
 
 
 @cli.command()
-def version() -> None:
+@TEXT_OUTPUT
+def version(output: str) -> None:
     """Print the versions of raykube, Ray and Python."""
     from actors.hosts import ray_version
 
-    python = sys.version.split()[0]
-    click.echo(f"raykube {VERSION} (Ray {ray_version.installed()}, Python {python})")
+    ray, python = ray_version.installed(), sys.version.split()[0]
+    if output == "json":
+        click.echo(json.dumps({"raykube": VERSION, "ray": ray, "python": python}))
+    else:
+        click.echo(f"raykube {VERSION} (Ray {ray}, Python {python})")
 
 
 @cli.command(epilog=EXIT_CODES)
 @TEXT_OUTPUT
 def doctor(**options: Any) -> None:
-    """Check this host and its clusters, and print a remedy for each finding.
+    """Check this host and its clusters, and suggest remedies.
 
     The exit code is 1 if a finding is an error. Warnings name features that are unavailable.
     """
@@ -408,7 +416,7 @@ def doctor(**options: Any) -> None:
 @click.argument("programs", nargs=-1, type=click.Choice(list(helper_programs.HELPERS)))
 @QUIET
 def install_helpers(**options: Any) -> None:
-    """Install the system programs that this host lacks, without root.
+    """Install missing system programs, without root.
 
     The programs come from the signed packages of Debian or Ubuntu, and are kept in
     ~/.local/share/raykube. Other hosts of a Ray cluster receive them from this host.
@@ -458,6 +466,7 @@ cli.add_command(kind_verbs.get)
 cli.add_command(kind_verbs.load)
 kind_verbs.create.add_command(up, "cluster")
 kind_verbs.get.add_command(kubeconfig)
+groups.add_former_names(cli)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -483,7 +492,7 @@ kind_verbs.get.add_command(kubeconfig)
 @JUNIT
 @TEXT_OUTPUT
 def stress(**options: Any) -> None:
-    """Load a running cluster with pods on simulated nodes, or with your own objects.
+    """Put load on a cluster, an operator or an application.
 
     With the profile `kubernetes`, the test passes if no request fails and Kubernetes' service level
     objectives hold: a p99 latency of 1 s for requests for one object, and of 5 s for pod startup.

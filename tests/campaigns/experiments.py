@@ -16,7 +16,7 @@ from cluster.machinery.codec import yaml_codec
 async def perform(
     folder: str, name: str, spec: Row, observer: execution.Observer | None = None
 ) -> Row:
-    """Run an experiment on the cluster in `folder`, where `raykube chaos report` then lists it."""
+    """Run an experiment on the cluster in `folder`, which then lists it among its runs."""
     head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
     document = {**head, "metadata": {"name": name}, "spec": spec}
     source = yaml_codec.encode(document)

@@ -18,6 +18,7 @@ import click
 
 from cluster.cli.creation import kind_file
 from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.groups import FORMER_OPTIONS
 from cluster.lifecycle import component_settings
 from cluster.machinery import config_files
 from cluster.machinery.config_files import FieldError
@@ -30,12 +31,19 @@ _PIPED = "RAYKUBE_PIPED_CONFIG"
 
 
 def field_name(option: click.Parameter) -> str:
-    first, *others = max(option.opts, key=len).removeprefix("--").split("-")
+    return _camel_case(max(option.opts, key=len).removeprefix("--"))
+
+
+def _camel_case(name: str) -> str:
+    first, *others = name.split("-")
     return first + "".join(word.capitalize() for word in others)
 
 
 def fields(command: click.Command) -> dict[str, click.Parameter]:
-    return {field_name(option): option for option in command.params if option.expose_value}
+    options = {field_name(option): option for option in command.params if option.expose_value}
+    return options | {
+        _camel_case(old): options[_camel_case(new)] for old, new in FORMER_OPTIONS.items()
+    }
 
 
 def load(path: str, context: click.Context) -> dict[str, Any]:

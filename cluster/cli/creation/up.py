@@ -30,7 +30,7 @@ CORES_PER_API_SERVER, API_SERVERS_MAX = 4, 4
 _FIELDS = {
     "backup_every": "backup_every_s",
     "kubelet_config": "kubelet",
-    "machine_grace_period": "machine_grace_period_s",
+    "host_grace_period": "machine_grace_period_s",
     "node_network": "node_namespaces",
     "pod_network": "pod_networks",
     "scheduler_config": "scheduler_configuration",
@@ -176,7 +176,7 @@ def _settings(options: UpOptions) -> dict[str, Any]:
         "max_nodes": most,
         "share_resources": cloud.shares_resources(options),
         "allow_ray_access": options.allow_ray_access,
-        "machine_grace_period_s": options.machine_grace_period,
+        "machine_grace_period_s": options.host_grace_period,
         "fleets": options.fleets or min(1, options.simulated_nodes),
         "api_servers": _api_servers(options.api_servers),
         **_api_features(options),

@@ -25,7 +25,7 @@ class UpOptions:
     mounts: Sequence[Mount]
     published_ports: Sequence[PortMapping]
     local_registry: int
-    machine_grace_period: float
+    host_grace_period: float
     max_nodes: int
     share_resources: bool | None
     allow_ray_access: bool

@@ -17,7 +17,7 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def chaos() -> None:
-    """Inject faults into a cluster and its pods, and check what survives.
+    """Inject faults, and check what survives.
 
     \b
     raykube chaos run store-leader-killed
@@ -43,7 +43,7 @@ def chaos() -> None:
 @JUNIT
 @TEXT_OUTPUT
 def run(**options: Any) -> None:
-    """Run EXPERIMENT: a YAML file, or a name from `raykube chaos list`.
+    """Run EXPERIMENT: a file, or a name from `raykube chaos list`.
 
     The run passes if every check held before the faults and holds after them, and every fault had
     an observed effect. Otherwise the exit code is 1. Faults expire even if this command is killed.
@@ -68,7 +68,7 @@ def run(**options: Any) -> None:
 @REPORT
 @TEXT_OUTPUT
 def explore(**options: Any) -> None:
-    """Try random fault schedules until one fails, then shrink it and save it.
+    """Find a fault schedule that fails, then shrink and save it.
 
     EXPERIMENT has the checks and workloads. Its faults are the ones to draw from; without any, a
     default set is used. Each trial creates the application's namespaces and deletes them, so they
@@ -80,8 +80,9 @@ def explore(**options: Any) -> None:
 @chaos.command("simulate", epilog=EXIT_CODES)
 @click.argument("experiment")
 @click.option("--seeds", default="1..10", show_default=True, help="FIRST..LAST, or one seed.")
+@TEXT_OUTPUT
 def simulate(**options: Any) -> None:
-    """Run EXPERIMENT on a simulated cluster, once for each seed; no cluster is needed.
+    """Run EXPERIMENT on a simulated cluster, once for each seed.
 
     Faults are injected into real components on simulated hosts, links and disks. One simulated
     minute takes about 10 s, and a seed replays exactly. Checks and objectives cannot be simulated,
@@ -101,14 +102,14 @@ def list_(**options: Any) -> None:
 @chaos.command("show")
 @click.argument("experiment")
 def show(**options: Any) -> None:
-    """Print a built-in experiment, for example as a template for your own."""
+    """Print a built-in experiment, as a template for your own."""
     _run("show", **options)
 
 
 @chaos.command("serve", epilog=EXIT_CODES)
 @of_cluster
 def serve(**options: Any) -> None:
-    """Run the experiments that are applied with kubectl, until Ctrl-C.
+    """Run experiments that are applied with kubectl, until Ctrl-C.
 
     Checks may run commands and Python as your user. `raykube chaos enable` needs no terminal.
 
@@ -125,29 +126,29 @@ def serve(**options: Any) -> None:
               help="Allow checks that run commands or Python. Anyone who can create an Experiment "
               "can then run code on the host, as the cluster's user.")  # fmt: skip
 def enable(**options: Any) -> None:
-    """Start the controller that runs the experiments that are applied with kubectl."""
+    """Start the controller for experiments applied with kubectl."""
     _run("enable", **options)
 
 
 @chaos.command("disable", epilog=EXIT_CODES)
 @of_cluster
 def disable(**options: Any) -> None:
-    """Stop the experiment controller, and end its running experiments."""
+    """Stop the experiment controller and its running experiments."""
     _run("disable", **options)
 
 
 @chaos.command("stop", epilog=EXIT_CODES)
 @of_cluster
 def stop(**options: Any) -> None:
-    """End running experiments, and remove the faults and objects of runs that were killed."""
+    """Stop running experiments, and clean up after killed runs."""
     _run("stop", **options)
 
 
-@chaos.command("report", epilog=EXIT_CODES)
+@chaos.command("list-runs", epilog=EXIT_CODES)
 @of_cluster
 @OUTPUT
 def report(**options: Any) -> None:
-    """List the experiments that were run on a cluster, with verdicts and reports."""
+    """List a cluster's past runs, with verdicts and reports."""
     _run("list_runs", **options)
 
 
@@ -156,10 +157,11 @@ def report(**options: Any) -> None:
 @click.argument("one")
 @click.argument("other")
 @REPORT
+@OUTPUT
 def compare(**options: Any) -> None:
     """Compare the measurements of two runs.
 
-    ONE and OTHER are runs of `raykube chaos report`, or files that `raykube chaos run` or `raykube
-    stress` have written with -o json.
+    ONE and OTHER are names from `raykube chaos list-runs`, or files that `raykube chaos run` or
+    `raykube stress` have written with -o json.
     """
     _run("compare", **options)

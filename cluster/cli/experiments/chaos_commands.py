@@ -174,12 +174,12 @@ def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -
         )
 
 
-def simulate(experiment: str, seeds: str) -> None:
+def simulate(experiment: str, seeds: str, output: str) -> None:
     """Simulate the experiment for each seed. Raises CommandError unless all seeds passed."""
     file = files.find(experiment)
     if ignored := experiments.not_simulated(files.read(file)):
         click.echo(f"warning: a simulation ignores {', '.join(ignored)}", err=True)
-    summary = None
+    summary, results = None, []
     environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
     with files.as_experiment(file) as path:
         command = [sys.executable, "-P", "-m", "cluster.simulation", str(path)]
@@ -189,14 +189,18 @@ def simulate(experiment: str, seeds: str) -> None:
             for line in map(json.loads, process.stdout or ()):
                 if "failed" in line:
                     summary = line
-                else:
-                    decision = verdict.decide(line["violations"], line["undecided"])
+                    continue
+                decision = verdict.decide(line["violations"], line["undecided"])
+                results.append({"seed": line["seed"], **decision})
+                if output == "text":
                     reasons = "; ".join(decision["reasons"])
                     click.echo(
                         f"seed {line['seed']}: {decision['verdict']}: {reasons}".rstrip(": ")
                     )
     if summary is None:
         raise CommandError(f"{experiment} was not simulated to the end", code=USAGE)
+    if output == "json":
+        click.echo(json.dumps(results))
     if summary["failed"]:
         raise CommandError(f"{experiment}: {summary['failed']} seeds did not pass", code=FAILED)
 
@@ -260,10 +264,13 @@ def _count(value: int | None) -> str:
     return "-" if value is None else str(value)
 
 
-def compare(name: str, one: str, other: str, report: str | None) -> None:
+def compare(name: str, one: str, other: str, report: str | None, output: str) -> None:
     """Print two results side by side. Raises CommandError if either result does not exist."""
     results = [_result(name, run) for run in (one, other)]
-    click.echo(lines(comparison.table(*results)))
+    if output == "json":
+        click.echo(json.dumps(comparison.document(*results)))
+    else:
+        click.echo(lines(comparison.table(*results)))
     if report:
         _write_comparison(Path(report), *results)
 
@@ -285,7 +292,7 @@ def _result(name: str, run: str) -> Row:
         if not result.keys() >= {"started", "verdict", "figures"}:
             raise ValueError("it has no verdict and measurements")
     except (OSError, ValueError, AttributeError) as error:
-        hint = "`raykube chaos report` lists the runs; `-o json` writes a result file"
+        hint = "`raykube chaos list-runs` lists the runs; `-o json` writes a result file"
         raise CommandError(f"no result {run!r}: {error}", hint=hint, code=USAGE) from None
     return result
 

@@ -1,1 +1,1 @@
-"""`raykube image`: loads, lists and removes a cluster's images."""
+"""`raykube images`: loads, lists and removes a cluster's images."""

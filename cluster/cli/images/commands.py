@@ -1,4 +1,4 @@
-"""Options of `raykube image`. The implementation in `image_store` is imported lazily."""
+"""Options of `raykube images`. The implementation in `image_store` is imported lazily."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def _run(verb: str, **options: Any) -> None:
     getattr(importlib.import_module("cluster.cli.images.image_store"), verb)(**options)
 
 
-@click.group(epilog=EXIT_CODES)
+@click.group("images", epilog=EXIT_CODES)
 def image() -> None:
     """Load, list and remove images for the nodes on this host."""
 

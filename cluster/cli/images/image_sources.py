@@ -1,4 +1,4 @@
-"""Exports images from the local Docker or containerd as archives, for `raykube image load`."""
+"""Exports images from the local Docker or containerd as archives, for `raykube images load`."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def _docker_socket() -> str:
     if given := os.environ.get("DOCKER_HOST"):
         if given.startswith("unix://"):
             return given
-        hint = "docker save NAME -o image.tar, then raykube image load image.tar"
+        hint = "docker save NAME -o image.tar, then raykube images load image.tar"
         raise CommandError(f"DOCKER_HOST={given} is not a local Unix socket", hint=hint)
     own = os.environ.get("XDG_RUNTIME_DIR", "/run/user/none")
     places = ["/var/run/docker.sock", f"{own}/docker.sock"]

@@ -35,7 +35,7 @@ def load(name: str, sources: Sequence[str], tag: str) -> None:
         elif os.path.exists(source):
             _load(store, source, source, tag)
         else:
-            hint = f"for a Docker image: raykube image load docker:{source}"
+            hint = f"for a Docker image: raykube images load docker:{source}"
             raise CommandError(f"there is no file {source}", hint=hint, code=USAGE)
 
 
@@ -70,7 +70,7 @@ def remove(name: str, image: str) -> None:
     store = _store(name)
     found = _find(store, image)
     if found is None:
-        hint = "see `raykube image list`"
+        hint = "see `raykube images list`"
         raise CommandError(f"no image {image!r} is here", hint=hint)
     try:
         Roots(store).remove(found.image_id)

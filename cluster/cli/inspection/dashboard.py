@@ -29,7 +29,7 @@ def _run(verb: str, **options: Any) -> None:
               help="Open the page in a browser. Default: if there is a terminal and a "
               "display.")  # fmt: skip
 def dashboard(**options: Any) -> None:
-    """Show a cluster's hosts, store, workloads and experiments live in a browser, until Ctrl-C.
+    """Show a cluster live in a browser, until Ctrl-C.
 
     The printed URL contains a token. Anyone on this host who has it can disturb the cluster.
     """

@@ -1,4 +1,4 @@
-"""`raykube clusters`: lists the user's clusters on this host."""
+"""`raykube list`: lists the user's clusters on this host."""
 
 from __future__ import annotations
 

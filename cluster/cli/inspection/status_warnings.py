@@ -32,4 +32,4 @@ def away(picture: Mapping[str, Any]) -> Iterator[str]:
         names = ", ".join(sorted(missing))
         yield f"{machine} has left the Ray cluster, with {names}: `ray start` there brings it back"
         if set(missing.values()) - {"node"}:
-            yield f"  if it is lost: `raykube replace-machine {machine}` moves its components"
+            yield f"  if it is lost: `raykube replace-host {machine}` moves its components"

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import datetime
+import json
 import math
 
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import QUIET, of_cluster
+from cluster.cli.options import OUTPUT, QUIET, of_cluster
 from cluster.cli.progress import Progress
 
 
@@ -19,12 +20,18 @@ def certificates() -> None:
 
 @certificates.command(name="list", epilog=EXIT_CODES)
 @of_cluster
-def list_(name: str) -> None:
-    """List the certificates in the cluster directory, ordered by expiry date."""
+@OUTPUT
+def list_(name: str, output: str) -> None:
+    """List the cluster's certificates, ordered by expiry date."""
     from cluster.lifecycle.directory import certificate_files, clusters
 
+    issued = sorted(certificate_files.issued(clusters.load(name)), key=lambda each: each.ends)
+    if output == "json":
+        rows = [{"name": c.name, "user": c.user, "expires": c.ends.isoformat()} for c in issued]
+        click.echo(json.dumps(rows))
+        return
     now = datetime.datetime.now(datetime.UTC)
-    for each in sorted(certificate_files.issued(clusters.load(name)), key=lambda one: one.ends):
+    for each in issued:
         days = (each.ends - now).days
         click.echo(f"{each.ends:%Y-%m-%d}  {days:>5} days  {each.user:<36} {each.name}")
 
@@ -36,7 +43,7 @@ def list_(name: str) -> None:
 @click.option("--all", "everything", is_flag=True, help="Renew every certificate.")
 @QUIET
 def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
-    """Renew certificates and restart the components that use them, one at a time."""
+    """Renew certificates, restarting their components one at a time."""
     from cluster.lifecycle import certificate_renewal
 
     progress = Progress(quiet=quiet)

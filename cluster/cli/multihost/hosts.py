@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import Seconds
+from cluster.cli.options import OUTPUT, Seconds
 from cluster.harness.host_profiles import PROFILES
 
 ANY_OPTIONS = {"ignore_unknown_options": True, "allow_interspersed_args": False}
@@ -23,7 +23,7 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def hosts() -> None:
-    """Emulate several hosts on this one, to try multi-host clusters.
+    """Emulate several hosts on this one.
 
     \b
     raykube hosts create 3
@@ -52,6 +52,7 @@ def create(**options: Any) -> None:
 
 
 @hosts.command("list", epilog=EXIT_CODES)
+@OUTPUT
 def list_(**options: Any) -> None:
     """List the hosts, with their addresses."""
     _run("show", **options)

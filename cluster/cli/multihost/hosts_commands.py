@@ -41,7 +41,7 @@ def create(count: int, profile: str) -> None:
     except RuntimeError as error:
         raise CommandError(str(error)) from None
     _keep(made)
-    show()
+    show("table")
 
 
 def _file() -> Path:
@@ -74,10 +74,14 @@ def _running(number: int) -> Hosts:
     return found
 
 
-def show() -> None:
-    found = _load()
-    rows = ((str(n), found.address(n), "on" if found.is_on(n) else "off") for n in found.numbers)
-    click.echo(lines([("HOST", "ADDRESS", "STATE"), *rows]))
+def show(output: str) -> None:
+    hosts = _load()
+    rows = [
+        {"host": n, "address": hosts.address(n), "state": "on" if hosts.is_on(n) else "off"}
+        for n in hosts.numbers
+    ]
+    table = [("HOST", "ADDRESS", "STATE"), *([*map(str, row.values())] for row in rows)]
+    click.echo(json.dumps(rows) if output == "json" else lines(table))
 
 
 def run(number: int, command: tuple[str, ...]) -> None:

@@ -17,7 +17,7 @@ _WAIT = click.option(
 
 @click.group(epilog=EXIT_CODES)
 def nodes() -> None:
-    """Add real or simulated nodes to a running cluster, and remove them."""
+    """Add and remove real or simulated nodes."""
 
 
 @nodes.command("simulate", epilog=EXIT_CODES)
@@ -67,7 +67,7 @@ def simulate(**options: Any) -> None:
               metavar="KEY[=VALUE]:EFFECT")  # fmt: skip
 @_WAIT
 def add(wait: float, **options: Any) -> None:
-    """Add COUNT nodes (default: 1) to a running cluster, and print their names."""
+    """Add COUNT nodes (default: 1), and print their names."""
     from cluster.lifecycle.nodes import real_nodes
 
     click.echo("\n".join(real_nodes.add(**options, wait_s=wait, progress=Progress())))

@@ -21,7 +21,7 @@ DIRECTORY = click.option(
 
 @click.group()
 def envtest() -> None:
-    """Run Go test suites that use envtest on raykube's API server.
+    """Run Go envtest suites on raykube's API server.
 
     \b
     export KUBEBUILDER_ASSETS=$(raykube envtest path)
@@ -44,14 +44,14 @@ def envtest() -> None:
 @envtest.command()
 @DIRECTORY
 def path(directory: Path | None) -> None:
-    """Write the executables and print their directory, for KUBEBUILDER_ASSETS."""
+    """Write the executables and print the value for KUBEBUILDER_ASSETS."""
     click.echo(_install(directory)["etcd"].parent)
 
 
 @envtest.command()
 @DIRECTORY
 def env(directory: Path | None) -> None:
-    """Write the executables and print the TEST_ASSET_* variables, for a shell's eval.
+    """Write the executables and print TEST_ASSET_* variables for eval.
 
     These take precedence over a KUBEBUILDER_ASSETS that a Makefile sets.
     """

@@ -22,15 +22,15 @@ def _run(module: str, verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def store() -> None:
-    """Manage the store (the equivalent of etcd): members, leadership and backups."""
+    """Manage the store, the equivalent of etcd, and its backups."""
 
 
-@store.command("members")
+@store.command("list-members")
 @of_copy
 @_AUX
 @OUTPUT
 def members(**options: Any) -> None:
-    """List the members with their IDs, addresses and voting status."""
+    """List the members with IDs, addresses and voting status."""
     _run("members", "show_members", **options)
 
 
@@ -39,7 +39,7 @@ def members(**options: Any) -> None:
 @_AUX
 @OUTPUT
 def status(**options: Any) -> None:
-    """Show each member's health, leader, term, revision, applied index and size."""
+    """Show each member's health, Raft state and size."""
     _run("members", "show_status", **options)
 
 
@@ -47,7 +47,7 @@ def status(**options: Any) -> None:
 @of_cluster
 @click.argument("member")
 def move_leader(**options: Any) -> None:
-    """Transfer leadership to MEMBER, e.g. `raykube store move-leader store-1`."""
+    """Transfer leadership to MEMBER, such as store-1."""
     _run("members", "move_leader", **options)
 
 
@@ -59,7 +59,7 @@ def move_leader(**options: Any) -> None:
 @click.option("--if-foreign", is_flag=True, hidden=True,
               help="Only if the member responds with an id that the store lacks.")  # fmt: skip
 def replace_member(**options: Any) -> None:
-    """Rebuild MEMBER from the other members if its data directory is damaged or lost.
+    """Rebuild a damaged or lost MEMBER from the other members.
 
     The member is removed and added again with an empty directory, and becomes a voter once it has
     caught up. Its old directory is renamed, not deleted. If the command is interrupted, run it
@@ -72,7 +72,7 @@ def replace_member(**options: Any) -> None:
 @of_copy
 @click.argument("file", type=click.Path(dir_okay=False))
 def snapshot(**options: Any) -> None:
-    """Save all objects to FILE, in etcd's format (`etcdctl snapshot status FILE`).
+    """Save all objects to FILE, in etcd's snapshot format.
 
     One responding member is enough. Without a quorum the backup may lack the last writes. The
     Events and Leases of an auxiliary store are not saved.
@@ -92,7 +92,7 @@ def snapshot(**options: Any) -> None:
 @click.option("--skip-hash-check", is_flag=True,
               help="Accept a database that was copied from an etcd data directory.")  # fmt: skip
 def restore(**options: Any) -> None:
-    """Create the data directories of a new store from FILE, a raykube or etcd backup.
+    """Create a store's data from FILE, a raykube or etcd backup.
 
     To restore a whole cluster, use `raykube up --restore FILE`.
     """

@@ -1,4 +1,4 @@
-"""`raykube store members`, `status`, `move-leader` and `replace-member`."""
+"""`raykube store list-members`, `status`, `move-leader` and `replace-member`."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ from cluster.machinery.meta import Object
 _ON_ITS_WAY = ("ContainerCreating", "", 60.0)
 Tell = Callable[[str, str, str], None]
 """Records a pod event: (type, reason, message)."""
-_REMEDY = "Load the image with `raykube image load`, or name a mirror in `raykube up --registries`"
+_REMEDY = "Load the image with `raykube images load`, or name a mirror in `raykube up --registries`"
 _OR_COMMAND = "or give the container a `command`, which then runs on the host's file system"
 _ON_HOST = (
     'Instead of image "{}" the container uses the host\'s file system '

@@ -65,7 +65,7 @@ def _on_host(spec: ContainerSpec) -> dict[str, Any]:
         raise RuntimeFailure(
             "CreateContainerError",
             "the image is missing (the container would run on the host's file system), so its "
-            "entry point is unknown: load it with `raykube image load`, or give the container a "
+            "entry point is unknown: load it with `raykube images load`, or give the container a "
             "`command`",
         )
     path = f"{os.environ.get('PATH', os.defpath)}:{os.path.join(sys.prefix, 'bin')}"

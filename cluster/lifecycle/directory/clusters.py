@@ -202,7 +202,7 @@ def reserve(cluster: ClusterSpec) -> None:
     if not _reserve(cluster.network):
         raise AlreadyExists(
             f"another command is starting a cluster at the addresses of {cluster.name}",
-            hint="see `raykube clusters`",
+            hint="see `raykube list`",
         )
 
 

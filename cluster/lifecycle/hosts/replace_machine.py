@@ -34,7 +34,7 @@ def replace_host(name: str, host: str, wait_s: float, progress: Progress) -> Non
             raise LifecycleError(
                 f"no part of cluster {name} was on {host}, or it is back", hint=hint
             )
-        intent = Intent(Operation.REPLACE_HOST, f"replace-machine {host}", asdict(lost), host)
+        intent = Intent(Operation.REPLACE_HOST, f"replace-host {host}", asdict(lost), host)
         with intents.running(directory, intent):
             # Each step reloads the spec, which has the members' new hosts.
             for member in lost.members:

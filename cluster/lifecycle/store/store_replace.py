@@ -221,7 +221,7 @@ class Replacement:
             try:
                 added = await self.client.member_add([self.place.peer], learner=True)
             except TooManyLearners as error:
-                hint = "`raykube store members` shows it: finish its replacement first"
+                hint = "`raykube store list-members` shows it: finish its replacement first"
                 raise LifecycleError("another member is a learner", hint=hint) from error
             except UnhealthyCluster as error:
                 if time.monotonic() > deadline_s:

@@ -50,7 +50,7 @@ ELSEWHERE = {
     "tests/behaviour/cluster/test_faults.py": [
         "raykube chaos run store-leader-killed --writes 50/s",
         "raykube chaos run mine.yaml --report page.html",
-        "raykube chaos report",
+        "raykube chaos list-runs",
         "raykube chaos enable",
         "raykube chaos disable",
         "raykube stress --nodes 1000 --pods 10000 --churn 20/s --watchers 100 --duration 10m "
@@ -110,7 +110,7 @@ ELSEWHERE = {
     ],
     "tests/behaviour/cluster/test_metrics.py": ["kubectl top nodes"],
     "tests/behaviour/cluster/test_start_stop.py": [
-        "raykube clusters",
+        "raykube list",
         "raykube stop",
         "raykube start",
     ],
@@ -121,7 +121,7 @@ ELSEWHERE = {
     "tests/behaviour/cluster/test_store_repair.py": [
         "raykube kill store-0",
         "raykube store status",
-        "raykube store members",
+        "raykube store list-members",
         "raykube store replace-member store-1",
     ],
     "tests/behaviour/hosts/test_hosts.py": [
@@ -132,9 +132,9 @@ ELSEWHERE = {
         "raykube kill node-1 --power-off",
     ],
     "tests/behaviour/containers/test_image_sources.py": [
-        "raykube image load docker:app:1 containerd:db:2"
+        "raykube images load docker:app:1 containerd:db:2"
     ],
-    "tests/unit/kubelet/images/test_store.py": ["raykube image load app.tar"],
+    "tests/unit/kubelet/images/test_store.py": ["raykube images load app.tar"],
     "tests/behaviour/hosts/test_machines_that_change.py": ["raykube down --all"],
     "tests/behaviour/hosts/test_ray_growth.py": [
         "raykube up --ray-address auto --nodes 1 --max-nodes 10",
@@ -174,9 +174,9 @@ ELSEWHERE = {
     "tests/unit/chaos/test_comparison.py": ["raykube chaos compare RUN OTHER_RUN"],
     "tests/unit/cli/test_cli.py": ["raykube up --controllers '*,-pod-count'"],
     "tests/unit/cli/test_cli_images.py": [
-        "raykube image load rootfs --as app:1",
-        "raykube image list",
-        "raykube image remove app:1",
+        "raykube images load rootfs --as app:1",
+        "raykube images list",
+        "raykube images remove app:1",
     ],
     "tests/unit/machinery/test_tables.py": ["scripts/generate-tables"],
     "needs the source of Kubernetes": ["scripts/read-api-facts KUBERNETES_SOURCE"],

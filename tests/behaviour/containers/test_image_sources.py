@@ -1,4 +1,4 @@
-"""`raykube image load` from a local Docker and containerd."""
+"""`raykube images load` from a local Docker and containerd."""
 
 from __future__ import annotations
 

@@ -93,7 +93,7 @@ def test_without_a_registry_a_pod_with_a_command_runs_with_a_warning(cluster: Cl
     assert time.monotonic() - begun_s < patience.seconds(10.0)
     warning = event(cluster, "worker", "RegistryUnreachable: ")
     assert "the host's file system" in warning
-    assert "raykube image load" in warning
+    assert "raykube images load" in warning
     cluster.kubectl("delete", "pod", "worker")
 
 
@@ -101,7 +101,7 @@ def test_without_a_registry_a_pod_without_a_command_reports_a_remedy(cluster: Cl
     run(cluster, "waiting", f"{AWAY}/nginx")
     text = event(cluster, "waiting", "Failed: Failed to pull image")
     assert "cannot be reached" in text
-    assert "raykube image load" in text
+    assert "raykube images load" in text
     cluster.kubectl("delete", "pod", "waiting")
 
 

@@ -30,7 +30,7 @@ def test_components_of_a_lost_host_move_and_its_node_returns_with_the_host() -> 
         hosts.power_off(3)
         eventually(lambda: status(first)["store-2"]["phase"] == "away", usual_s=150)
         said = first.tried(*first.command("status")).stderr
-        assert "raykube replace-machine 10.77.0.3" in said
+        assert "raykube replace-host 10.77.0.3" in said
         eventually(lambda: "node-2" not in first.kubectl("get", "nodes", "-o", "name"), usual_s=150)
         running = "--field-selector=status.phase=Running"
         eventually(lambda: first.kubectl("get", "pods", "-o", "name", running).count("web") == 2)

@@ -1,6 +1,6 @@
 """Substitutes for the images of examples/databases, built from the host's Debian packages.
 
-To write them as OCI layouts for `raykube image load`, run:
+To write them as OCI layouts for `raykube images load`, run:
 
     PYTHONPATH=tests .venv/bin/python tests/behaviour/support/database_images.py DIRECTORY
 """

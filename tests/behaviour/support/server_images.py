@@ -168,7 +168,7 @@ IMAGES = {"redis:7-alpine": _redis, "postgres:15": _postgres, "nginx:stable": _n
 
 
 def build(name: str, directory: Path, images: dict[str, Any] = IMAGES) -> Path:
-    """Write one of `images` as an OCI layout, which `raykube image load` also accepts."""
+    """Write one of `images` as an OCI layout, which `raykube images load` also accepts."""
     files, prefix = Layer(), "application/vnd.oci.image."
     process = {"Entrypoint": ["docker-entrypoint.sh"], "Env": [PATH]} | images[name](files)
     layers = [*_base_layers(), files.packed()]

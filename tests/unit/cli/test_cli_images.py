@@ -1,4 +1,4 @@
-"""`raykube image`: the output of loading, listing and removing."""
+"""`raykube images`: the output of loading, listing and removing."""
 
 from __future__ import annotations
 

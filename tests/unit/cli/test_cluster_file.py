@@ -42,7 +42,7 @@ def read(text: str, *words: str) -> UpOptions:
 
 def test_every_option_is_a_field_of_the_file_and_of_the_typed_object() -> None:
     options = cluster_file.fields(main.up).values()
-    assert len(options) == len(main.up.params) - 1
+    assert len(set(options)) == len(main.up.params) - 1
     assert {option.name for option in options} | {"given"} == {
         field.name for field in dataclasses.fields(UpOptions)
     }

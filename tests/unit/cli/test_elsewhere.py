@@ -65,7 +65,7 @@ def test_status_reports_a_lost_host_with_a_remedy() -> None:
     picture["store-0"] = {"host": A.pin, "phase": "running", "kind": "store"}
     first, then = status_warnings.away(picture)
     assert first.startswith("10.0.0.2 has left the Ray cluster, with api-server-1, node-1, store-1")
-    assert "raykube replace-machine 10.0.0.2" in then
+    assert "raykube replace-host 10.0.0.2" in then
     assert not list(status_warnings.away({"store-0": picture["store-0"]}))
 
 

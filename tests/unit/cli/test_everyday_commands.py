@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from cluster.cli import kind_verbs
+from cluster.cli import groups
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import export_logs
 from cluster.cli.main import cli
@@ -33,11 +33,11 @@ def test_clusters_are_listed_and_deleted_as_with_kind() -> None:
         assert clusters.names() == []
 
 
-@pytest.mark.parametrize("verb", kind_verbs.POINTERS)
+@pytest.mark.parametrize("verb", groups.POINTERS)
 def test_a_verb_of_another_tool_points_to_ours(verb: str) -> None:
     done = raykube(verb, "list")
     assert done.exit_code == 2
-    assert kind_verbs.POINTERS[verb] in done.output
+    assert groups.POINTERS[verb] in done.output
 
 
 def test_the_doctor_gives_a_remedy_for_each_finding(

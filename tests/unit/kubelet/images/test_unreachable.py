@@ -153,7 +153,7 @@ def test_a_container_with_a_command_runs_on_host_files_with_a_warning(store: Ima
         assert await container.image() == HOST_IMAGE
         (warning,) = [each for each in container.events if each.startswith("Warning")]
         assert warning.startswith('Warning RegistryUnreachable Instead of image "nginx"')
-        for what in ("raykube image load", "--registries", "--host-files never"):
+        for what in ("raykube images load", "--registries", "--host-files never"):
             assert what in warning
 
     asyncio.run(run())
@@ -167,7 +167,7 @@ def test_a_container_that_needs_its_image_reports_a_remedy(
 ) -> None:
     async def run() -> None:
         waiting = Container(store, host_files, **container)
-        with pytest.raises(ImageNotReady, match="raykube image load") as found:
+        with pytest.raises(ImageNotReady, match="raykube images load") as found:
             await waiting.image()
         assert found.value.reason == "ErrImagePull"
         assert any("Failed to pull image" in event for event in waiting.events)

@@ -1,0 +1,70 @@
+"""The sections of `raykube --help`, former names, and hints for other tools' commands."""
+
+from __future__ import annotations
+
+import copy
+
+import click
+
+POINTERS = {
+    "addons": "Ingress and metrics are built in; for a registry see `raykube up --local-registry`",
+    "build": "raykube needs no node image; for your own images see `raykube images load`",
+    "cluster": "see `raykube up`, `raykube stop`, `raykube down` and `raykube list`",
+    "ip": "see `kubectl get nodes -o wide`, or publish a port: `raykube up -p 8080:80`",
+    "mount": "see `raykube up --mount HOST_PATH:NODE_PATH`",
+    "node": "see `raykube nodes add` and `raykube nodes remove`",
+    "pause": "see `raykube stop` and `raykube start`",
+    "profile": "see `raykube list`, and the option --name",
+    "registry": "see `raykube up --local-registry 5001`",
+    "service": "NodePorts are open on localhost: see `kubectl get services`",
+    "ssh": "nodes are processes of their host; see `raykube logs node-0` and `kubectl debug`",
+    "tunnel": "LoadBalancer Services need no tunnel: see `kubectl get services`",
+}
+"""Hints for the commands of kind, k3d and minikube."""
+SECTIONS = {
+    "Clusters": ("up", "stop", "start", "down", "list", "nodes", "images"),
+    "Inspection": ("status", "dashboard", "logs", "doctor", "kubeconfig", "export"),
+    "Experiments and tests": ("chaos", "stress", "test", "envtest", "kill", "hosts"),
+    "Maintenance": ("upgrade", "store", "certificates", "replace-host"),
+    "Setup": ("install-helpers", "unit", "completion", "version"),
+}
+_FORMER_COMMANDS = {
+    "clusters": "list",
+    "image": "images",
+    "replace-machine": "replace-host",
+    "chaos report": "list-runs",
+    "store members": "list-members",
+}
+FORMER_OPTIONS = {"machine-grace-period": "host-grace-period"}
+
+
+class RootGroup(click.Group):
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] in POINTERS and args[0] not in self.commands and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}: {POINTERS[args[0]]}")
+        return super().resolve_command(ctx, args)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(len(name) for names in SECTIONS.values() for name in names)
+        for title, names in SECTIONS.items():
+            with formatter.section(title):
+                limit = formatter.width - width - 4
+                rows = [(n.ljust(width), self.commands[n].get_short_help_str(limit)) for n in names]
+                formatter.write_dl(rows)
+
+
+def add_former_names(root: click.Group) -> None:
+    """Add a hidden alias for each command that was renamed."""
+    for path, name in _FORMER_COMMANDS.items():
+        parent, _, former = path.rpartition(" ")
+        group = root.commands[parent] if parent else root
+        assert isinstance(group, click.Group)
+        alias = copy.copy(group.commands[name])
+        alias.hidden = True
+        group.add_command(alias, former)
+
+
+def current_option(name: str) -> str:
+    return FORMER_OPTIONS.get(name, name)
