@@ -21,7 +21,6 @@ from cluster.harness.hosts import Hosts
 EXAMPLES = Path(__file__).parents[3] / "examples"
 pytestmark = [
     *NEEDS,
-    pytest.mark.more,
     pytest.mark.timeout(1500),
     pytest.mark.skipif(
         not importlib.util.find_spec("aiohttp_cors"), reason="needs scripts/setup dev,dashboard"
@@ -81,6 +80,7 @@ def serves_guestbook(head: Machine) -> bool:
     return "back end guestbook-backend" in head.kubectl("get", "--raw", page)
 
 
+@pytest.mark.more
 def test_a_job_starts_a_cluster_that_outlives_it_and_spreads_to_new_hosts(
     hosts: Hosts, head: Machine, tmp_path: Path
 ) -> None:
@@ -133,6 +133,7 @@ def test_the_example_uses_redis_from_tasks(hosts: Hosts, head: Machine) -> None:
     assert "After a restart, Redis still has 7837 primes" in output
 
 
+@pytest.mark.more
 @pytest.mark.parametrize(
     "variables", [["RAY_AUTH_TOKEN=wrong"], ["RAY_AUTH_TOKEN_PATH="], ["RAY_AUTH_MODE=disabled"]]
 )

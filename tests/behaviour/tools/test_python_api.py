@@ -13,7 +13,7 @@ from patience import eventually, seconds
 
 import raykube
 
-pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
 WEB = f"""
 apiVersion: v1
 kind: Pod
