@@ -1,0 +1,30 @@
+name: Release check
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  stage:
+    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        # The other stages need upstream's executables, or an idle host.
+        stage: [tests, seeds, planted, profiles, oldest, newest, install, upgrades]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # Upgrade tests check out earlier releases.
+          persist-credentials: false
+      - run: .github/debian scripts/release-check "$STAGE"
+        env:
+          STAGE: ${{ matrix.stage }}
+          PYTHON_VERSION: ${{ matrix.stage == 'newest' && '3.14' || '3.11' }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: ${{ matrix.stage }}
+          path: .release
+          include-hidden-files: true

@@ -1,0 +1,133 @@
+"""The stages of a release check."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from shlex import quote
+
+from release.measurements import BENCHMARKS
+from release.runner import Stage, Step
+
+ROOT = Path(__file__).parents[2]
+_SOME_PASSED = r"\d+ passed"
+_NONE_SKIPPED = r"\d+ passed(?!.*skipped)"
+_PROFILE_TESTS = [
+    f"tests/behaviour/hosts/test_{name}.py"
+    for name in ("host_profiles", "real_images", "first_use", "gpus_and_volumes", "shared_home")
+]
+_UPGRADE_TESTS = [
+    "tests/behaviour/lifecycle/test_old_releases.py",
+    "tests/resilience/test_store_upgrade.py",
+]
+
+
+@dataclass(frozen=True)
+class Inputs:
+    """The options of `scripts/release-check` that stages use."""
+
+    seeds: int
+    peer: str | None
+    e2e: str | None
+    images: str | None
+    go_tests: Sequence[str]
+    histories: str | None
+
+
+def stages(inputs: Inputs, commit: str) -> list[Stage]:
+    needs_root = "needs root" if os.geteuid() else ""
+    needs_peer = "" if inputs.peer else "needs --peer"
+    peer = quote(inputs.peer or "")
+    others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS))
+    tests = [Step("scripts/check"), Step(f"scripts/test --all {others}", _SOME_PASSED)]
+    planted = ("simulate planted", "simulate controllers-planted", "chaos planted")
+    return [
+        Stage("tests", tests, needs_root),
+        Stage("seeds", _simulations(inputs.seeds, commit)),
+        Stage("planted", [Step(f"scripts/{command}") for command in planted], needs_root),
+        Stage("profiles", [_test(path) for path in _PROFILE_TESTS], needs_root),
+        *_versions(),
+        Stage("install", [Step(f"tests/release/install.sh {way}") for way in ("wheel", "git")]),
+        Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
+        Stage("differential", [Step(f"scripts/fuzz differential --peer {peer}")], needs_peer),
+        Stage(
+            "benchmarks",
+            [Step(each.command.replace("KUBECONFIG", peer), '"figure"') for each in BENCHMARKS],
+            needs_root or needs_peer,
+        ),
+        *_upstream(inputs, needs_root),
+    ]
+
+
+def _test(path: str, variables: str = "") -> Step:
+    return Step(f"{variables}scripts/test {path}", _NONE_SKIPPED)
+
+
+def _simulations(count: int, commit: str) -> list[Step]:
+    """Derive the seeds from the commit, so that each release tries new ones."""
+    first = int(commit[:7], 16)
+    return [
+        Step(
+            f"scripts/simulate {part} --seeds {first}..{first + max(1, count // cost) - 1}"
+            " --workers $(nproc)"
+        )
+        for part, cost in (
+            ("store --members 3", 1),
+            ("store --members 5", 1),
+            ("scheduler", 5),
+            ("controllers", 10),
+            ("cluster", 10),
+        )
+    ]
+
+
+def _versions() -> list[Stage]:
+    """Run the default suite in new environments, with the oldest and the newest Python and Ray."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    pythons = re.findall(r"Python :: (3\.\d+)", " ".join(project["classifiers"]))
+    (oldest_ray,) = re.findall(r"\bray>=([\d.]+)", " ".join(project["dependencies"]))
+    return [
+        Stage(
+            name,
+            [
+                Step(
+                    f"rm -rf .venv-ray-{ray}; PYTHON=python{python} RAY_VERSION={ray} scripts/test",
+                    _SOME_PASSED,
+                )
+            ],
+            "" if shutil.which(f"python{python}") else f"needs python{python} on the PATH",
+        )
+        for name, python, ray in (
+            ("oldest", pythons[0], oldest_ray),
+            ("newest", pythons[-1], oldest_ray.partition(".")[0]),
+        )
+    ]
+
+
+def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
+    conformance = (
+        f"tests/release/conformance.sh {quote(inputs.e2e or '')} {quote(inputs.images or '')}"
+    )
+    assets = "KUBEBUILDER_ASSETS=$(.venv/bin/raykube envtest path); export KUBEBUILDER_ASSETS"
+    go_tests = [
+        Step(f"{assets}; cd {quote(os.path.dirname(path))}; {quote(path)} -test.v", "--- PASS")
+        for path in inputs.go_tests
+    ]
+    histories = _test(
+        "tests/unit/consistency/test_published_histories.py",
+        f"RAYKUBE_HISTORIES={quote(inputs.histories or '')} ",
+    )
+    return [
+        Stage(
+            "conformance",
+            [Step(conformance, r"\b446 Passed \| 0 Failed")],
+            needs_root if inputs.e2e else "needs --e2e",
+        ),
+        Stage("go-tests", go_tests, "" if go_tests else "needs --go-test"),
+        Stage("histories", [histories], "" if inputs.histories else "needs --histories"),
+    ]
