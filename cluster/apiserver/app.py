@@ -144,6 +144,7 @@ class App:
         target = routing.parse(request.method, request.path, request.flag)
         request.answer_headers["Date"] = _http_date(int(clock.wall()))
         request.answer_headers["Audit-Id"] = next(self._request_ids)
+        request.answer_headers.update(self._security.response_headers)
         gave_up = False
         try:
             response = await self._answer(request, target, scope)

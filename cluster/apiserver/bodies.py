@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any
 
 from cluster.apiserver.negotiation import JSON, PROTOBUF, YAML, body_type
@@ -11,7 +10,7 @@ from cluster.machinery import defaulting, kinds, meta, omitempty, status, strict
 from cluster.machinery.codec import json_codec, protobuf, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
-from cluster.machinery.scale import at
+from cluster.machinery.warnings import leniency
 from cluster.storage import offload
 
 Object = dict[str, Any]
@@ -23,11 +22,6 @@ DENSE_BYTES = 4096
 CEL_GROUPS = (
     "/apis/apiextensions.k8s.io/", "/apis/admissionregistration.k8s.io/", "/apis/resource.k8s.io/"
 )  # fmt: skip
-_MICRO_TIMES = {
-    "Lease": (("spec", "acquireTime"), ("spec", "renewTime")),
-    "Event": (("eventTime",), ("series", "lastObservedTime")),
-}
-_SIX_DECIMALS = re.compile(r"[.,]\d{6}\D")
 
 
 class SchemaMismatch(Exception):
@@ -205,13 +199,19 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
     """Check types, report and drop unknown fields, and return the kind. Raises SchemaMismatch."""
     form = typed(obj, form)
     unknown = form.unknown_fields(obj)
-    report(request, [*doubles, *unknown])
-    for path in _MICRO_TIMES.get(obj["kind"], ()) if form.merge_type else ():
-        if (text := at(obj, path)) and not _SIX_DECIMALS.search(text):
-            problem = f'Kubernetes rejects "{text}", because it does not have six decimals'
-            request.warnings.append(f"{'.'.join(path)}: {problem}")
+    findings = [*doubles, *unknown]
+    if findings and form.merge_type and request.method != "PATCH" and _is_json(request):
+        findings = strict.in_document_order(obj, doubles, unknown)
+    report(request, findings)
+    if form.merge_type:
+        is_status = request.path.endswith("/status")  # Such a write discards the spec.
+        request.warnings += leniency.of({**obj, "spec": None} if is_status else obj)
     form.prune(obj, known=not unknown)
     return form
+
+
+def _is_json(request: Request) -> bool:
+    return request.body.lstrip()[:1] == b"{"
 
 
 def typed(obj: Object, form: Kind | None = None) -> Kind:
@@ -235,6 +235,8 @@ def report(request: Request, findings: list[str]) -> None:
         return
     mode = field_validation(request)
     if mode == STRICT:
+        if lines := [text for text in findings if text.startswith("line ")]:
+            findings = ["\n  ".join(["yaml: unmarshal errors:", *lines]), *findings[len(lines) :]]
         raise SchemaMismatch(f"strict decoding error: {', '.join(findings)}")
     if mode == WARN:
         request.warnings.extend(findings[:MAX_WARNINGS])
@@ -244,6 +246,6 @@ def duplicates(request: Request, media_type: str, obj: Object) -> list[str]:
     """Return the duplicate fields in the body's text. Protobuf cannot have any."""
     if media_type == PROTOBUF or field_validation(request) == IGNORE:
         return []
-    if media_type == JSON or request.body.lstrip()[:1] == b"{":
+    if media_type == JSON or _is_json(request):
         return strict.duplicate_fields(request.body, obj)
     return yaml_codec.duplicate_fields(request.body)

@@ -14,17 +14,19 @@ KEYS = "apiserver_authentication_jwt_authenticator_jwks_fetch_last"
 
 def lines(server: str, files: Iterable[FollowedFile], issuers: Iterable[JwtIssuer]) -> list[str]:
     """Return the metrics. The `server` name is hashed, like all potentially private values."""
-    return [
-        *(line for file in files if file.subject for line in _of_file(server, file)),
-        *(line for issuer in issuers for line in _of_issuer(server, issuer)),
-    ]
+    return sorted(
+        [
+            *(line for file in files if file.subject for line in _of_file(server, file)),
+            *(line for issuer in issuers for line in _of_issuer(server, issuer)),
+        ]
+    )
 
 
 def _of_file(server: str, file: FollowedFile) -> Iterator[str]:
     name = f"apiserver_{file.subject}_config_controller"
     origin = {"apiserver_id_hash": _digest(server)}
     for outcome, reloads in file.reloads.items():
-        labels, last = {"status": outcome, **origin}, f"{reloads.last_s:.3f}"
+        labels, last = {**origin, "status": outcome}, f"{reloads.last_s:.3f}"
         yield prometheus.sample(f"{name}_automatic_reloads_total", labels, reloads.count)
         yield prometheus.sample(f"{name}_automatic_reload_last_timestamp_seconds", labels, last)
     labels = {**origin, "hash": f"sha256:{file.digest}"}
@@ -32,12 +34,15 @@ def _of_file(server: str, file: FollowedFile) -> Iterator[str]:
 
 
 def _of_issuer(server: str, issuer: JwtIssuer) -> Iterator[str]:
-    origin = {"jwt_issuer_hash": _digest(issuer.url), "apiserver_id_hash": _digest(server)}
+    origin, source = (
+        {"apiserver_id_hash": _digest(server)},
+        {"jwt_issuer_hash": _digest(issuer.url)},
+    )
     for outcome, at_s in issuer.fetches.items():
-        labels = {"result": outcome, **origin}
+        labels = {**origin, **source, "result": outcome}
         yield prometheus.sample(f"{KEYS}_timestamp_seconds", labels, f"{at_s:.3f}")
     if issuer.key_set:
-        labels = {**origin, "hash": _digest(issuer.key_set)}
+        labels = {**origin, "hash": _digest(issuer.key_set), **source}
         yield prometheus.sample(f"{KEYS}_key_set_info", labels, 1)
 
 

@@ -176,13 +176,18 @@ class Call:
         """Create the object that a PUT or an apply did not find.
 
         The request was authorized only for its own verb, so this raises a 403 unless the user may
-        also `create` the object.
+        also `create` the object. As in Kubernetes, an invalid object gets its 422 first.
         """
         asked = attributes.of_request(self.user, self.request, self.target)._replace(verb="create")
         decision = await self.context.authorizer.decide(asked)
-        if not decision.allowed:
+        if decision.allowed:
+            return await self.create(obj)
+
+        async def refuse(new: Object, old: Object | None) -> None:
             raise attributes.refusal(asked, decision.reason)
-        return await self.create(obj)
+
+        await self.admit("create", obj, None)
+        return await self.registry.create(obj, dry_run=True, validate=refuse)
 
     async def create(self, obj: Object, *, has_version: bool = False) -> Written:
         """Admit and store a new object. Set `has_version` if a POST has a resourceVersion."""

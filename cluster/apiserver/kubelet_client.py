@@ -15,6 +15,8 @@ from cluster.machinery.ip_families import host_port
 
 CONNECT_TIMEOUT_S = 10.0
 HEAD_TIMEOUT_S = 30.0
+_UNKNOWN_CA_CODES = (18, 19, 20)
+"""OpenSSL's errors for a self-signed certificate or a missing issuer."""
 
 
 class KubeletError(Exception):
@@ -44,31 +46,42 @@ class KubeletClient:
     """Opens one connection per request, because requests are rare and can last for hours."""
 
     def __init__(self, seams: Seams, tls: Mapping[str, str] | None) -> None:
-        self._seams = seams
-        self.tls: ssl.SSLContext | None = client_context(tls) if tls else None
+        self._seams, self._files = seams, tls or {}
+        self.paths = [path for path in self._files.values() if path]
+        self.reload()
+
+    def reload(self) -> None:
+        """Read the files at `paths` for new connections. Raises OSError."""
+        self.tls = client_context(self._files) if self._files else None
 
     async def get(
-        self, host: str, port: int, path: str, query: Mapping[str, str]
+        self, host: str, port: int, path: str, query: Mapping[str, str], *, verify: bool = True
     ) -> KubeletResponse:
         """Send a GET request and wait for the response headers."""
+        tls = self.tls
+        if tls is not None and not verify:
+            tls = client_context(self._files)
+            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         target = f"{path}?{urlencode(query)}" if query else path
         try:
             head = encode_request("GET", target, host_port(host, port), [("Connection", "close")])
         except ValueError as error:
             raise KubeletError(str(error)) from error
-        connection = await self._dial(host, port)
+        connection = await self._dial(host, port, tls)
         try:
             return KubeletResponse(await _status(connection, head), connection)
         except BaseException:
             connection.close()
             raise
 
-    async def _dial(self, host: str, port: int) -> Connection:
-        connecting = connect(self._seams.network, host, port, self.tls)
+    async def _dial(self, host: str, port: int, tls: ssl.SSLContext | None) -> Connection:
+        connecting = connect(self._seams.network, host, port, tls)
         try:
             return await wait_for(connecting, CONNECT_TIMEOUT_S)
         except (OSError, TimeoutError) as error:
             cause = str(error) or "timed out"
+            if getattr(error, "verify_code", 0) in _UNKNOWN_CA_CODES:
+                cause = f"x509: certificate signed by unknown authority: {cause}"
             raise KubeletError(f"dial tcp {host}:{port}: {cause}") from error
 
 

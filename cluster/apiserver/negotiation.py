@@ -70,7 +70,7 @@ def _offer(clause: MediaType, tables: bool, messages: frozenset[str]) -> Respons
         encoding = clause.name
     else:
         return None
-    if not shape:
+    if not (shape or clause.parameter("g") or clause.parameter("v")):
         return ResponseFormat(encoding=encoding)
     version = clause.parameter("v")
     known = shape in SHAPES and clause.parameter("g") == META_GROUP and version in META_VERSIONS

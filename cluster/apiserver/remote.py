@@ -24,8 +24,8 @@ class RemoteError(Exception):
     """The request produced no usable response. The message gives the reason."""
 
 
-async def get_json(seams: Seams, url: str, authority: str = "") -> dict[str, Any]:
-    """Fetch a JSON object from an https URL. Raises RemoteError.
+async def get(seams: Seams, url: str, authority: str = "") -> bytes:
+    """Fetch a JSON document from an https URL. Raises RemoteError.
 
     `authority` is a CA certificate in PEM, or "" for the host's trusted CAs.
     """
@@ -34,7 +34,9 @@ async def get_json(seams: Seams, url: str, authority: str = "") -> dict[str, Any
         raise RemoteError(f"{url}: only https is used")
     transport = Transport((f"https://{parts.netloc}",), seams, public_context(authority))
     try:
-        return await _exchange(transport, "GET", parts.path or "/", {}, b"")
+        return await _exchange(
+            transport, "GET", (parts.path or "/") + (parts.query and f"?{parts.query}"), {}, b""
+        )
     finally:
         await transport.close()
 
@@ -79,9 +81,13 @@ class KubeconfigWebhook:
             raise RemoteError(f"{self._target}: the server returned {answer.status}")
 
     async def _ask(self, headers: Mapping[str, str], body: bytes) -> dict[str, Any]:
-        return await _exchange(
+        data = await _exchange(
             self._transport, "POST", self._target, headers, body, self._timeout_s
         )
+        try:
+            return json_codec.decode(data)
+        except BadRequest as error:
+            raise RemoteError(f"{self._target}: {error}") from error
 
 
 async def _exchange(
@@ -91,7 +97,7 @@ async def _exchange(
     headers: Mapping[str, str],
     body: bytes,
     timeout_s: float = TIMEOUT_S,
-) -> dict[str, Any]:
+) -> bytes:
     sent = {"Accept": "application/json", **headers, **tracing.headers()}
     request = Request(method, target, sent, body)
     try:
@@ -102,7 +108,4 @@ async def _exchange(
         raise RemoteError(f"{target}: the server returned {answer.status}")
     if len(answer.body) > MAX_BYTES:
         raise RemoteError(f"{target}: the response is larger than {MAX_BYTES} bytes")
-    try:
-        return json_codec.decode(answer.body)
-    except BadRequest as error:
-        raise RemoteError(f"{target}: {error}") from error
+    return answer.body

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +26,7 @@ from cluster.apiserver.authn.signers import OwnKeys, Signer
 from cluster.apiserver.authn.static_tokens import StaticTokens
 from cluster.apiserver.authn.user import Authenticator, TokenAuthenticator
 from cluster.apiserver.authn.webhook import WebhookTokens
-from cluster.apiserver.authn.x509 import CertificateAuthenticator, subject_of
+from cluster.apiserver.authn.x509 import CertificateAuthenticator, Name, subjects_of
 from cluster.apiserver.authz import configuration as authorization
 from cluster.apiserver.authz import rbac
 from cluster.apiserver.authz.abac import AbacAuthorizer
@@ -38,9 +39,11 @@ from cluster.apiserver.authz.chain import (
 )
 from cluster.apiserver.authz.configuration import Own
 from cluster.apiserver.authz.escalation import EscalationCheck
+from cluster.apiserver.authz.metrics import AuthorizationMetrics, CountingAuthorizer
 from cluster.apiserver.authz.node import NodeAuthorizer
 from cluster.apiserver.authz.node_graph import NodeGraph
 from cluster.apiserver.authz.webhook import WebhookAuthorizer
+from cluster.apiserver.egress import Egress
 from cluster.apiserver.fairness import bootstrap as fair_objects
 from cluster.apiserver.fairness.dispatcher import Fairness
 from cluster.apiserver.handlers.reviews import Reviews
@@ -72,15 +75,24 @@ class Security:
     issuers: AuthenticationState
     files: Sequence[FollowedFile]
     legacy_tokens: LegacyTokenUse
+    front_proxy: FrontProxyAuthenticator | None
+    authorization_metrics: AuthorizationMetrics
+    response_headers: Mapping[str, str]
+
+    def trust_front_proxy(self, subjects: frozenset[Name]) -> None:
+        """Replace the front proxy's CAs. A former CA's certificates never become users."""
+        self.certificates.not_from |= subjects
+        if self.front_proxy is not None:
+            self.front_proxy.issuers = subjects
 
 
 def compose(
-    seams: Seams, settings: ApiServerSettings, served: Mapping[str, ServedResource], feed: Feed
+    egress: Egress, settings: ApiServerSettings, served: Mapping[str, ServedResource], feed: Feed
 ) -> Security:
     """Build the authenticators and authorizers. Raises OSError or ValueError on bad settings."""
-    lookup = Lookup(served)
+    seams, lookup = egress.control_plane, Lookup(served)
     issuer = _issuer(seams, settings.service_account or {})
-    configured = AuthenticationState(seams, settings, issuer.url)
+    configured = AuthenticationState(egress, settings, issuer.url)
     uses = LegacyTokenUse(seams, served)
     tokens = TokenChain(_tokens(seams, settings, issuer, lookup, configured, uses))
     caches = [served[f"{rbac.GROUP}/v1/{plural}"].registry.cache for plural in rbac.KINDS]
@@ -90,8 +102,10 @@ def compose(
     chain = AuthorizerChain(())
     files = [*_authorizers(seams, settings, own, chain), *_followed(seams, settings, configured)]
     wall = seams.clock.wall
-    front = _front_proxy(settings)
-    certificates = CertificateAuthenticator(wall, not_from=front.issuer if front else None)
+    front = FrontProxyAuthenticator(settings.request_header) if settings.request_header else None
+    certificates = CertificateAuthenticator(wall)
+    certificates.not_from = front_proxy_cas(settings)
+    directives = "; ".join(settings.strict_transport_security)
     bearer = BearerAuthenticator(tokens, issuer.audiences)
     known: list[Authenticator] = [certificates, bearer]
     if front is not None:
@@ -111,12 +125,19 @@ def compose(
         configured,
         files,
         uses,
+        front,
+        chain.metrics,
+        {"Strict-Transport-Security": directives} if directives else {},
     )
 
 
 def check(seams: Seams, settings: ApiServerSettings, issuer: str) -> None:
     """Load the files that the settings name, without a store. Raises OSError or ValueError."""
-    AuthenticationState(seams, settings, issuer)
+    AuthenticationState(
+        Egress(seams, settings.egress_selector_config, has_tracing=bool(settings.tracing_config)),
+        settings,
+        issuer,
+    )
     if settings.token_file:
         StaticTokens(settings.token_file)
     if settings.token_webhook:
@@ -126,9 +147,9 @@ def check(seams: Seams, settings: ApiServerSettings, issuer: str) -> None:
         Backends(seams, {"webhook": webhook})
 
 
-def _with_first(authorizers: Sequence[Authorizer], own: Own) -> list[Authorizer]:
+def _with_first(authorizers: Sequence[CountingAuthorizer]) -> list[Authorizer]:
     """Prepend the fixed authorizers. With RBAC, probes must work before the roles exist."""
-    probes = [AlwaysAllowedPaths()] if own["RBAC"] in authorizers else []
+    probes = [AlwaysAllowedPaths()] if any(each.type == "RBAC" for each in authorizers) else []
     return [*probes, Superusers(), *authorizers]
 
 
@@ -143,27 +164,30 @@ def _authorizers(
     if not path:
         abac = settings.authorization_policy_file
         more: dict[str, Authorizer] = {"ABAC": AbacAuthorizer(abac)} if abac else {}
-        more |= {"Webhook": WebhookAuthorizer(seams, webhook)} if webhook else {}
+        more |= {"Webhook": WebhookAuthorizer(seams, webhook, chain.metrics)} if webhook else {}
         known: dict[str, Authorizer] = {**own, **more, **CONSTANT_MODES}
         modes = settings.authorization_modes or [*own, *more]
         if unknown := [mode for mode in modes if mode not in known]:
             text = f"authorization mode {unknown[0]} is not available"
             raise ValueError(f"{text}; use {', '.join(known)}, or ABAC or Webhook with its file")
-        chain.replace(_with_first([known[mode] for mode in modes], own))
+        counted = [CountingAuthorizer(known[m], m.lower(), m, chain.metrics) for m in modes]
+        chain.replace(_with_first(counted))
         return []
     if webhook or settings.authorization_policy_file:
         other = "authorization_webhook" if webhook else "authorization_policy_file"
         text = f"authorization_config and {other} are mutually exclusive"
         raise ValueError(text)
-    found = authorization.parse(Path(path).read_bytes(), path, seams, own)
+    parse = partial(authorization.parse, path=path, seams=seams, own=own, metrics=chain.metrics)
+    first = parse(Path(path).read_bytes())
+    chain.replace(_with_first(first))
 
-    def replace(authorizers: Sequence[Authorizer]) -> None:
-        chain.replace(_with_first(authorizers, own))
+    async def reload(text: bytes) -> None:
+        authorizers = parse(text)
+        authorization.check_reload(first, authorizers)
+        chain.replace(_with_first(authorizers))
 
-    replace(found.authorizers)
-    following = authorization.AuthorizerReloader(path, seams, own, found, replace)
     interval_s = settings.config_reload_s
-    return [FollowedFile(path, seams.clock, following.use, interval_s, "authorization")]
+    return [FollowedFile(path, seams.clock, reload, interval_s, "authorization")]
 
 
 def _followed(
@@ -231,10 +255,11 @@ def _tokens(
     return found
 
 
-def _front_proxy(settings: ApiServerSettings) -> FrontProxyAuthenticator | None:
+def front_proxy_cas(settings: ApiServerSettings) -> frozenset[Name]:
+    """Read the subjects of the front proxy's CAs. Raises OSError or ValueError."""
     if not settings.request_header:
-        return None
-    front = FrontProxyAuthenticator(settings.request_header)
-    if front.issuer == subject_of(settings.tls["ca"]):
+        return frozenset()
+    subjects = subjects_of(settings.request_header["ca"])
+    if subjects & subjects_of(settings.tls["ca"]):
         raise ValueError("the front proxy CA and the client CA need different subjects")
-    return front
+    return subjects

@@ -8,7 +8,7 @@ import dataclasses
 import logging
 import platform
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from functools import partial
 from typing import Any, cast
@@ -20,7 +20,6 @@ from actors.followed_file import FollowedFile
 from actors.injection import Fault
 from actors.seams import Seams
 from actors.tasks import Tasks, wait_for
-from actors.tls import server_context
 from cluster.apiserver import (
     bootstrap,
     cluster_info,
@@ -29,6 +28,7 @@ from cluster.apiserver import (
     openid,
     routing,
     security,
+    serving_tls,
 )
 from cluster.apiserver.admission import compose, selection
 from cluster.apiserver.admission.compose import AdmissionDependencies
@@ -46,6 +46,7 @@ from cluster.apiserver.definitions.controller import DefinitionController
 from cluster.apiserver.definitions.installed import Parts
 from cluster.apiserver.definitions.manager import Definitions
 from cluster.apiserver.discovery import CurrentDiscovery
+from cluster.apiserver.egress import Egress
 from cluster.apiserver.fairness import bootstrap as flows
 from cluster.apiserver.fairness.dangling import DanglingConditions
 from cluster.apiserver.handlers.component_statuses import ComponentStatuses
@@ -125,6 +126,7 @@ class ApiServer:
         self.bootstrapped = False
         self._leaving = False
         self._has_joined = False
+        self._has_published_cas = True
         self._encrypted: encryption.EncryptedStore | None = None
         self._files: list[FollowedFile] = []
         self._webhooks: list[WebhookClient] = []
@@ -136,6 +138,9 @@ class ApiServer:
             log.warning("%s", warning)
         self._seams, self._tasks = seams, Tasks(seams.clock)
         self._draining = asyncio.Event()
+        self._egress = Egress(
+            seams, settings.egress_selector_config, has_tracing=bool(settings.tracing_config)
+        )
         store = await self._open_store(seams, settings)
         self._compose(store)
         assert self._feed is not None
@@ -147,10 +152,10 @@ class ApiServer:
         self._aggregation.start()
         host, _, port = settings.address.rpartition(":")
         self._listener = HttpListener(seams, self._app.handle, flows=routing.is_proxied)
-        tls = server_context(settings.tls, require_client=False)
-        if settings.request_header:
-            tls.load_verify_locations(settings.request_header["ca"])
-        self._files.append(_followed_certificate(tls, settings, seams))
+        self._tls = serving_tls.ServingTls(settings, self._listener.disconnect)
+        tls, kubelets = self._tls.context, self._context.kubelets
+        self._follow_certificates(self._tls.paths, self._reload_tls)
+        self._follow_certificates(kubelets.paths, kubelets.reload)
         await self._listener.start(host, int(port), tls)
         self.address = f"{host}:{self._listener.port}"
         if settings.address_for_pods:
@@ -163,6 +168,7 @@ class ApiServer:
         for file in self._files:
             self._tasks.keep("followed file", file.run)
         self._tasks.keep("signer of tokens", self._context.issuer.signer.run)
+        self._tasks.keep("issuer check", self._security.issuers.warn_if_unreachable)
         self._tasks.keep("store probe", self._probe)
         self._tasks.keep("bootstrap", self._maintain)
         self._tasks.keep("fairness", self._fairness.run)
@@ -175,6 +181,19 @@ class ApiServer:
             self._tasks.keep("auxiliary store probe", partial(self._probe_aux, aux))
             compact = partial(compactor.run, aux.store, seams, aux.feed, interval_s)
             self._tasks.keep("auxiliary store compaction", compact)
+
+    def _follow_certificates(self, paths: Sequence[str], reload: Callable[[], None]) -> None:
+        async def use(_: bytes) -> None:
+            reload()
+
+        interval_s = min(self._settings.config_reload_s, serving_tls.RELOAD_S)
+        self._files += [FollowedFile(path, self._seams.clock, use, interval_s) for path in paths]
+
+    def _reload_tls(self) -> None:
+        front_proxy_cas = security.front_proxy_cas(self._settings)
+        self._tls.reload()
+        self._security.trust_front_proxy(front_proxy_cas)
+        self._has_published_cas = False
 
     async def _join_endpoint(self, tls: ssl.SSLContext) -> None:
         """Listen on the shared control plane endpoint once this server is ready.
@@ -266,15 +285,15 @@ class ApiServer:
             self._catalogue.put(f"{resource.api_version}/{resource.plural}", [served])
         self._compose_definitions(store, env)
         assert self._feed is not None
-        secured = security.compose(seams, settings, self._served, self._feed)
+        secured = self._security = security.compose(
+            self._egress, settings, self._served, self._feed
+        )
         statuses = ComponentStatuses(store.status, self._lease, lambda: seams.clock.wall())
         bindings = resources.find("v1/bindings")
         self._catalogue.ask([*secured.reviews.resources, *statuses.resources, bindings])
         self._files += secured.files
         self._legacy = secured.legacy_tokens
         self._auditor, self._fairness = secured.auditor, secured.fairness
-        self._impersonation, self._configured = secured.impersonation, secured.issuers
-        self._certificates = secured.certificates
         classes = self._served["scheduling.k8s.io/v1/priorityclasses"].registry.cache
         self._classes: PreparedObjects[dict[str, Any]] = PreparedObjects(classes, lambda obj: obj)
         usual = default_plugins(
@@ -286,11 +305,11 @@ class ApiServer:
         )
         dependencies = AdmissionDependencies(seams, self._catalogue, secured, self._webhook_client)
         self._context = Context(
-            seams,
+            self._egress.cluster,
             self._catalogue,
             self._feed,
             compose.chain(dependencies, usual, plugins),
-            KubeletClient(seams, settings.kubelet_tls),
+            KubeletClient(self._egress.cluster, settings.kubelet_tls),
             Metrics(),
             secured.lookup,
             secured.issuer,
@@ -298,7 +317,11 @@ class ApiServer:
             secured.authorizer,
         )
         self._aggregation = Aggregation(
-            seams, settings.proxy_client or {}, self._catalogue, secured.lookup, self._feed
+            self._egress.cluster,
+            settings.proxy_client or {},
+            self._catalogue,
+            secured.lookup,
+            self._feed,
         )
         self._discovery = CurrentDiscovery(self._catalogue, self._aggregation)
         openapi = OpenApi(self._catalogue, GIT_VERSION, self._aggregation.schemas)
@@ -349,7 +372,9 @@ class ApiServer:
         self._definition_controller = DefinitionController(parts, served)
 
     def _webhook_client(self, identities: WebhookIdentities) -> WebhookClient:
-        client = WebhookClient(self._seams, self._service_address, identities)
+        client = WebhookClient(
+            self._egress.control_plane, self._service_address, identities, self._egress.cluster
+        )
         self._webhooks.append(client)
         return client
 
@@ -445,6 +470,9 @@ class ApiServer:
                     self.bootstrapped = True
                 await self._membership.refresh()
                 await dangling.refresh()
+                if not self._has_published_cas:
+                    await authentication_info.ensure(self._served["v1/configmaps"], self._settings)
+                    self._has_published_cas = True
                 if self._aux is None or not self._aux.holds_leases:
                     await identity.refresh()
                 elif not self._aux.problem:  # An outage must not delay the endpoints' refresh.
@@ -498,13 +526,14 @@ class ApiServer:
         more = [
             *component_metrics.lines(),
             *self._tasks.failures.lines(),
-            *self._certificates.metrics(),
+            *self._security.certificates.metrics(),
+            *self._security.authorization_metrics.lines(),
             *self._aggregation.metrics(),
             *self._fairness.metrics(),
-            *self._impersonation.metrics(),
+            *self._security.impersonation.metrics(),
             *self._context.issuer.metrics(),
             *configuration_metrics.lines(
-                self._settings.name, self._files, self._configured.issuers
+                self._settings.name, self._files, self._security.issuers.issuers
             ),
         ]
         return self._context.metrics.text(gauges, more)
@@ -578,22 +607,6 @@ async def _problem_of(feed: Feed) -> str:
     except StoreError as error:
         return str(error) or type(error).__name__
     return ""
-
-
-def _followed_certificate(
-    tls: ssl.SSLContext, settings: ApiServerSettings, seams: Seams
-) -> FollowedFile:
-    """Reload the serving certificate for new connections when its files change."""
-    cert, key = settings.tls["cert"], settings.tls["key"]
-
-    async def use(text: bytes) -> None:
-        try:  # try a scratch context first, because a mismatched key breaks the context
-            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(cert, key)
-        except ssl.SSLError as error:  # only one of the two files was replaced so far
-            raise ValueError(str(error)) from error
-        tls.load_cert_chain(cert, key)
-
-    return FollowedFile(cert, seams.clock, use, settings.config_reload_s)
 
 
 def version() -> dict[str, str]:

@@ -30,6 +30,10 @@ class ApiServerSettings:
     """
     tls: Section
     """The serving certificate: the files `ca`, `cert`, `key`."""
+    tls_sni: Sequence[Section] = ()
+    """Certificates for other host names: `cert`, `key`, and `names` (by default its own)."""
+    strict_transport_security: Sequence[str] = ()
+    """Directives of the Strict-Transport-Security header, such as `max-age=31536000`."""
     kubelet_tls: Section | None = None
     """The client certificate for kubelets."""
     proxy_client: Section | None = None
@@ -82,6 +86,8 @@ class ApiServerSettings:
     """`policy`, `log`, `max_size_bytes`, `max_backups`, `webhook: {kubeconfig, mode}`."""
     tracing_config: str = ""
     """Path of a TracingConfiguration. Request spans are sent to its collector."""
+    egress_selector_config: str = ""
+    """Path of an EgressSelectorConfiguration, with Direct or HTTPConnect connections."""
     enable_admission_plugins: Sequence[str] = ()
     """Like upstream's flag of the same name."""
     disable_admission_plugins: Sequence[str] = ()

@@ -54,6 +54,7 @@ class Endpoint:
     path: str
     server_name: str
     ca_pem: str
+    is_service: bool = False
 
     @property
     def url(self) -> str:
@@ -67,8 +68,13 @@ class WebhookClient:
     """
 
     def __init__(
-        self, seams: Seams, resolve: ResolveService, identities: WebhookIdentities
+        self,
+        seams: Seams,
+        resolve: ResolveService,
+        identities: WebhookIdentities,
+        service_seams: Seams | None = None,
     ) -> None:
+        self._service_seams = service_seams or seams
         self._seams, self._resolve, self._identities = seams, resolve, identities
         self._idle: dict[Endpoint, list[Connection]] = {}
         self._slots: dict[Endpoint, asyncio.Semaphore] = {}
@@ -138,7 +144,7 @@ class WebhookClient:
         host = await self._resolve(namespace, name)
         path = _clean(service.get("path") or "")
         port = int(service.get("port") or HTTPS_PORT)
-        return Endpoint(host, port, path, f"{name}.{namespace}.svc", ca)
+        return Endpoint(host, port, path, f"{name}.{namespace}.svc", ca, is_service=True)
 
     async def _exchange(self, endpoint: Endpoint, body: bytes, limit: str) -> dict[str, Any]:
         connection = self._take(endpoint)
@@ -181,18 +187,21 @@ class WebhookClient:
         except BadRequest as error:
             raise WebhookError(f"failed to decode the response: {error}") from error
 
+    def _seams_for(self, endpoint: Endpoint) -> Seams:
+        return self._service_seams if endpoint.is_service else self._seams
+
     async def _dial(self, endpoint: Endpoint) -> Connection:
         try:
             return await self._connect(endpoint)
         except ssl.SSLCertVerificationError as error:
-            self._vouched[endpoint] = await vouched_for(self._seams, endpoint, error)
+            self._vouched[endpoint] = await vouched_for(self._seams_for(endpoint), endpoint, error)
             return await self._connect(endpoint)
 
     async def _connect(self, endpoint: Endpoint) -> Connection:
         trusted = filter(None, (endpoint.ca_pem, self._vouched.get(endpoint)))
         context = public_context("\n".join(trusted))
         self._identities.present(endpoint.server_name, endpoint.port, context)
-        network = self._seams.network
+        network = self._seams_for(endpoint).network
         return await connect(network, endpoint.host, endpoint.port, context, endpoint.server_name)
 
 

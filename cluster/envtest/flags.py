@@ -44,6 +44,15 @@ def _pairs(values: Values) -> dict[str, str]:
     return dict(value.partition("=")[::2] for value in values)
 
 
+def _sni_pairs(values: Values) -> list[dict[str, Any]]:
+    pairs = []
+    for files, _, names in (value.partition(":") for value in values):
+        if len(paths := _list([files])) != 2:
+            raise ValueError(f"expected CERT,KEY or CERT,KEY:NAME,..., found {files!r}")
+        pairs.append({"cert": paths[0], "key": paths[1], "names": _list([names])})
+    return pairs
+
+
 HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "admission-control-config-file": ("admission_control_config_file", _last),
     "advertise-address": ("advertise_address", _last),
@@ -67,6 +76,7 @@ HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "authorization-webhook-config-file": ("authorization_webhook.kubeconfig", _last),
     "client-ca-file": ("tls.ca", _last),
     "disable-admission-plugins": ("disable_admission_plugins", _list),
+    "egress-selector-config-file": ("egress_selector_config", _last),
     "enable-admission-plugins": ("enable_admission_plugins", _list),
     "encryption-provider-config": ("encryption", _last),
     "etcd-compaction-interval": ("compaction_interval_s", lambda values: _seconds(values) or 1e9),
@@ -75,6 +85,8 @@ HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "kubelet-certificate-authority": ("kubelet_tls.ca", _last),
     "kubelet-client-certificate": ("kubelet_tls.cert", _last),
     "kubelet-client-key": ("kubelet_tls.key", _last),
+    "max-mutating-requests-inflight": ("max_requests_inflight.mutating", _int),
+    "max-requests-inflight": ("max_requests_inflight.reading", _int),
     "oidc-ca-file": ("oidc.ca_file", _last),
     "oidc-client-id": ("oidc.client_id", _last),
     "oidc-groups-claim": ("oidc.groups_claim", _last),
@@ -102,12 +114,15 @@ HONOURED: dict[str, tuple[str, Callable[[Values], Any]]] = {
     "service-account-signing-key-file": ("service_account.key", _last),
     "service-cluster-ip-range": ("service_cidr", _last),
     "shutdown-delay-duration": ("shutdown_delay_s", _seconds),
+    "strict-transport-security-directives": ("strict_transport_security", _list),
     "tls-cert-file": ("tls.cert", _last),
     "tls-private-key-file": ("tls.key", _last),
+    "tls-sni-cert-key": ("tls_sni", _sni_pairs),
     "token-auth-file": ("token_file", _last),
     "tracing-config-file": ("tracing_config", _last),
 }
 """Maps a flag to the path of its setting, and to the parser of its values."""
+_UNLIMITED_SEATS = 1_000_000
 _OF_PROCESS = ("bind-address", "secure-port", "cert-dir", "etcd-servers", "v")
 _VERSIONS = (f"{MAJOR}.{MINOR}", f"kube={MAJOR}.{MINOR}")
 FIXED: dict[str, tuple[str, ...]] = {
@@ -122,7 +137,6 @@ FIXED: dict[str, tuple[str, ...]] = {
     "cors-allowed-origins": (),
     "default-not-ready-toleration-seconds": ("300",),
     "default-unreachable-toleration-seconds": ("300",),
-    "egress-selector-config-file": (),
     "emulated-version": _VERSIONS,
     "enable-bootstrap-token-auth": ("true",),
     "enable-garbage-collector": ("true",),
@@ -132,7 +146,6 @@ FIXED: dict[str, tuple[str, ...]] = {
     "service-account-lookup": ("true",),
     "service-node-port-range": ("30000-32767",),
     "storage-backend": ("etcd3",),
-    "tls-sni-cert-key": (),
 }
 """Flags that change results, with the only values that raykube implements."""
 _IGNORED = """
@@ -155,12 +168,12 @@ _IGNORED = """
     http2-max-streams-per-connection kubelet-port kubelet-preferred-address-types
     kubelet-read-only-port kubelet-timeout lease-reuse-duration-seconds livez-grace-period
     log-flush-frequency log-json-info-buffer-size log-json-split-stream log-text-info-buffer-size
-    log-text-split-stream logging-format max-connection-bytes-per-sec max-mutating-requests-inflight
-    max-requests-inflight min-request-timeout peer-advertise-ip peer-advertise-port peer-ca-file
+    log-text-split-stream logging-format max-connection-bytes-per-sec
+    min-request-timeout peer-advertise-ip peer-advertise-port peer-ca-file
     permit-address-sharing permit-port-sharing profiling request-timeout
     runtime-config-emulation-forward-compatible show-hidden-metrics-for-version
     shutdown-send-retry-after shutdown-watch-termination-grace-period storage-initialization-timeout
-    storage-media-type strict-transport-security-directives tls-cipher-suites tls-curve-preferences
+    storage-media-type tls-cipher-suites tls-curve-preferences
     tls-min-version vmodule watch-cache watch-cache-sizes
 """
 IGNORED = frozenset(_IGNORED.split())
@@ -271,6 +284,9 @@ def _complete_address(settings: dict[str, Any], host: str, port: str) -> None:
 
 
 def _complete_sections(settings: dict[str, Any]) -> None:
+    if limits := settings.pop("max_requests_inflight", None):
+        seats = limits.get("reading", 400) + limits.get("mutating", 200)
+        settings["max_requests_inflight"] = seats or _UNLIMITED_SEATS
     audit = settings.get("audit", {})
     audit.setdefault("log_mode", "blocking")
     if audit.get("log") == "-":

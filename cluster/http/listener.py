@@ -87,14 +87,17 @@ class HttpListener:
             if connection.streaming:
                 connection.abort()
         await self._ended(ANSWERS_S - STREAMS_S)
+        self.disconnect()
+
+    def disconnect(self) -> None:
+        """Close all connections immediately."""
         for connection in list(self._connections):
             connection.abort()
 
     async def abort(self) -> None:
         """Stop accepting, close all connections immediately and cancel their handlers."""
         await self._stop_accepting()
-        for connection in list(self._connections):
-            connection.abort()
+        self.disconnect()
         await self._tasks.stop()
 
     async def _stop_accepting(self) -> None:

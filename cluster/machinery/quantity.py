@@ -64,6 +64,21 @@ def parse(text: str | int | float) -> int:
     return _parse(text if isinstance(text, str) else str(text))
 
 
+def written_scale(text: str) -> int | None:
+    """Return the power of ten of a valid quantity's last digit, as Kubernetes records it.
+
+    Returns None if Kubernetes stores the quantity with arbitrary precision instead of in 64 bits.
+    """
+    match = _FORM.fullmatch(text)
+    assert match is not None
+    _, whole, fraction, bare, suffix = match.groups()
+    digits, decimals = len((whole or "").lstrip("0") or "0"), len(fraction or bare or "")
+    if suffix in _BINARY:
+        return None if decimals or digits + 3 * _BINARY[suffix] > 14 else 0
+    scale = (_DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])) - decimals
+    return scale if digits + decimals <= 18 and scale >= -9 else None
+
+
 def milli(text: str | int | float) -> int:
     """Return a quantity in thousandths, rounded up, such as CPU in millicores."""
     return _ceil(parse(text), 10**6)

@@ -21,6 +21,7 @@ from cluster.machinery.typecheck import check_types
 __all__ = ["check", "check_types", "duplicate_fields", "prune"]
 
 
+_STEP = re.compile(r"([^.\[]+)|\[([0-9]{1,9})\]")
 _EMPTY_STRUCTS = (".CustomResourceSubresourceStatus", ".BasicSchedulingPolicy")
 """The tables list a struct without fields as a free-form object."""
 
@@ -62,7 +63,28 @@ def check(obj: Mapping[str, Any], type_name: str) -> list[str]:
     struct = _struct(type_name)
     if struct is not None:
         _find_unknown(obj, struct, "", found, drop=False)
-    return [f'unknown field "{path}"' for path in found]
+    return [f'unknown field "{path}"' for path in sorted(found)]
+
+
+def in_document_order(obj: Any, duplicates: list[str], unknown: list[str]) -> list[str]:
+    """Merge the findings as Go's JSON decoder reports them. An unknown field is no duplicate."""
+    by_path = {text.partition('"')[2][:-1]: text for text in (*duplicates, *unknown)}
+    positions: dict[int, dict[str, int]] = {}
+
+    def position(path: str) -> list[int]:
+        value, steps = obj, []
+        for name, index in _STEP.findall(path):
+            if index and isinstance(value, list) and int(index) < len(value):
+                steps.append(int(index))
+                value = value[int(index)]
+            elif isinstance(value, dict) and name in value:
+                if id(value) not in positions:
+                    positions[id(value)] = {key: at for at, key in enumerate(value)}
+                steps.append(positions[id(value)][name])
+                value = value[name]
+        return steps
+
+    return [by_path[path] for path in sorted(by_path, key=position)]
 
 
 def prune(obj: dict[str, Any], type_name: str) -> None:

@@ -13,7 +13,7 @@ from fuzz.differential.runner import Runner, Server
 from fuzz.differential.scenarios import Request
 from unit.apiserver.api_fixture import RunningApi
 
-DOCS = Path(__file__).parents[2] / "docs/api-server.md"
+DOCS = Path(__file__).parents[2] / "docs/differences.md"
 
 
 def unexplained(ours: Response, peer: Response) -> list[str]:
@@ -39,6 +39,12 @@ def stored(**fields: Any) -> Response:
     ("ours", "peer", "found"),
     [
         (stored(), invalid("a"), ["outcome a (200, peer 422)"]),
+        (Response(200, {}, ("a: Kubernetes rejects x",)), invalid("a"), []),
+        (
+            Response(200, {}, ("a: Kubernetes rejects x",)),
+            stored(),
+            ["warning a: Kubernetes rejects x"],
+        ),
         (invalid("a"), Response(400, {}), ["status 422, peer 400"]),
         (invalid("a"), invalid("a", "b"), ["cause b FieldValueInvalid (only peer)"]),
         (stored(a=1), stored(a=True), ["object a"]),
@@ -64,8 +70,9 @@ def test_an_empty_value_explains_only_its_own_field(spec: dict[str, Any], is_kno
 
 
 def test_every_known_difference_is_documented() -> None:
-    section = DOCS.read_text().partition("## Differences from kube-apiserver")[2].partition("\n## ")
-    rows = {line.split("|")[1].strip() for line in section[0].splitlines() if line[:2] == "| "}
+    rows = {
+        line.split("|")[1].strip() for line in DOCS.read_text().splitlines() if line[:2] == "| "
+    }
     assert {entry["name"] for entry in known.table()} <= rows
 
 

@@ -6,17 +6,22 @@ settings, like upstream's --oidc-* flags, are converted to the same form.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from actors.seams import Seams
 from cluster.apiserver.authn.oidc import JwtIssuer
 from cluster.apiserver.authn.user import TokenIdentity
+from cluster.apiserver.egress import Egress
+from cluster.apiserver.remote import RemoteError
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.machinery import config_files
 from cluster.machinery.config_files import strings
+from cluster.machinery.errors import BadRequest
+
+log = logging.getLogger(__name__)
 
 Object = Mapping[str, Any]
 KIND = "AuthenticationConfiguration"
@@ -58,13 +63,13 @@ class Authentication:
     anonymous: Anonymous | None
 
 
-def parse(text: bytes, path: str, seams: Seams, own: str) -> Authentication:
+def parse(text: bytes, path: str, egress: Egress, own: str) -> Authentication:
     """Parse an AuthenticationConfiguration file. `own` is the service account issuer's URL.
 
     Raises ValueError, LookupError or TypeError if the file is invalid.
     """
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
-    issuers = [JwtIssuer(seams, entry) for entry in document.get("jwt") or ()]
+    issuers = [JwtIssuer(egress, entry) for entry in document.get("jwt") or ()]
     urls = [issuer.url for issuer in issuers]
     if len({*urls}) < len(urls):
         raise ValueError(f"{path}: two issuers have the same url")
@@ -115,27 +120,42 @@ def of_flags(config: Object) -> Object:
 class AuthenticationState:
     """The current issuers and anonymous settings, which are replaced when the file changes."""
 
-    def __init__(self, seams: Seams, settings: ApiServerSettings, own: str) -> None:
+    def __init__(self, egress: Egress, settings: ApiServerSettings, own: str) -> None:
         """Load the `authentication_config` file, or else the `oidc` and `anonymous` settings.
 
         `own` is the service account issuer's URL.
         """
-        self._seams, self.path, self._own = seams, settings.authentication_config, own
+        self._egress, self.path, self._own = egress, settings.authentication_config, own
         if self.path and settings.oidc:
             raise ValueError("authentication_config and oidc are mutually exclusive")
         self._usual = Anonymous(settings.anonymous is not False)
         self.anonymous = self._usual
         self.issuers: Sequence[JwtIssuer] = [
-            JwtIssuer(seams, of_flags(each)) for each in settings.oidc
+            JwtIssuer(egress, of_flags(each)) for each in settings.oidc
         ]
         if self.path:
-            self._take(parse(Path(self.path).read_bytes(), self.path, seams, own))
+            self._take(parse(Path(self.path).read_bytes(), self.path, egress, own))
             if settings.anonymous is not None and self.anonymous is not self._usual:
                 raise ValueError("anonymous is set here and in the authentication_config")
 
     async def use(self, text: bytes) -> None:
-        """Apply the new contents of the configuration file."""
-        self._take(parse(text, self.path, self._seams, self._own))
+        """Apply the file's new content.
+
+        A new or changed issuer must respond first, so that a typo does not lock its users out.
+        """
+        parsed = parse(text, self.path, self._egress, self._own)
+        for issuer in parsed.issuers:
+            if previous := next((old for old in self.issuers if old.source == issuer.source), None):
+                issuer.inherit_keys(previous)
+            elif problem := await _discovery_problem(issuer):
+                raise ValueError(problem)
+        self._take(parsed)
+
+    async def warn_if_unreachable(self) -> None:
+        """Log a wrong URL or CA at startup, before the first user fails to log in."""
+        for issuer in self.issuers:
+            if problem := await _discovery_problem(issuer):
+                log.warning("%s", problem)
 
     def _take(self, found: Authentication) -> None:
         self.issuers, self.anonymous = found.issuers, found.anonymous or self._usual
@@ -147,3 +167,11 @@ class AuthenticationState:
             if found is not None:
                 return found
         return None
+
+
+async def _discovery_problem(issuer: JwtIssuer) -> str:
+    try:
+        await issuer.discover()
+    except (RemoteError, BadRequest) as error:
+        return f"failed to contact the issuer {issuer.url}: {error}"
+    return ""

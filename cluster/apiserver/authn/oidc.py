@@ -7,10 +7,10 @@ import logging
 from collections.abc import Mapping
 from typing import Any, Literal
 
-from actors.seams import Seams
 from cluster.apiserver import remote
 from cluster.apiserver.authn.claims import ClaimMappings
 from cluster.apiserver.authn.user import InvalidToken, TokenIdentity
+from cluster.apiserver.egress import Egress
 from cluster.machinery import jwt
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
@@ -31,18 +31,20 @@ class JwtIssuer:
     the configuration file accept any algorithm that their keys support.
     """
 
-    def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
+    def __init__(self, egress: Egress, config: Mapping[str, Any]) -> None:
         """Create the verifier. Raises KeyError or ValueError if the config is invalid."""
-        issuer = config["issuer"]
-        self._seams, self.url = seams, str(issuer["url"])
+        issuer = self.source = config["issuer"]
+        self._seams, self.url = egress.direct, str(issuer["url"])
         self._discovery = str(issuer.get("discoveryURL") or self.url.rstrip("/") + DISCOVERY)
         self._authority = str(issuer.get("certificateAuthority") or "")
         for url in (self.url, self._discovery):
             if not url.startswith("https://"):
                 raise ValueError(f"oidc: the issuer must be an https URL: {url}")
         if selector := issuer.get("egressSelectorType"):
-            text = f'oidc: egress "{selector}" is not configured: remove egressSelectorType'
-            raise ValueError(f"{text}, and {self.url} is contacted directly")
+            if selector not in egress.selected:
+                text = f'oidc: egress "{selector}" is not configured: remove egressSelectorType'
+                raise ValueError(f"{text}, or add the name to egress_selector_config")
+            self._seams = egress.selected[selector]
         self._audiences = _audiences(issuer)
         self._algorithms = frozenset(config.get("signingAlgorithms") or ALGORITHMS)
         if not self._algorithms <= ALGORITHMS:
@@ -55,6 +57,10 @@ class JwtIssuer:
         self.fetches: dict[Literal["success", "failure"], float] = {}
         """The wall times of the last successful and the last failed fetch."""
         self._lock = asyncio.Lock()
+
+    def inherit_keys(self, previous: JwtIssuer) -> None:
+        """Keep accepting tokens after a reload, even if the issuer is unreachable."""
+        self._keys, self.key_set, self.fetches = previous._keys, previous.key_set, previous.fetches
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Verify a token. Returns None if it has another issuer; raises InvalidToken if invalid."""
@@ -95,14 +101,19 @@ class JwtIssuer:
             else:
                 self.fetches["success"] = self._seams.clock.wall()
 
+    async def discover(self) -> str:
+        """Return the URL of the issuer's keys. Raises RemoteError or BadRequest."""
+        document = json_codec.decode(
+            await remote.get(self._seams, self._discovery, self._authority)
+        )
+        if document.get("issuer") != self.url:
+            raise remote.RemoteError(f"{self._discovery} is of issuer {document.get('issuer')!r}")
+        return str(document.get("jwks_uri"))
+
     async def _fetched(self) -> list[jwt.VerifyingKey]:
-        url = self._discovery
-        found = await remote.get_json(self._seams, url, self._authority)
-        if found.get("issuer") != self.url:
-            raise remote.RemoteError(f"{url} is of issuer {found.get('issuer')!r}")
-        keys = await remote.get_json(self._seams, str(found.get("jwks_uri")), self._authority)
-        read = [jwt.from_jwk(each) for each in keys.get("keys") or ()]
-        self.key_set = json_codec.encode(keys).decode()
+        data = await remote.get(self._seams, await self.discover(), self._authority)
+        read = [jwt.from_jwk(each) for each in json_codec.decode(data).get("keys") or ()]
+        self.key_set = data.decode(errors="replace")
         return [key for key in read if key is not None]
 
     def _refuse_times(self, claims: Mapping[str, Any]) -> None:

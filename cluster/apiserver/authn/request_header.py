@@ -7,7 +7,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from cluster.apiserver.authn.user import Extra, User
-from cluster.apiserver.authn.x509 import common_name, subject_of
+from cluster.apiserver.authn.x509 import common_name, subjects_of
 from cluster.http.messages import Request
 
 
@@ -20,7 +20,7 @@ class FrontProxyAuthenticator:
     """
 
     def __init__(self, config: Mapping[str, Any]) -> None:
-        self.issuer = subject_of(config["ca"])
+        self.issuers = subjects_of(config["ca"])
         self._allowed = frozenset(config.get("allowed_names") or ())
         self._names = _lower(config.get("username_headers") or ["X-Remote-User"])
         self._uids = _lower(config.get("uid_headers", ["X-Remote-Uid"]) or ())
@@ -30,7 +30,7 @@ class FrontProxyAuthenticator:
     async def identify(self, request: Request) -> User | None:
         headers = self._taken(request)
         certificate = request.peer_certificate
-        if not certificate or certificate.get("issuer") != self.issuer:
+        if not certificate or certificate.get("issuer") not in self.issuers:
             return None
         if self._allowed and common_name(certificate) not in self._allowed:
             return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, cast
 
 from actors import prometheus
 from actors.prometheus import Histogram
@@ -27,13 +27,14 @@ Name = tuple[tuple[tuple[str, str], ...], ...]
 class CertificateAuthenticator:
     """Authenticates clients by their TLS certificate.
 
-    Certificates issued by the CA with the subject `not_from` are ignored. The expiry time is
+    Certificates issued by a CA with a subject in `not_from` are ignored. The expiry time is
     checked on every request, because TLS verifies the certificate only when the connection is
     opened.
     """
 
-    def __init__(self, wall: Callable[[], float], not_from: Name | None = None) -> None:
-        self._wall, self._not_from = wall, not_from
+    def __init__(self, wall: Callable[[], float]) -> None:
+        self._wall = wall
+        self.not_from = frozenset[Name]()
         self._known: dict[int, tuple[Mapping[str, Any], User | None, float]] = {}
         self._left = Histogram(LEFT_S)
 
@@ -51,7 +52,7 @@ class CertificateAuthenticator:
             return self._valid(known[1], known[2])
         if len(self._known) >= REMEMBERED:
             self._known.clear()
-        user = None if certificate.get("issuer") == self._not_from else user_of(certificate)
+        user = None if certificate.get("issuer") in self.not_from else user_of(certificate)
         if user is not None and not _has_one_uid(certificate):
             raise status.unauthorized()
         found = None if user is None else authenticated(user)
@@ -108,8 +109,8 @@ def common_name(certificate: Mapping[str, Any]) -> str:
     return user.name if user is not None else ""
 
 
-def subject_of(ca_file: str) -> Name:
-    """Return the subject of the first CA in a PEM file, in `getpeercert`'s format."""
+def subjects_of(ca_file: str) -> frozenset[Name]:
+    """Return the subjects of the CAs in a PEM file, in `getpeercert`'s format."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(ca_file)
-    return context.get_ca_certs()[0]["subject"]  # type: ignore[return-value]
+    return frozenset(cast(Name, each["subject"]) for each in context.get_ca_certs())

@@ -12,6 +12,7 @@ from cluster.apiserver.authz.attributes import (
     Authorizer,
     Decision,
 )
+from cluster.apiserver.authz.metrics import AuthorizationMetrics
 
 MASTERS_GROUP = "system:masters"
 ALWAYS_ALLOWED = ("/healthz", "/livez", "/readyz")
@@ -60,6 +61,7 @@ class AuthorizerChain:
 
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self._authorizers = tuple(authorizers)
+        self.metrics = AuthorizationMetrics()
 
     def replace(self, authorizers: Sequence[Authorizer]) -> None:
         """Replace the chain's authorizers, for example after a configuration reload."""

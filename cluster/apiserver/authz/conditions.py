@@ -6,7 +6,7 @@ of the webhook.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from cluster.apiserver.authz.attributes import NONE, Attributes, Authorizer, Decision
@@ -56,23 +56,31 @@ class MatchConditions:
     """Wraps an authorizer so that it sees only requests that satisfy its match conditions."""
 
     def __init__(
-        self, conditions: Sequence[Mapping[str, Any]], behind: Authorizer, failing: Decision
+        self,
+        conditions: Sequence[Mapping[str, Any]],
+        behind: Authorizer,
+        failing: Decision,
+        count: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """Compile the conditions. Raises ValueError if an expression does not compile."""
+        """Compile the conditions, or raise ValueError. `count` increments the named metric."""
         if len(conditions) > MAX_CONDITIONS:
             raise ValueError(f"there may be {MAX_CONDITIONS} matchConditions, not more")
         self._programs = [_compiled(str(each.get("expression") or "")) for each in conditions]
-        self._behind, self._failing = behind, failing
+        self._behind, self._failing, self._count = behind, failing, count
 
     async def decide(self, asked: Attributes) -> Decision:
         request, meter, failed = _shown(asked), Meter(BUDGET), False
         for program in self._programs:
             try:
                 if program.evaluate({"request": request}, meter) is not True:
+                    self._count("match_condition_exclusions")
                     return NONE
             except CelError:
                 failed = True
-        return self._failing if failed else await self._behind.decide(asked)
+        if failed:
+            self._count("match_condition_evaluation_errors")
+            return self._failing
+        return await self._behind.decide(asked)
 
 
 def _shown(asked: Attributes) -> dict[str, Any]:

@@ -6,8 +6,8 @@ Kubernetes, a reload can add, remove and change webhooks, but not the other type
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from actors.seams import Seams
@@ -19,6 +19,7 @@ from cluster.apiserver.authz.attributes import (
 )
 from cluster.apiserver.authz.chain import CONSTANT_MODES, Constant
 from cluster.apiserver.authz.conditions import MatchConditions
+from cluster.apiserver.authz.metrics import AuthorizationMetrics, CountingAuthorizer
 from cluster.apiserver.authz.webhook import WebhookAuthorizer
 from cluster.machinery import config_files
 from cluster.machinery.config_files import strings
@@ -43,15 +44,9 @@ Own = Mapping[str, Authorizer]
 """The server's built-in authorizers by type, such as Node and RBAC."""
 
 
-@dataclass(frozen=True)
-class ConfiguredAuthorizers:
-    """The authorizers in the file's order, and the types that a reload cannot change."""
-
-    authorizers: Sequence[Authorizer]
-    fixed: frozenset[str]
-
-
-def parse(text: bytes, path: str, seams: Seams, own: Own) -> ConfiguredAuthorizers:
+def parse(
+    text: bytes, path: str, seams: Seams, own: Own, metrics: AuthorizationMetrics
+) -> list[CountingAuthorizer]:
     """Parse an AuthorizationConfiguration. Raises ValueError, LookupError, TypeError or OSError."""
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     entries = document.get("authorizers") or ()
@@ -59,13 +54,11 @@ def parse(text: bytes, path: str, seams: Seams, own: Own) -> ConfiguredAuthorize
         if not entries:
             raise ValueError("authorizers: at least one authorization mode must be defined")
         _refuse_repeated(entries)
-        found = [
-            _authorizer(entry, seams, {**CONSTANT_MODES, "AlwaysDeny": _DENY, **own})
-            for entry in entries
+        known: Own = {**CONSTANT_MODES, "AlwaysDeny": _DENY, **own}
+        return [
+            CountingAuthorizer(_authorizer(e, seams, known, metrics), e["name"], e["type"], metrics)
+            for e in entries
         ]
-    return ConfiguredAuthorizers(
-        found, frozenset(e["type"] for e in entries if e["type"] != WEBHOOK)
-    )
 
 
 def _refuse_repeated(entries: Sequence[Object]) -> None:
@@ -79,9 +72,9 @@ def _refuse_repeated(entries: Sequence[Object]) -> None:
         raise ValueError("authorizers: name is required")
 
 
-def _authorizer(entry: Object, seams: Seams, own: Own) -> Authorizer:
+def _authorizer(entry: Object, seams: Seams, own: Own, metrics: AuthorizationMetrics) -> Authorizer:
     if entry.get("type") == WEBHOOK:
-        return _webhook(str(entry["name"]), entry.get("webhook") or {}, seams)
+        return _webhook(str(entry["name"]), entry.get("webhook") or {}, seams, metrics)
     found = own.get(str(entry.get("type")))
     if found is None:
         known = ", ".join(f'"{name}"' for name in sorted({*own, WEBHOOK}))
@@ -91,7 +84,7 @@ def _authorizer(entry: Object, seams: Seams, own: Own) -> Authorizer:
     return found
 
 
-def _webhook(name: str, config: Object, seams: Seams) -> Authorizer:
+def _webhook(name: str, config: Object, seams: Seams, metrics: AuthorizationMetrics) -> Authorizer:
     where = f"authorizer {name!r}"
     connection = config.get("connectionInfo") or {}
     if connection.get("type") != "KubeConfigFile" or not connection.get("kubeConfigFile"):
@@ -107,15 +100,18 @@ def _webhook(name: str, config: Object, seams: Seams) -> Authorizer:
     asked = WebhookAuthorizer(
         seams,
         {
+            "name": name,
             "kubeconfig": connection["kubeConfigFile"],
             "timeout_s": timeout_s,
             "allowed_ttl_s": _ttl_s(config, "authorizedTTL", "cacheAuthorizedRequests", "5m"),
             "other_ttl_s": _ttl_s(config, "unauthorizedTTL", "cacheUnauthorizedRequests", "30s"),
         },
+        metrics,
         failing,
     )
     conditions = config.get("matchConditions") or ()
-    return MatchConditions(conditions, asked, failing) if conditions else asked
+    count = partial(metrics.count, name=name, type=WEBHOOK)
+    return MatchConditions(conditions, asked, failing, count) if conditions else asked
 
 
 def _denies(config: Object) -> bool:
@@ -126,23 +122,8 @@ def _ttl_s(config: Object, ttl: str, cached: str, usual: str) -> float:
     return 0.0 if config.get(cached) in (False, 0) else seconds(str(config.get(ttl) or usual))
 
 
-class AuthorizerReloader:
-    """Applies a changed file by passing the new authorizers to `replace`."""
-
-    def __init__(
-        self,
-        path: str,
-        seams: Seams,
-        own: Own,
-        first: ConfiguredAuthorizers,
-        replace: Callable[[Sequence[Authorizer]], None],
-    ) -> None:
-        self._path, self._seams, self._own = path, seams, own
-        self._fixed, self._replace = first.fixed, replace
-
-    async def use(self, text: bytes) -> None:
-        found = parse(text, self._path, self._seams, self._own)
-        if found.fixed != self._fixed:
-            shown = ", ".join(sorted(found.fixed ^ self._fixed))
-            raise ValueError(f"authorizers: {shown} cannot come or go while the server runs")
-        self._replace(found.authorizers)
+def check_reload(old: Sequence[CountingAuthorizer], new: Sequence[CountingAuthorizer]) -> None:
+    """Raise ValueError if a reload would add or remove an authorizer that is not a webhook."""
+    if changed := ({each.type for each in old} ^ {each.type for each in new}) - {WEBHOOK}:
+        shown = ", ".join(sorted(changed))
+        raise ValueError(f"authorizers: {shown} cannot come or go while the server runs")

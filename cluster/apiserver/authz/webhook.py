@@ -16,6 +16,7 @@ from cluster.apiserver.authz.attributes import (
     Attributes,
     Decision,
 )
+from cluster.apiserver.authz.metrics import AuthorizationMetrics
 from cluster.apiserver.remote import TIMEOUT_S, KubeconfigWebhook, RemoteError
 from cluster.apiserver.ttl_cache import TtlCache
 
@@ -34,10 +35,17 @@ class WebhookAuthorizer:
     and `other_ttl_s` (default 30).
     """
 
-    def __init__(self, seams: Seams, config: Mapping[str, Any], failing: Decision = NONE) -> None:
+    def __init__(
+        self,
+        seams: Seams,
+        config: Mapping[str, Any],
+        metrics: AuthorizationMetrics,
+        failing: Decision = NONE,
+    ) -> None:
         timeout_s = float(config.get("timeout_s") or TIMEOUT_S)
         self._webhook = KubeconfigWebhook(seams, config["kubeconfig"], timeout_s)
-        self._failing = failing
+        self._clock, self._timeout_s = seams.clock, timeout_s
+        self._name, self._metrics, self._failing = config.get("name", "default"), metrics, failing
         self._allowed_ttl_s = float(config.get("allowed_ttl_s", ALLOWED_TTL_S))
         self._other_ttl_s = float(config.get("other_ttl_s", OTHER_TTL_S))
         self._known: TtlCache[Decision] = TtlCache(seams.clock, REMEMBERED)
@@ -46,11 +54,18 @@ class WebhookAuthorizer:
         found = self._known.get(asked)
         if found is not None:
             return found
+        started_s = self._clock.now()
         try:
             answer = await self._webhook.post(review(asked))
         except RemoteError as error:
             log.warning("failed to call the authorization webhook: %s", error)
+            duration_s = self._clock.now() - started_s
+            result = "timeout" if duration_s >= self._timeout_s - 0.01 else "error"
+            self._metrics.observe_webhook(self._name, result, duration_s)
+            if self._failing.outcome == NO_OPINION:
+                self._metrics.count("webhook_evaluations_fail_open", name=self._name, result=result)
             return self._failing
+        self._metrics.observe_webhook(self._name, "success", self._clock.now() - started_s)
         decision = _decision(answer.get("status") or {})
         ttl_s = self._allowed_ttl_s if decision.allowed else self._other_ttl_s
         if ttl_s:
@@ -74,7 +89,7 @@ def review(asked: Attributes) -> dict[str, Any]:
 
 def _decision(status: Mapping[str, Any]) -> Decision:
     reason = str(status.get("reason") or "")
-    if status.get("allowed"):
+    if status.get("allowed") and not status.get("denied"):
         return Decision(ALLOW, reason)
     return Decision(
         DENY if status.get("denied") else NO_OPINION,

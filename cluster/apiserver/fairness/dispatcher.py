@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import math
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -35,6 +36,8 @@ class Classification:
     level: Level
     flow: int
     headers: Mapping[str, str]
+    names: tuple[str, str] = ("", "")
+    """The names of the FlowSchema and of the priority level."""
 
 
 class Overloaded(status.ApiError):
@@ -86,6 +89,8 @@ class Fairness:
         self.levels: dict[str, Level] = {}
         self._open = Level(Shape(None), clock)
         self._known: dict[Any, Classification] = {}
+        self._outcomes = Counter[tuple[tuple[str, str], str]]()
+        """Requests by classification and reason for rejection, which is "" if dispatched."""
         self._follows = CacheCursors(
             CacheCursor(flow_schemas, self._put_schema, self._drop_schema, self._schemas.clear),
             CacheCursor(levels, self._put_level, self._drop_level, self._configured.clear),
@@ -98,9 +103,11 @@ class Fairness:
         place = self._place(asked)
         try:
             seats = await place.level.enter(place.flow, width)
-        except Rejected:
+        except Rejected as reason:
+            self._outcomes[place.names, str(reason)] += 1
             text = "too many requests, please try again later."
             raise Overloaded(status.too_many_requests(text, RETRY_AFTER_S).status) from None
+        self._outcomes[place.names, ""] += 1
         return Ticket(place.level, seats, place.headers)
 
     async def run(self) -> None:
@@ -125,6 +132,15 @@ class Fairness:
         for name, about, of in _METRICS:
             samples = [({"priority_level": n}, of(level)) for n, level in self.levels.items()]
             lines += prometheus.family(name, "gauge", samples, about)
+        counts: dict[str, list[tuple[dict[str, str], int]]] = {"dispatched": [], "rejected": []}
+        for ((schema, level), reason), count in self._outcomes.items():
+            labels = {"flow_schema": schema, "priority_level": level}
+            labels |= {"reason": reason} if reason else {}
+            counts["rejected" if reason else "dispatched"].append((labels, count))
+        for name, samples in counts.items():
+            lines += prometheus.family(
+                f"apiserver_flowcontrol_{name}_requests_total", "counter", samples
+            )
         return lines
 
     # -- which place ---------------------------------------------------------------------------
@@ -150,7 +166,9 @@ class Fairness:
                 hashed = int.from_bytes(hashlib.sha256(flow).digest()[:8], "big")
                 uid = self._configured[schema.level]["metadata"].get("uid", "")
                 headers = dict(zip(HEADERS, (schema.uid, uid), strict=True))
-                return Classification(self.levels[schema.level], hashed, headers)
+                return Classification(
+                    self.levels[schema.level], hashed, headers, (schema.name, schema.level)
+                )
         return Classification(self._open, 0, {})
 
     # -- what is configured --------------------------------------------------------------------
@@ -175,6 +193,8 @@ class Fairness:
         """
         self._ordered = schemas.ordered(list(self._schemas.values()))
         self._known.clear()
+        current = {(schema.name, schema.level) for schema in self._ordered}
+        self._outcomes = Counter({k: n for k, n in self._outcomes.items() if k[0] in current})
         total = sum(_shares(obj) for obj in self._configured.values()) or 1
         levels: dict[str, Level] = {}
         for name, obj in self._configured.items():

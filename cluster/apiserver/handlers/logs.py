@@ -32,8 +32,9 @@ async def logs(call: Call) -> Response | None:
         return Response(200, b"", TEXT)  # As upstream: nothing has run, so the log is empty.
     host, port = await kubelet_of(call, node)
     path = f"/containerLogs/{call.namespace}/{call.target.name}/{container}"
+    verify = not call.request.flag("insecureSkipTLSVerifyBackend")
     try:
-        response = await call.context.kubelets.get(host, port, path, query)
+        response = await call.context.kubelets.get(host, port, path, query, verify=verify)
     except KubeletError as error:
         raise status.internal_error(f"Get https://{host}:{port}{path}: {error}") from error
     try:
@@ -71,6 +72,10 @@ async def _refusal(response: KubeletResponse) -> status.ApiError:
     message = text[:MAX_ERROR_BYTES].decode("utf-8", "replace").strip()
     if response.status == 404:
         return status.failure(404, "NotFound", message or "not found", {})
+    if response.status == 401:
+        return status.failure(
+            401, "Unauthorized", "the kubelet rejected the API server's certificate"
+        )
     if response.status == 400:
         return status.bad_request(message)
     return status.internal_error(message or f"the kubelet returned {response.status}")

@@ -13,7 +13,7 @@ from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers.applying import APPLY_YAML, apply_patch
 from cluster.http.messages import Request, Response
-from cluster.machinery import equality, schema, status, strict
+from cluster.machinery import equality, limits, schema, status, strict
 from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest, PatchError
 from cluster.machinery.kinds import Kind
@@ -104,7 +104,8 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
             raise status.request_entity_too_large(text)
         if any(isinstance(each, dict) and each.get("op") == "copy" for each in document):
             offload.mark_large()  # A few copies can make a small object large.
-        return Patch(lambda old: _object(json_patch.apply(old, document)))
+        findings = _operation_findings(request, document)
+        return Patch(lambda old: _object(json_patch.apply(old, document)), None, findings)
     if not isinstance(document, dict):
         raise status.bad_request("a merge patch must be an object")
     parts = None if any(name.startswith("$") for name in document) else frozenset(document)
@@ -129,6 +130,22 @@ def _doubles(request: Request, document: Object) -> tuple[str, ...]:
     if mode == bodies.IGNORE or request.body.lstrip()[:1] != b"{":
         return ()
     return tuple(strict.duplicate_fields(request.body, document))
+
+
+def _operation_findings(request: Request, operations: list[Any]) -> tuple[str, ...]:
+    """Return the unknown and duplicate fields of a JSON patch's operations."""
+    if bodies.field_validation(request) == bodies.IGNORE:
+        return ()
+    unknown = [
+        f'unknown field "[{at}].{name}"'
+        for at, operation in enumerate(operations)
+        if isinstance(operation, dict)
+        for name in operation
+        if name not in ("op", "path", "from", "value")
+    ]
+    duplicates = strict.duplicate_fields(request.body, operations)
+    findings = strict.in_document_order(operations, duplicates, unknown[: limits.MAX_CAUSES])
+    return tuple(f"json patch {text}" for text in findings)
 
 
 def _from_yaml(body: bytes) -> Any:

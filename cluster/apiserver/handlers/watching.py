@@ -64,7 +64,7 @@ async def _plan(call: Call) -> Session:
     request = call.request
     encoder = call.encoder()
     if encoder.wanted.encoding == YAML:
-        raise status.not_acceptable((JSON, PROTOBUF))
+        raise status.not_acceptable([f"{name};stream=watch" for name in (JSON, PROTOBUF)])
     version = request.parameter("resourceVersion")
     parameters.check_version(version)
     initial = _initial_events(call)

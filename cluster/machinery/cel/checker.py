@@ -276,7 +276,7 @@ class _Checker:
         for at, entry in enumerate(node.entries):
             if entry.optional:
                 found[at] = self.unwrapped(entry.value, found[at])
-            if keys[at].name not in ("string", "int", "uint", "bool", "dyn", "!error!"):
+            if keys[at].name not in ("string", "int", "uint", "double", "bool", "dyn", "!error!"):
                 self.fail(entry.key, f"unsupported map key type: {keys[at]}")
         return types.map_of(self.joined(keys), self.joined(found))
 

@@ -28,6 +28,7 @@ def _issues(node: Node, checked: CheckResult, *, may_mix: bool) -> Iterator[Issu
     if isinstance(node, Call):
         may_mix = may_mix or node.function == "format"
         yield from _malformed_argument(node)
+        yield from _format_arguments(node)
     elif isinstance(node, ListNode) and not may_mix:
         yield from _mixed(
             [n for at, n in enumerate(node.items) if at not in node.optional], checked
@@ -51,6 +52,18 @@ def _malformed_argument(call: Call) -> Iterator[Issue]:
                 clock.parse_timestamp(text)
         except EvaluationError:
             yield Issue(argument.position, f"invalid {call.function} argument")
+
+
+def _format_arguments(call: Call) -> Iterator[Issue]:
+    """Compare the clauses of a constant format string with a literal list of arguments."""
+    pattern, values = call.target, call.args[0] if call.args else None
+    if call.function == "format" and isinstance(pattern, Constant) and isinstance(values, ListNode):
+        expected, count = str(pattern.value).replace("%%", "").count("%"), len(values.items)
+        if count < expected:
+            yield Issue(call.position, f"index {count} out of range")
+        elif count > expected:
+            text = "too many arguments supplied to string.format"
+            yield Issue(call.position, f"{text} (expected {expected}, got {count})")
 
 
 def _mixed(nodes: Sequence[Node], checked: CheckResult) -> Iterator[Issue]:

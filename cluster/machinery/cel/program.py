@@ -25,7 +25,6 @@ from cluster.machinery.cel.values import (
     Struct,
     size_of,
     to_key,
-    type_name,
 )
 
 IDENT_COST = SELECT_COST = CALL_COST = 1
@@ -199,8 +198,6 @@ class Compiler:
             found: dict[Any, Any] = {}
             for key, value, optional in entries:
                 name = key(state)
-                if isinstance(name, float) or name is None:
-                    raise EvaluationError(f"unsupported key type: {type_name(name)}")
                 place = to_key(name)
                 if place in found:
                     raise EvaluationError(f"Failed with repeated key: {name}")

@@ -99,12 +99,8 @@ def to_key(value: Any) -> Any:
     """Return the dict key for a CEL map key. Raises EvaluationError for invalid key types."""
     if isinstance(value, bool):
         return BoolKey(value)
-    if isinstance(value, str | int):
+    if isinstance(value, str | int | float):
         return value
-    if isinstance(value, float) and value.is_integer():
-        return int(value)
-    if isinstance(value, float):
-        return ("no such key", value)
     raise EvaluationError(f"unsupported key type: {type_name(value)}")
 
 

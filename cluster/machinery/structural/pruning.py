@@ -16,7 +16,7 @@ def unknown(obj: Object, structural: Structural) -> list[str]:
     """Return the paths of the fields that pruning would remove."""
     pruner = _Pruner(drop=False)
     pruner.walk(obj, structural, "")
-    return pruner.found
+    return sorted(pruner.found) + pruner.in_metadata
 
 
 def prune(obj: Object, structural: Structural, *, metadata: bool = True) -> None:
@@ -29,6 +29,7 @@ class _Pruner:
     drop: bool
     metadata: bool = True
     found: list[str] = field(default_factory=list)
+    in_metadata: list[str] = field(default_factory=list)
 
     def walk(self, value: Any, node: Structural, path: str) -> None:
         """Visit a value. Paths are built only if unknown fields are reported, not dropped."""
@@ -66,7 +67,7 @@ class _Pruner:
             return
         prefix = 'unknown field "'
         unknown = strict.check(value, schema.OBJECT_META)
-        self.found.extend(join(path, text[len(prefix) : -1]) for text in unknown)
+        self.in_metadata.extend(join(path, text[len(prefix) : -1]) for text in unknown)
         if self.drop:
             strict.prune(value, schema.OBJECT_META)
             if not strict.check_types(value, schema.OBJECT_META):

@@ -21,6 +21,7 @@ from patience import eventually
 
 from actors.seams import system_seams
 from cluster.apiserver.authn import configuration
+from cluster.apiserver.egress import Egress
 from cluster.machinery import jwt
 
 _spec = importlib.util.spec_from_file_location(
@@ -388,10 +389,12 @@ def test_config_files_are_reloaded_and_invalid_ones_are_ignored(
     metrics = configured.raw("GET", "/metrics")[2].decode()
     reloads = "apiserver_authentication_config_controller_automatic_reloads_total"
     for outcome in ("success", "failure"):
-        labels = rf'{{status="{outcome}",apiserver_id_hash="sha256:\w+"}}'
+        labels = rf'{{apiserver_id_hash="sha256:\w+",status="{outcome}"}}'
         assert re.search(rf"{reloads}{labels} [1-9]", metrics)  # more if it was read half written
     fetched = "apiserver_authentication_jwt_authenticator_jwks_fetch_last_timestamp_seconds"
-    assert f'{fetched}{{result="success",jwt_issuer_hash="sha256:' in metrics
+    assert re.search(rf'{fetched}{{.*jwt_issuer_hash="sha256:.*result="success"', metrics)
+    authn.write_text(authentication(outside).replace(outside.url, "https://127.0.0.1:1"))
+    eventually(lambda: any("failed to contact the issuer" in file.problem for file in problems))
     webhook = str(configured.folder / "webhook-authorize")
     allow = {"type": "AlwaysAllow", "name": "everybody"}
     authz.write_text(authorization(webhook, "NoOpinion", allow))
@@ -402,6 +405,9 @@ def test_config_files_are_reloaded_and_invalid_ones_are_ignored(
     eventually(lambda: status() == 403)
     body = configured.raw("GET", path, headers=headers, anonymous=True)[2]
     assert json.loads(body)["message"].endswith("outside: webhook failed")
+    metrics = configured.raw("GET", "/metrics")[2].decode()
+    assert 'decisions_total{decision="denied",name="outside",type="Webhook"}' in metrics
+    assert 'webhook_evaluations_total{name="outside",result="error"}' in metrics
 
 
 @pytest.mark.parametrize(
@@ -417,4 +423,4 @@ def test_an_invalid_issuer_is_rejected(outside: Any, change: Any, problem: str) 
     document["jwt"][0]["issuer"] |= change
     own = "https://kubernetes.default.svc"
     with pytest.raises(ValueError, match=problem):
-        configuration.parse(yaml.safe_dump(document).encode(), "f", system_seams(), own)
+        configuration.parse(yaml.safe_dump(document).encode(), "f", Egress(system_seams()), own)

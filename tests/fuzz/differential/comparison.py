@@ -62,6 +62,8 @@ class Difference:
     peer: str
     stored: Object | None = None
     """The peer's object before the request."""
+    is_announced: bool = False
+    """Whether raykube correctly warned that Kubernetes rejects the request."""
 
     @property
     def change(self) -> Any:
@@ -105,7 +107,10 @@ def compare(
     kind: str, request: Request, ours: Response, peer: Response, stored: Object | None = None
 ) -> list[Difference]:
     """Compare two masked responses."""
-    return [Difference(kind, request, *found, stored) for found in _compare(ours, peer)]
+    is_announced = not peer.succeeded and any(": Kubernetes rejects " in w for w in ours.warnings)
+    return [
+        Difference(kind, request, *found, stored, is_announced) for found in _compare(ours, peer)
+    ]
 
 
 def _compare(ours: Response, peer: Response) -> Iterator[tuple[str, str, str, str]]:

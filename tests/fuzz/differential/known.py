@@ -51,6 +51,7 @@ def explanation(difference: Difference) -> dict[str, Any] | None:
         "change": json.dumps(difference.change),
         "sent": json.dumps(list(_values_of(difference.change, _last_field(difference.place)))),
         "stored": json.dumps(difference.stored),
+        "announced": str(difference.is_announced),
         "aspect": difference.aspect,
         "place": difference.place,
         "ours": difference.ours,

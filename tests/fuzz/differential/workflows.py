@@ -107,10 +107,7 @@ def permissions(session: Session) -> Observations:
                 for request in _harmless_requests(session, resource, part):
                     code, _, _ = session.server.send(request, {"Impersonate-User": user})
                     label = f"with {users[user]}, forbidden: {request.verb} {request.url}"
-                    # Upstream validates the new object before it checks for `create` too.
-                    verb = {"update": "update", "apply": "patch"}.get(request.verb)
-                    would_create = not part and users[user] == f"{verb} {resource.plural}"
-                    yield label, code == 403 or (would_create and code == 422)
+                    yield label, code == 403
 
 
 def _grant(session: Session, user: str, rule: dict[str, list[str]]) -> str:

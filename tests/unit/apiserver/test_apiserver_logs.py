@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import http.server
 import json
+import shutil
 import ssl
 import subprocess
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
-from api_fixture import RunningApi
-from patience import seconds
+from api_fixture import Authority, RunningApi
+from patience import eventually, seconds
 
 from actors.tls import server_context
 
@@ -121,3 +124,17 @@ def test_the_kubelets_refusal_is_passed_on(api: RunningApi) -> None:
 def test_interrupted_logs_do_not_look_complete(api: RunningApi) -> None:
     with pytest.raises((http.client.IncompleteRead, ConnectionError)):
         api.raw("GET", f"{PODS}/broken/log")
+
+
+def test_an_untrusted_kubelet_needs_the_option_or_a_new_ca_file(
+    api: RunningApi, tmp_path_factory: pytest.TempPathFactory, tmp_path: Path
+) -> None:
+    files = api.admin | {"ca": Authority(tmp_path_factory.mktemp("ca"), "other").ca}
+    endpoints = api.json("GET", "/api/v1/nodes/n1")[1]["status"]["daemonEndpoints"]
+    with contextlib.closing(RunningApi(tmp_path, kubelet_tls=files, config_reload_s=0.05)) as other:
+        _make_pods(other, endpoints["kubeletEndpoint"]["Port"])
+        path = f"{PODS}/one/log"
+        assert other.raw("GET", f"{path}?insecureSkipTLSVerifyBackend=true")[2] == b"first\n"
+        assert b"signed by unknown authority" in other.raw("GET", path)[2]
+        shutil.copy(api.authority.ca, files["ca"])
+        eventually(lambda: other.raw("GET", path)[2] == b"first\n")

@@ -55,3 +55,8 @@ def test_a_user_without_create_can_only_change_existing_objects(api: Any, method
 @pytest.mark.parametrize("method", MEDIA_TYPES)
 def test_the_permission_to_create_can_name_the_object(api: Any, method: str) -> None:
     assert write(api, method, {"name": f"allowed-{method.lower()}"})[0] == 201
+
+
+@pytest.mark.parametrize("method", MEDIA_TYPES)
+def test_an_invalid_object_is_reported_before_the_missing_permission(api: Any, method: str) -> None:
+    assert write(api, method, {"name": "Invalid_Name"})[0] == 422

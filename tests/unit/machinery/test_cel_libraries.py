@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.machinery.cel import CompileError, Environment, EvaluationError, Meter, types
+from cluster.machinery.cel import CompileError, Environment, EvaluationError, Meter, literals, types
 from cluster.machinery.cel.library.authorizer import Authorizer, Decision, Query
 
 ENV = Environment({"authorizer": types.Type(Authorizer.type_name)})
@@ -28,6 +28,9 @@ isURL("https://h") && isURL("/path") && !isURL("h") && !isURL("https://h:port/")
 quantity("1Ki").isGreaterThan(quantity("1k")) && quantity("1k").isLessThan(quantity("1Ki"))
 quantity("1000m") == quantity("1") && quantity("1").compareTo(quantity("2")) == -1
 quantity("1k").add(quantity("1")).asInteger() == 1001 && quantity("5").sub(2).asInteger() == 3
+!quantity("1.0").isInteger() && !quantity("1.5Gi").isInteger() && quantity("1.5k").isInteger()
+!quantity("500m").add(quantity("500m")).isInteger() && quantity("1.0") == quantity("1")
+{1.5: "a", 2.0: "b"}[1.5] == "a" && {2.0: "b"}.all(k, type(k) == double)
 quantity("50k").isInteger() && !quantity("50m").isInteger() && quantity("-1").sign() == -1
 quantity("1500m").asApproximateFloat() == 1.5
 isQuantity("10Mi") && !isQuantity("10Mo")
@@ -141,3 +144,10 @@ def test_authorizer_checks_follow_the_expression_and_are_costly() -> None:
         Query("get", path="/metrics", service_account=("ns", "sa")),
     ]  # fmt: skip
     assert meter.spent > 700_000
+
+
+@pytest.mark.parametrize(("values", "problem"), [("", "out of range"), ("1, 2", "too many")])
+def test_a_format_string_needs_one_argument_for_each_clause(values: str, problem: str) -> None:
+    literals.check(Environment({}).compile("'%d%%'.format([1])"))
+    with pytest.raises(CompileError, match=problem):
+        literals.check(Environment({}).compile(f"'%d%%'.format([{values}])"))

@@ -15,9 +15,9 @@ DEPLOYMENT = "k8s.io.api.apps.v1.Deployment"
 def test_unknown_fields_are_named_with_their_paths() -> None:
     pod = {"spec": {"containers": [{"name": "a"}, {"nmae": "b", "env": [{"x": 1}]}], "foo": {}}}
     assert strict.check(pod, POD) == [
-        'unknown field "spec.foo"',
-        'unknown field "spec.containers[1].nmae"',
         'unknown field "spec.containers[1].env[0].x"',
+        'unknown field "spec.containers[1].nmae"',
+        'unknown field "spec.foo"',
     ]
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
 
 from cluster.machinery import quantity
 from cluster.machinery.cel.errors import EvaluationError
@@ -16,6 +15,8 @@ class Quantity:
     """A quantity in nano units."""
 
     nano: int
+    scale: int | None = field(default=0, compare=False)
+    """The notation decides what Kubernetes calls an integer: "1" is one, but "1.0" is not."""
     type_name = "kubernetes.Quantity"
 
     def compare_to(self, other: Quantity) -> int:
@@ -24,13 +25,14 @@ class Quantity:
 
 def parse(text: str) -> Quantity:
     try:
-        return Quantity(quantity.parse(text))
+        return Quantity(quantity.parse(text), quantity.written_scale(text))
     except quantity.QuantityError as error:
         raise EvaluationError(str(error)) from None
 
 
 def _is_integer(value: Quantity) -> bool:
-    return value.nano % quantity.NANO == 0 and MIN_INT <= value.nano // quantity.NANO <= MAX_INT
+    is_whole = value.scale is not None and value.scale >= 0
+    return is_whole and MIN_INT <= value.nano // quantity.NANO <= MAX_INT
 
 
 def _as_integer(value: Quantity) -> int:
@@ -39,8 +41,15 @@ def _as_integer(value: Quantity) -> int:
     return value.nano // quantity.NANO
 
 
-def _nano(value: Any) -> int:
-    return value.nano if isinstance(value, Quantity) else int(value) * quantity.NANO
+def _add(left: Quantity, right: Quantity | int, sign: int = 1) -> Quantity:
+    if not isinstance(right, Quantity):
+        right = Quantity(right * quantity.NANO)
+    nano = left.nano + sign * right.nano
+    if left.scale is None or right.scale is None:
+        return Quantity(nano, None)
+    if left.nano and right.nano:
+        return Quantity(nano, min(left.scale, right.scale))
+    return Quantity(nano, right.scale if right.nano else left.scale)
 
 
 _Q = "kubernetes.Quantity"
@@ -61,8 +70,8 @@ OVERLOADS: list[Overload] = [
         overload
         for kind in (_Q, "int")
         for overload in (
-            declare(f"{_Q}->add({kind}): {_Q}", lambda a, b: Quantity(a.nano + _nano(b))),
-            declare(f"{_Q}->sub({kind}): {_Q}", lambda a, b: Quantity(a.nano - _nano(b))),
+            declare(f"{_Q}->add({kind}): {_Q}", _add),
+            declare(f"{_Q}->sub({kind}): {_Q}", lambda a, b: _add(a, b, -1)),
         )
     ),
 ]

@@ -1,0 +1,96 @@
+"""Warnings about input that raykube accepts and Kubernetes rejects.
+
+They are computed before an object is normalized, which removes the evidence.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from cluster.machinery.scale import at
+from cluster.machinery.warnings.found import Object
+
+_Findings = Iterator[tuple[str, str]]
+"""Pairs of a field's path and the description of its rejected value."""
+_SIX_DECIMALS = re.compile(r"[.,]\d{6}\D")
+_INTEGER = re.compile(r"[+-]?[0-9]{1,18}")
+_TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+_EMPTY = "an empty value here; omit the field"
+
+
+def of(obj: Object) -> list[str]:
+    """Return the warnings for a built-in object whose field types have been checked."""
+    rule = _RULES.get(obj["kind"])
+    return [f"{path}: Kubernetes rejects {value}" for path, value in rule(obj)] if rule else []
+
+
+def _timestamps(paths: tuple[str, ...], obj: Object) -> _Findings:
+    for path in paths:
+        if (text := at(obj, tuple(path.split(".")))) and not _SIX_DECIMALS.search(text):
+            yield path, f'"{text}", because it does not have six decimals'
+
+
+def _empty(path: str, obj: Object) -> _Findings:
+    if at(obj, tuple(path.split("."))) in ([], {}):
+        yield path, _EMPTY
+
+
+def _pod(obj: Object) -> _Findings:
+    spec = obj.get("spec") or {}
+    if "resources" in spec:
+        yield from _empty("spec.resources.claims", obj)
+    if spec.get("overhead") == {} and not (
+        spec.get("runtimeClassName") or at(obj, ("metadata", "uid"))
+    ):
+        yield "spec.overhead", _EMPTY
+    for index, container in enumerate(spec.get("ephemeralContainers") or ()):
+        if any(value in ([], {}) for value in ((container or {}).get("resources") or {}).values()):
+            yield f"spec.ephemeralContainers[{index}].resources", _EMPTY
+            return
+
+
+def _workload(obj: Object) -> _Findings:
+    return _empty("spec.template.spec.resources.claims", obj)
+
+
+def _daemon_set(obj: Object) -> _Findings:
+    yield from _workload(obj)
+    text = at(obj, ("metadata", "annotations", _TEMPLATE_GENERATION))
+    if text is not None and not _INTEGER.fullmatch(text):
+        yield f"metadata.annotations[{_TEMPLATE_GENERATION}]", "a value that is not an integer"
+
+
+def _claim_template(obj: Object) -> _Findings:
+    for name in ("finalizers", "ownerReferences"):
+        yield from _empty(f"spec.metadata.{name}", obj)
+
+
+def _slice(obj: Object) -> _Findings:
+    for name, other in (("devices", "sharedCounters"), ("sharedCounters", "devices")):
+        if at(obj, ("spec", other)) is not None:
+            yield from _empty(f"spec.{name}", obj)
+
+
+def _fixed_name(obj: Object) -> _Findings:
+    metadata = obj.get("metadata") or {}
+    if metadata.get("generateName") not in (None, "", metadata.get("name")):
+        yield "metadata.generateName", "a prefix that differs from the name"
+
+
+_RULES: dict[str, Callable[[Object], _Findings]] = {
+    **dict.fromkeys(
+        ("Deployment", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"), _workload
+    ),
+    "APIService": _fixed_name,
+    "CronJob": partial(_empty, "spec.jobTemplate.spec.template.spec.resources.claims"),
+    "CustomResourceDefinition": _fixed_name,
+    "DaemonSet": _daemon_set,
+    "Event": partial(_timestamps, ("eventTime", "series.lastObservedTime")),
+    "Lease": partial(_timestamps, ("spec.acquireTime", "spec.renewTime")),
+    "Pod": _pod,
+    "PodTemplate": partial(_empty, "template.spec.resources.claims"),
+    "ResourceClaimTemplate": _claim_template,
+    "ResourceSlice": _slice,
+}
