@@ -44,8 +44,8 @@ async def serve(words: Sequence[str], options: Options, lifetime: Lifetime) -> N
     stops = contextlib.AsyncExitStack()
 
     async def start() -> None:
+        _complete_tls(settings["tls"], Path(translated.cert_dir))
         with tempfile.TemporaryDirectory(prefix="raykube-envtest-") as scratch:
-            _complete_tls(settings["tls"], Path(translated.cert_dir), Path(scratch))
             client = _add_user(settings, Path(scratch)) if has_components else None
             await server.start(seams, settings)
             stops.push_async_callback(server.stop)
@@ -91,10 +91,12 @@ def _store(etcd_servers: str, settings: dict[str, Any]) -> MemoryStore | None:
         raise OSError(f"{text}; {etcd.USE_REAL} to share it") from None
 
 
-def _complete_tls(tls: dict[str, str], cert_dir: Path, scratch: Path) -> None:
+def _complete_tls(tls: dict[str, str], cert_dir: Path) -> None:
     """Use the serving certificate in `cert_dir`. Create one there if needed, as upstream does."""
     if not tls.get("ca"):
-        tls["ca"] = str(scratch / "unused-ca.crt")  # Its key is discarded, so it trusts no client.
+        # The CA's key is discarded, so no client is trusted. The server rereads the file, which
+        # must therefore last exactly as long as the process.
+        tls["ca"] = f"/proc/self/fd/{os.memfd_create('unused-ca')}"
         Path(tls["ca"]).write_bytes(Authority.create("raykube-unused-ca").pair.certificate)
     if not tls.get("cert"):
         cert, key = cert_dir / "apiserver.crt", cert_dir / "apiserver.key"
