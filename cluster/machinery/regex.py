@@ -1,7 +1,7 @@
 """Matches users' regular expressions with RE2, which takes linear time.
 
 Patterns in schemas and CEL are untrusted, and Python's engine can be made to backtrack for hours.
-RE2's syntax is also Go's. See docs/decisions/004-cel.md.
+RE2's syntax is also Go's.
 """
 
 from __future__ import annotations
