@@ -86,6 +86,23 @@ async def _kubectl(*arguments: str, text: str = "") -> None:
     await asyncio.to_thread(subprocess.run, ["kubectl", *arguments], **options)
 
 
+async def _wait_ready(namespace: str, timeout: str = "10m") -> None:
+    await _kubectl("-n", namespace, "rollout", "status", "statefulset", f"--timeout={timeout}")
+
+
+async def _replace_if_unhealthy(namespace: str) -> None:
+    """Keep the runs independent: a server that never rejoins would spoil all later runs."""
+    try:
+        await _wait_ready(namespace, "3m")
+    except subprocess.CalledProcessError:
+        print("REPLACING", namespace, "which has not recovered", flush=True)
+        logs = ["kubectl", "-n", namespace, "logs", "--selector=app", "--prefix", "--tail=80"]
+        await asyncio.to_thread(subprocess.run, logs)
+        await _kubectl("delete", "namespace", namespace)
+        await _kubectl("apply", "-f-", text=manifests(namespace))
+        await _wait_ready(namespace)
+
+
 async def run(directory: str, rounds: int, namespaces: list[str]) -> Counter[Case]:
     """Return how often each case had the expected result. KUBECONFIG must name the cluster."""
     counts = Counter({case: 0 for namespace in namespaces for case in CASES[namespace]})
@@ -101,10 +118,11 @@ async def run(directory: str, rounds: int, namespaces: list[str]) -> Counter[Cas
                 details = result["reasons"] or [each["summary"] for each in result["histories"]]
                 mark = "ok" if case.holds(result) else "UNEXPECTED"
                 print(mark, case, result["run"], result["verdict"], *details, flush=True)
+                await _replace_if_unhealthy(namespace)
 
     await _kubectl("apply", "-f-", text="\n---\n".join(map(manifests, namespaces)))
     for namespace in namespaces:
-        await _kubectl("-n", namespace, "rollout", "status", "statefulset", "--timeout=10m")
+        await _wait_ready(namespace)
     await asyncio.gather(*map(run_in, namespaces))
     return counts
 
