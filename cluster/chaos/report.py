@@ -40,9 +40,9 @@ LOAD = (
 )
 
 
-def page(result: Row, cards: Cards | None = None) -> str:
-    """Return the HTML report of an experiment, or of a stress test if `cards` is given."""
-    return document(result["experiment"], body(result, cards))
+def page(result: Row) -> str:
+    """Return the HTML report of an experiment."""
+    return document(result["experiment"], body(result))
 
 
 def body(result: Row, cards: Cards | None = None, first: str = "") -> str:

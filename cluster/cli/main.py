@@ -471,7 +471,7 @@ groups.add_former_names(cli)
 
 @cli.command(epilog=EXIT_CODES)
 @of_cluster
-@click.option("--nodes", type=click.IntRange(1, 20_000), default=100, show_default=True,
+@click.option("--nodes", type=click.IntRange(0, 20_000), default=100, show_default=True,
               help="Simulated nodes, which the test adds and removes.")  # fmt: skip
 @click.option("--pods", type=click.IntRange(0, 200_000), default=1000, show_default=True)
 @click.option("--churn", type=PerSecond(), default="10/s", show_default=True,
@@ -479,15 +479,19 @@ groups.add_former_names(cli)
 @click.option("--watchers", type=click.IntRange(0, 500), default=10, show_default=True,
               help="Clients that watch all of the pods.")  # fmt: skip
 @click.option("--duration", type=Seconds(), default="1m", show_default=True,
-              help="How long pods are replaced after all have been created.")  # fmt: skip
+              help="How long the load lasts; with --find-limit, in each step.")  # fmt: skip
 @click.option("--faults", metavar="EXPERIMENT",
               help="An experiment to run meanwhile: a file or built-in name.")  # fmt: skip
 @click.option("--profile", metavar="PROFILE", show_default="kubernetes; faults with --faults",
-              help="One of these names, or a file with objectives and objects.")  # fmt: skip
+              help="One of these names, or a file with objects and traffic.")  # fmt: skip
 @click.option("--config", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
               help="Run the jobs of a kube-burner configuration instead.")  # fmt: skip
 @click.option("--set", "overrides", multiple=True, metavar="FIELD=VALUE",
               help="Override a field of --config: jobs.0.qps=50. May be repeated.")  # fmt: skip
+@click.option("--find-limit", is_flag=False, flag_value="", metavar="[NAME[.count]]",
+              help="Find the highest rate or count of a load that passes.")  # fmt: skip
+@click.option("--baseline", metavar="RUN",
+              help="Fail on a regression from this run or JSON result.")  # fmt: skip
 @REPORT
 @JUNIT
 @TEXT_OUTPUT
@@ -498,6 +502,9 @@ def stress(**options: Any) -> None:
     objectives hold: a p99 latency of 1 s for requests for one object, and of 5 s for pod startup.
     The profile `faults` allows 10 s, 30 s, and 1 % of failed requests. If an objective was not
     measured, the verdict is Undecided.
+
+    If the profile tests your operator or application, --pods and --watchers default to 0, and so
+    does --nodes unless there are pods.
     """
     _run("experiments.stress", **options)
 

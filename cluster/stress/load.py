@@ -9,18 +9,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import count
 
+from actors.tasks import Tasks
 from cluster.chaos.history import Call
 from cluster.client.paths import path, resource_of, with_query
 from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.stress.pod_tracker import PodTracker
-from cluster.stress.profile import ObjectSet
+from cluster.stress.profile import POD_START, ObjectSet
+from cluster.stress.reconciliation import Reconciliations
 from cluster.stress.session import Session, timed
 
 NAMESPACE, SET_LABEL = "stress", "raykube.dev/stress-set"
 FILL_CLIENTS = 32
 REPLACED_AT_ONCE = 256
+LATE_S = 0.01
+"""An object gets this much longer than its limit, so that rounding cannot hide the miss."""
 READS_PER_S, LIST_EVERY_S = 10.0, 5.0
 
 
@@ -48,20 +52,39 @@ class Population:
     """
 
     def __init__(
-        self, session: Session, tracker: PodTracker, spec: ObjectSet, resource: Resource
-    ) -> None:
-        self._session, self._tracker = session, tracker
+        self, session: Session, tasks: Tasks, tracker: PodTracker, spec: ObjectSet,
+        resource: Resource,
+    ) -> None:  # fmt: skip
+        self._session, self._tasks, self._tracker = session, tasks, tracker
         self.spec, self._resource = spec, resource
         self.calls: list[Call] = []
         self.objects = deque[Object]()
         self._numbers = count(1)
         self._selector = f"{session.selector},{SET_LABEL}={spec.name}"
+        self.reconciliations: Reconciliations | None = None
+        self.filled_s = 0.0
+        """When the last fill began."""
+        self.replaced = 0
+        """The number of replacements that the last call of `churn` has begun."""
+        self._replacing: set[asyncio.Task[None]] = set()
+        self._creating = 0
 
-    async def fill(self) -> None:
-        left = iter(range(self.spec.count))
+    def await_operator(self, condition: str) -> None:
+        """Measure how long new objects take to satisfy a readiness condition."""
+        self.reconciliations = own = Reconciliations(self.spec.name, condition, self.spec.ready_s)
+        client = self._session.client
+        self._tasks.keep("stress", lambda: own.watch(client, self._resource, self._selector))
+
+    async def fill(self, keep: int = 0) -> None:
+        """Delete all but `keep` objects, and then create objects up to the set's count."""
+        self.filled_s, keep = time.monotonic(), min(keep, len(self.objects), self.spec.count)
+        surplus = iter(range(len(self.objects) - keep))
+        missing = iter(range(self.spec.count - keep))
 
         async def some() -> None:
-            for _ in left:
+            for _ in surplus:
+                await self._delete_oldest()
+            for _ in missing:
                 await self._create()
 
         async with asyncio.TaskGroup() as group:
@@ -69,10 +92,10 @@ class Population:
                 group.create_task(some())
 
     async def unready(self) -> int:
-        """Return how many of these objects are workloads, such as Deployments, that are not
-        ready.
-        """
+        """Return how many objects still wait for their operator or controller."""
         test = readiness.TESTS.get(self._resource.group_kind)
+        if self.reconciliations:
+            return len(self.reconciliations.backlog)
         if not test or self._resource.kind in ("Pod", "Job", "PersistentVolumeClaim"):
             return 0
         found = await self._session.client.list(
@@ -84,23 +107,61 @@ class Population:
         """Replace the oldest objects at the configured rate, catching up after any delay."""
         if not self.spec.churn_per_s:
             return
-        begun_s, room = time.monotonic(), asyncio.Semaphore(REPLACED_AT_ONCE)
-        async with asyncio.TaskGroup() as group:
-            for number in count(1):
-                due_s = begun_s + number / self.spec.churn_per_s
-                await asyncio.sleep(max(0.0, due_s - time.monotonic()))
-                await room.acquire()
-                group.create_task(self._replace()).add_done_callback(lambda _: room.release())
+        begun_s, self.replaced = time.monotonic(), 0
+        while True:
+            due_s = begun_s + (self.replaced + 1) / self.spec.churn_per_s
+            await asyncio.sleep(max(0.0, due_s - time.monotonic()))
+            if len(self._replacing) >= REPLACED_AT_ONCE:
+                await asyncio.wait(self._replacing, return_when=asyncio.FIRST_COMPLETED)
+            self.replaced += 1
+            # A cancelled replacement could leave an object that the set does not know.
+            self._replacing.add(task := self._tasks.run("stress", self._replace()))
+            task.add_done_callback(self._replacing.discard)
 
     async def _replace(self) -> None:
-        if self.objects:
-            await self._session.delete(self.calls, self._resource, self.objects.popleft())
-        await self._create()
+        """Create an object, and delete the surplus objects whose latency is already known.
+
+        Deleting an object that may still become ready in time would hide a slow operator.
+        """
+        self._creating += 1
+        try:
+            if self._has_surplus():
+                await self._delete_oldest()
+            await self._create()
+        finally:
+            self._creating -= 1
+        if self._has_surplus():
+            await self._delete_oldest()
+
+    def _has_surplus(self) -> bool:
+        is_over = len(self.objects) + self._creating > self.spec.count
+        return is_over and bool(self.objects) and not self._is_awaited(self.objects[0])
+
+    def _is_awaited(self, obj: Object) -> bool:
+        """Return whether an object is not ready, but still within its latency limit."""
+        now_s, own = time.monotonic() - LATE_S, self.reconciliations
+        if own and (times := own.backlog.get(obj["metadata"]["uid"])):
+            return now_s - times.created_s <= own.limit_s
+        pod = self._tracker.starting.get(meta.key(obj))
+        return pod is not None and now_s - pod.created_s <= self.spec.p99_s.get(POD_START, 0)
+
+    def is_measured(self, *, with_pods: bool) -> bool:
+        """Return whether the newest objects are ready or late, and no write is in progress."""
+        own = self.reconciliations
+        waiting = (with_pods and self._tracker.starting) or (own and own.backlog)
+        is_awaited = waiting and any(map(self._is_awaited, reversed(self.objects)))
+        return not (self._replacing or is_awaited)
+
+    async def _delete_oldest(self) -> None:
+        obj = self.objects.popleft()
+        if self.reconciliations:
+            self.reconciliations.deleted(obj["metadata"]["uid"])
+        await self._session.delete(self.calls, self._resource, obj)
 
     async def _create(self) -> None:
         obj = self.spec.build(next(self._numbers))
         obj["metadata"]["namespace"] = NAMESPACE
-        key = meta.key(obj)
+        key, requested_s = meta.key(obj), time.monotonic()
         if self._resource == resource_of("pods") and meta.name(obj):
             self._tracker.requested(key)
         labels = {SET_LABEL: self.spec.name}
@@ -109,6 +170,8 @@ class Population:
                 key: stored["metadata"].get(key, "") for key in ("name", "namespace", "uid")
             }
             self.objects.append({"metadata": identity})
+            if self.reconciliations:
+                self.reconciliations.created(stored, requested_s)
         else:
             self._tracker.refused(key)
 

@@ -1,21 +1,30 @@
-"""Reads a StressProfile: the objectives of a stress test, and the user's objects."""
+"""Reads a StressProfile: the objectives of a stress test, and the user's objects and traffic."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cache
 from importlib import resources
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from cluster.chaos.consistency import spec as workloads
 from cluster.machinery import config_files, durations, meta
+from cluster.machinery.codec import yaml_codec
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
 from cluster.stress import manifests
+from cluster.stress.latencies import OPERATOR, RAYKUBE
+from cluster.stress.reconciliation import compile_condition
 from cluster.stress.templates import Template
 
 KUBERNETES, FAULTS = "kubernetes", "faults"
-POD_START = "podStart"
+POD_START, READY = "podStart", "ready"
+CONNECTIONS_MAX = 256
+"""The default limit of one load generator."""
 PODS = "pods"
 """The name of the built-in set of pods."""
 
@@ -29,6 +38,36 @@ class ObjectSet:
     """The set's objectives, by verb and for POD_START."""
     build: Callable[[int], Object]
     """Returns the object with this number, counted from 1. Raises ValueError."""
+    ready: str | None = None
+    """The readiness condition. None selects the default of the kind."""
+    ready_s: float = 0.0
+    """The limit of the p99 reconcile latency."""
+    expects_operator: bool = False
+    """Whether the profile explicitly asks for the reconcile latency."""
+
+
+@dataclass(frozen=True)
+class Traffic:
+    name: str
+    rate: float
+    p99_s: float
+    failed_percent: float
+    generators: int | None
+    connections: int | None
+    http: Object | None
+    workload: workloads.Workload
+    """Describes the generators' pods and clients."""
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The URL or the endpoints, without credentials and queries."""
+        if self.http:
+            return [self.http["url"].partition("?")[0]]
+        return [*map(self.workload.endpoint, range(len(self.workload.endpoints)))]
+
+    @property
+    def target(self) -> str:
+        return ", ".join(self.endpoints)
 
 
 @dataclass(frozen=True)
@@ -37,6 +76,14 @@ class Profile:
     """p99 latency objectives, by verb and for POD_START."""
     failed_percent: float
     objects: Sequence[ObjectSet] = ()
+    traffic: Sequence[Traffic] = ()
+    operator: Object = field(default_factory=dict)
+    directory: Path = Path()
+
+    @property
+    def has_subject(self) -> bool:
+        """Whether the profile explicitly tests a program of the user."""
+        return bool(self.traffic or self.operator) or any(s.expects_operator for s in self.objects)
 
     def pods(self, count: int, churn_per_s: float) -> ObjectSet:
         """Return the default workload: `count` pods, of which `churn_per_s` are replaced each
@@ -81,19 +128,45 @@ def parse(document: Object, directory: Path = Path()) -> Profile:
 
     Template paths are relative to `directory`.
     """
-    definition = resources.files(__package__).joinpath("definition.yaml").read_bytes()
-    spec = Documents(definition).read(document)["spec"]
-    p99_s = _seconds(spec["p99"])
-    sets: list[ObjectSet] = []
-    for number, entry in enumerate(spec["objects"]):
-        field = f"spec.objects[{number}]"
-        try:
-            if entry["name"] in (PODS, *(each.name for each in sets)):
-                raise ValueError(f"the name {entry['name']} is in use; choose another one")
-            sets.append(_object_set(entry, p99_s, directory))
-        except ValueError as error:
-            raise FieldError(field, f"{field}: {error}") from None
-    return Profile(p99_s, spec["failedRequestsPercent"], sets)
+    spec = _schema().read(document)["spec"]
+    p99_s, failed_percent = _seconds(spec["p99"]), spec["failedRequestsPercent"]
+    sets, traffic, names = [], [], {PODS}
+    for part in ("objects", "traffic"):
+        for number, entry in enumerate(spec[part]):
+            try:
+                if entry["name"] in names:
+                    raise ValueError(f"the name {entry['name']} is in use; choose another one")
+                names.add(entry["name"])
+                if part == "objects":
+                    sets.append(_object_set(entry, p99_s, directory))
+                else:
+                    traffic.append(_traffic(entry, failed_percent, directory))
+            except ValueError as error:
+                place = f"spec.{part}[{number}]"
+                raise FieldError(place, f"{place}: {error}") from None
+    return Profile(p99_s, failed_percent, sets, traffic, spec.get("operator", {}), directory)
+
+
+@cache
+def _schema() -> Documents:
+    """Return the schema of profiles, with the fields that traffic shares with experiments."""
+
+    def fields(definition: Object, name: str) -> Object:
+        spec = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+        properties: Object = spec["properties"][name]["items"]["properties"]
+        return properties
+
+    own, experiment = (
+        yaml_codec.decode(resources.files(package).joinpath("definition.yaml").read_bytes())
+        for package in ("cluster.stress", "cluster.chaos")
+    )
+    workload, http = fields(experiment, "workloads"), fields(experiment, "checks")["http"]
+    del http["properties"]["followRedirects"]
+    http["properties"]["insecureSkipTLSVerify"] = {"type": "boolean"}
+    client = {"type": "object", "default": {}, "properties": workload["client"]["properties"]}
+    shared = {name: workload[name] for name in ("kind", "endpoints", "keys")}
+    fields(own, "traffic").update(shared, http=http, client=client)
+    return Documents(json.dumps(own).encode())
 
 
 def _seconds(limits: Mapping[str, str]) -> dict[str, float]:
@@ -128,4 +201,26 @@ def _object_set(entry: Object, defaults_s: Mapping[str, float], directory: Path)
         )
     has_pods = any(manifests.pod_templates(first))
     p99_s = _applicable(defaults_s, churn_per_s, has_pods=has_pods) | _seconds(entry["p99"])
-    return ObjectSet(name, entry["count"], churn_per_s, p99_s, build)
+    if ready := entry.get("ready"):
+        compile_condition(ready)
+    is_explicit, ready_s = bool(ready) or READY in p99_s, p99_s.pop(READY, defaults_s[READY])
+    return ObjectSet(name, entry["count"], churn_per_s, p99_s, build, ready, ready_s, is_explicit)
+
+
+def _traffic(entry: Object, failed_percent: float, directory: Path) -> Traffic:
+    name, http, rate = entry["name"], entry.get("http"), entry["requestsPerSecond"]
+    if name in (OPERATOR, RAYKUBE):
+        raise ValueError(f"the name {name} is reserved; choose another one")
+    if http and (not (url := urlsplit(http["url"])).hostname or url.port == 0 or url.username):
+        raise ValueError("http.url needs a host, and no credentials; use an Authorization header")
+    workload = {
+        "kind": "http", "endpoints": [http and http["url"]], **entry, "namespace": "", "pods": 1,
+        "client": {"nodeSelector": {}, **entry["client"]}, "operationsPerSecond": rate,
+        "clients": entry.get("connections", CONNECTIONS_MAX), "hold": "0s",
+        "checker": {"timeout": "0s", "memory": "1"},
+    }  # fmt: skip
+    return Traffic(
+        name, rate, durations.seconds(entry["p99"]),
+        entry.get("failedRequestsPercent", failed_percent), entry.get("generators"),
+        entry.get("connections"), http, workloads.read(workload, str(directory)),
+    )  # fmt: skip

@@ -101,6 +101,8 @@ async def _report_progress(workload: Workload, session: Session, say: Say) -> No
         before, received = len(workload.calls), session.watched_bytes
         await asyncio.sleep(PROGRESS_S)
         calls, tracker = workload.calls, workload.tracker
+        if not calls:
+            continue
         watched = (session.watched_bytes - received) / PROGRESS_S / 1e6
         say(
             f"{tracker.started} pods started, {tracker.pending} starting; "

@@ -9,11 +9,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.chaos.history import WRITES, Call
-from cluster.chaos.verdict import Observations, Row, decide, objective, percentile, timeline
+from cluster.chaos.verdict import Observations, Row, decide, objective, timeline
 from cluster.stress import pod_tracker
+from cluster.stress.latencies import RAYKUBE, p99, sampled_objective
 from cluster.stress.pod_tracker import READY, PodTimes
 from cluster.stress.profile import POD_START, PODS, ObjectSet
 
+GROWTH_PERCENT_MAX = 5.0
 CARDS = (
     ("secondsUntilFull", "time to fill the cluster", " s"),
     ("podsStarted", "pods started", ""),
@@ -43,17 +45,16 @@ class Findings:
     """The start of the steady state, from which latencies count. None if it was never reached."""
 
 
-def latencies(calls: Sequence[Call], verb: str, limit_s: float, ended_s: float) -> list[float]:
-    """Return the latencies of the requests with this verb.
+def request_objective(
+    prefix: str, calls: Sequence[Call], verb: str, limit_s: float, ended_s: float
+) -> Row:
+    """Evaluate the latency of the requests with this verb.
 
     A request that failed or did not finish is included only if it took longer than `limit_s`.
     """
     took = ((c, min(c.returned_s, ended_s) - c.invoked_s) for c in calls if c.verb == verb)
-    return [took_s for call, took_s in took if call.outcome == "ok" or took_s > limit_s]
-
-
-def p99(seconds: Sequence[float]) -> float | None:
-    return round(percentile(sorted(seconds), 99), 3) if seconds else None
+    samples = [(c.invoked_s, took_s) for c, took_s in took if c.outcome == "ok" or took_s > limit_s]
+    return sampled_objective(f"{prefix}p99 {verb} latency", RAYKUBE, limit_s, samples)
 
 
 def set_objectives(
@@ -69,19 +70,39 @@ def set_objectives(
     prefix = "" if spec.name == PODS else f"{spec.name}: "
     for what, limit_s in spec.p99_s.items():
         if what == POD_START:
-            pods = [p for p in _steady_pods(found) if p.group == spec.name]
-            seconds = pod_tracker.samples(pods, READY, limit_s, ended_s)
-            yield objective(f"{prefix}p99 pod startup latency", p99(seconds), limit_s)
+            samples = [
+                (pod.created_s, latency_s)
+                for pod in _steady_pods(found)
+                if pod.group == spec.name
+                for latency_s in pod_tracker.samples([pod], READY, limit_s, ended_s)
+            ]
+            yield sampled_objective(f"{prefix}p99 pod startup latency", RAYKUBE, limit_s, samples)
         else:
-            seconds = latencies(calls, what, limit_s, ended_s)
-            yield objective(f"{prefix}p99 {what} latency", p99(seconds), limit_s)
+            yield request_objective(prefix, calls, what, limit_s, ended_s)
+
+
+def growing_backlogs(objectives: Sequence[Row]) -> Iterator[Row]:
+    """Yield a missed objective for each latency that grows so that a longer run would fail."""
+    for row in objectives:
+        if row["met"] and (row.get("growthPercent") or 0) > GROWTH_PERCENT_MAX:
+            name = f"{row['name'].replace('p99 ', '')} growth"
+            growth = objective(name, row["growthPercent"], GROWTH_PERCENT_MAX, "%")
+            yield growth | {"subject": row["subject"], "of": row.get("of")}
+
+
+def describe(row: Row) -> str:
+    """Describe the measurement and the limit of an objective."""
+    value = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']} "
+    error = f", first: {row['firstError']}" if row.get("firstError") else ""
+    return f"{row['name']}: {value}(limit: {row['limit']:g} {row['unit']}){error}"
 
 
 def _steady_pods(found: Findings) -> list[PodTimes]:
     """Return the pods created in the steady state, and earlier pods that never became Ready."""
     if (steady_s := found.steady_s) is None:
         return []
-    return [p for p in found.pods if p.created_s >= steady_s or READY not in p.latencies_s]
+    pods = (pod for pod in found.pods if (pod.deleted_s or steady_s) >= steady_s)
+    return [pod for pod in pods if pod.created_s >= steady_s or READY not in pod.latencies_s]
 
 
 def failed(calls: Sequence[Call]) -> list[Call]:
@@ -90,22 +111,22 @@ def failed(calls: Sequence[Call]) -> list[Call]:
 
 def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
     """Decide the verdict, and return a result in the same format as `chaos.verdict.judge`."""
-    broken = [
-        f"{row['name']}: {row['measured']:g} s (limit: {row['limit']:g} s)"
-        for row in found.objectives
-        if row["met"] is False
-    ]
-    bad = failed(seen.calls)
+    broken = [describe(row) for row in found.objectives if row["met"] is False]
+    bad, objectives = failed(seen.calls), [*found.objectives]
     percent = float(f"{100 * len(bad) / len(seen.calls):.3g}") if seen.calls else None
-    objectives = [*found.objectives, objective("failed requests", percent, failed_percent, "%")]
-    if objectives[-1]["met"] is False:
+    if seen.calls or not objectives:
+        objectives.append(objective("failed requests", percent, failed_percent, "%"))
+    if (percent or 0) > failed_percent:
         first = f"{bad[0].verb} {bad[0].name}: {bad[0].detail}"
         broken.append(f"{len(bad)} of {len(seen.calls)} requests failed, first {first}")
+    objectives = [{"subject": RAYKUBE, **row} for row in objectives]
     doubts = [*seen.doubts(), *found.doubts]
-    if unmeasured := [row["name"] for row in objectives if row["met"] is None]:
+    if unmeasured := [row["name"] for row in objectives if row["measured"] is None]:
         doubts.append(f"objectives without a sample: {', '.join(unmeasured)}")
     return {
         **decide([*found.failures, *broken], doubts),
+        "judged": sorted({row["subject"] for row in objectives if row["met"] is not None}),
+        "hasLoad": bool(seen.calls),
         "warnings": found.warnings,
         "figures": _figures(seen, found),
         "objectives": objectives,
@@ -116,7 +137,8 @@ def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
 
 def cards(result: Row) -> list[tuple[str, str, str]]:
     """Return the report's summary cards, omitting those that have no measurement."""
-    return [card for card in CARDS if result["figures"].get(card[0]) is not None]
+    figures = result["figures"] if result.get("hasLoad", True) else {}
+    return [card for card in CARDS if figures.get(card[0]) is not None]
 
 
 def _figures(seen: Observations, found: Findings) -> Row:

@@ -266,7 +266,7 @@ def _count(value: int | None) -> str:
 
 def compare(name: str, one: str, other: str, report: str | None, output: str) -> None:
     """Print two results side by side. Raises CommandError if either result does not exist."""
-    results = [_result(name, run) for run in (one, other)]
+    results = [read_result(name, run) for run in (one, other)]
     if output == "json":
         click.echo(json.dumps(comparison.document(*results)))
     else:
@@ -282,17 +282,19 @@ def _write_comparison(file: Path, one: Row, other: Row) -> None:
         raise CommandError(f"no page: a result has no field {error}", code=USAGE) from None
 
 
-def _result(name: str, run: str) -> Row:
+def read_result(name: str, run: str, directory: str = runs.DIRECTORY) -> Row:
     """Read a result from a file, or from the run of that name on the cluster."""
     path = Path(run)
     if not path.is_file():
-        path = Path(clusters.load(name).path(runs.DIRECTORY, run, RESULT))
+        path = Path(clusters.load(name).path(directory, run, RESULT))
     try:
         result: Row = json.loads(config_files.text(path.read_bytes(), run))
         if not result.keys() >= {"started", "verdict", "figures"}:
             raise ValueError("it has no verdict and measurements")
     except (OSError, ValueError, AttributeError) as error:
         hint = "`raykube chaos list-runs` lists the runs; `-o json` writes a result file"
+        if directory == runs.STRESS_DIRECTORY:
+            hint = "give the run's name that `raykube stress` printed, or its output with `-o json`"
         raise CommandError(f"no result {run!r}: {error}", hint=hint, code=USAGE) from None
     return result
 

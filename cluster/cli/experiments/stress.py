@@ -19,11 +19,15 @@ import uvloop
 from click.core import ParameterSource
 
 from actors import collector
-from cluster.chaos import report as reports
 from cluster.chaos import runs, summaries
 from cluster.chaos.verdict import PASSED, Row
 from cluster.cli.errors import FAILED, USAGE, CommandError
-from cluster.cli.experiments import experiment_files, load_generators
+from cluster.cli.experiments import (
+    chaos_commands,
+    experiment_files,
+    load_generators,
+    stress_operator,
+)
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
@@ -31,45 +35,54 @@ from cluster.kubelet.simulated.nodes import Model
 from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.nodes import simulated_nodes
+from cluster.stress import baseline as baselines
 from cluster.stress import profile as profiles
-from cluster.stress import runner, verdict
+from cluster.stress import report as reports
+from cluster.stress import runner
 from cluster.stress.burner import config as configs
 from cluster.stress.burner.jobs import Jobs
 from cluster.stress.cleanup import Journal
+from cluster.stress.limit import LimitSearch
 from cluster.stress.load import Plan
-from cluster.stress.manifests import NODE_LABEL
+from cluster.stress.manifests import NODE_LABEL, pod_templates
 from cluster.stress.session import RUN_LABEL
 from cluster.stress.steady import SteadyLoad
 
 PREFIX, JOURNAL = "stress", "stress-runs"
 MODEL = Model(labels=[(NODE_LABEL, "true"), ("node-role.kubernetes.io/worker", "")], tainted=True)
-PLAN_OPTIONS = ("pods", "churn", "watchers", "duration", "faults")
+PLAN_OPTIONS = ("pods", "churn", "watchers", "duration", "faults", "find_limit", "baseline")
 
 
 def run(
     name: str, nodes: int, pods: int, churn: float, watchers: int, duration: float,
     faults: str | None, profile: str | None, config: str | None, overrides: Sequence[str],
-    report: str | None, junit: str | None, output: str,
+    find_limit: str | None, baseline: str | None, report: str | None, junit: str | None,
+    output: str,
 ) -> None:  # fmt: skip
     """Run a stress test and print its result. Raises CommandError unless the verdict is Passed."""
     limits = _profile(profile or (profiles.FAULTS if faults else profiles.KUBERNETES))
     workload: runner.Workload
+    load: Row = {}
     if config:
         workload = Jobs(_config(config, overrides, limits), limits)
         options = ["--config", config, *(word for each in overrides for word in ("--set", each))]
-        description = f"The jobs of {Path(config).name}, with {nodes:,} simulated nodes"
+        description = f"The jobs of {Path(config).name}"
     else:
         if overrides:
             raise CommandError("--set needs --config", code=USAGE)
-        if not pods and not limits.objects:
-            raise CommandError("--pods 0 needs a profile with objects", code=USAGE)
+        if limits.has_subject:  # The built-in load would compete with the user's program.
+            pods, watchers = pods * _is_given("pods"), watchers * _is_given("watchers")
         plan = Plan(pods, churn, watchers, duration, _experiment(name, faults, duration))
-        workload = SteadyLoad(plan, limits)
+        workload = _steady_load(plan, limits, find_limit)
+        nodes = _node_count(nodes, workload, limits)
         options = f"--pods {pods} --churn {churn:g}/s --watchers {watchers}".split()
         options += ["--duration", f"{duration:g}s", *(["--faults", faults] if faults else ())]
-        sets = [limits.pods(pods, churn)] * bool(pods) + [*limits.objects]
-        parts = (f"{s.count:,} {s.name} ({s.churn_per_s:g} replaced per second)" for s in sets)
-        description = f"{', '.join(parts)}, with {nodes:,} simulated nodes"
+        options += [] if find_limit is None else [f"--find-limit={find_limit}".rstrip("=")]
+        options += ["--baseline", baseline] if baseline else ()
+        description = _describe(workload, limits)
+        load = {"load": workload.load() | {"--nodes": nodes}}
+    description += f", with {nodes:,} simulated nodes" * bool(nodes)
+    earlier = None if baseline is None else _baseline(name, baseline, load["load"])
     options += ["--profile", profile] if profile else ()
     cluster = clusters.load(name)
     about = {
@@ -80,18 +93,26 @@ def run(
     }  # fmt: skip
     progress = Progress(quiet=output == "json")
     with (
-        _own_run(cluster, progress) as run_id,
+        _locked_journal(cluster) as journal,
+        # The operator outlives the cleanup, because it may have to remove its finalizers.
+        stress_operator.running(cluster, limits) as operator,
+        _own_run(cluster, journal, progress) as run_id,
         load_generators.running(cluster, 0 if config else watchers, progress) as generators,
         runs.begin(cluster.folder, about, b"", runs.STRESS_DIRECTORY) as record,
     ):
         if isinstance(workload, SteadyLoad):
-            workload.use_generators(cluster.folder, generators)
-        model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
-        simulated_nodes.add(cluster, nodes, model, PREFIX, simulated_nodes.WAIT_S, progress)
+            workload.use_cluster(cluster.folder, generators)
+            workload.monitor.process = operator
+        if nodes:
+            model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
+            simulated_nodes.add(cluster, nodes, model, PREFIX, simulated_nodes.WAIT_S, progress)
         collector.calm()  # A long garbage collection here would count as latency of the cluster.
-        result = uvloop.run(_until_stopped(cluster, run_id, workload, progress, record)) | about
-        click.echo(json.dumps(result, indent=2) if output == "json" else _summary(result))
-        page = reports.page(result, verdict.cards(result))
+        result = uvloop.run(_until_stopped(cluster, run_id, workload, progress, record))
+        result |= about | load | {"run": record.name}
+        result = baselines.compared(result, earlier) if earlier else result
+        summary = [*reports.rows(result), ("run", record.name)]
+        click.echo(json.dumps(result, indent=2) if output == "json" else lines(summary))
+        page = reports.page(result)
         record.finish(result, page)
         if report:
             Path(report).write_text(page, encoding="utf-8")
@@ -99,6 +120,45 @@ def run(
             Path(junit).write_bytes(summaries.junit([result]))
     if result["verdict"] != PASSED:
         raise CommandError(f"stress test: {result['verdict'].lower()}", code=FAILED)
+
+
+def _is_given(option: str) -> bool:
+    return click.get_current_context().get_parameter_source(option) != ParameterSource.DEFAULT
+
+
+def _steady_load(plan: Plan, limits: profiles.Profile, find_limit: str | None) -> SteadyLoad:
+    if not (plan.pods or limits.objects or limits.traffic):
+        raise CommandError("--pods 0 needs a profile with objects or traffic", code=USAGE)
+    if find_limit is None:
+        return SteadyLoad(plan, limits)
+    if plan.experiment:
+        raise CommandError("--find-limit cannot be combined with --faults", code=USAGE)
+    try:
+        return LimitSearch(plan, limits, find_limit)
+    except ValueError as error:
+        raise CommandError(f"--find-limit: {error}", code=USAGE) from None
+
+
+def _node_count(nodes: int, workload: SteadyLoad, limits: profiles.Profile) -> int:
+    has_pods = any(any(pod_templates(each.build(1))) for each in workload.sets)
+    if has_pods and not nodes:
+        raise CommandError("the test's pods need simulated nodes; raise --nodes", code=USAGE)
+    return nodes if has_pods or _is_given("nodes") or not limits.has_subject else 0
+
+
+def _describe(workload: SteadyLoad, limits: profiles.Profile) -> str:
+    parts = [f"{s.count:,} {s.name} ({s.churn_per_s:g} replaced per second)" for s in workload.sets]
+    parts += [f"{each.rate:g} requests per second to {each.name}" for each in limits.traffic]
+    start = "A search for the limit, starting at " * isinstance(workload, LimitSearch)
+    return start + ", ".join(parts)
+
+
+def _baseline(name: str, run: str, load: Row) -> Row:
+    earlier = chaos_commands.read_result(name, run, runs.STRESS_DIRECTORY)
+    if problem := baselines.mismatch(earlier, load):
+        hint = "record a new baseline with the same options"
+        raise CommandError(f"{run} cannot be the baseline: {problem}", hint=hint, code=USAGE)
+    return earlier
 
 
 def _profile(name: str) -> profiles.Profile:
@@ -113,8 +173,8 @@ def _profile(name: str) -> profiles.Profile:
 
 
 def _config(file: str, overrides: Sequence[str], limits: profiles.Profile) -> configs.Config:
-    source = click.get_current_context().get_parameter_source
-    unused = [f"--{name}" for name in PLAN_OPTIONS if source(name) != ParameterSource.DEFAULT]
+    unused = [f"--{name}".replace("_", "-") for name in PLAN_OPTIONS if _is_given(name)]
+    unused += ["a profile with traffic or an operator"] * limits.has_subject
     if unused := unused + ["a profile with objects"] * bool(limits.objects):
         raise CommandError(f"--config cannot be combined with {unused[0]}", code=USAGE)
     try:
@@ -138,28 +198,35 @@ def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
 
 
 @contextlib.contextmanager
-def _own_run(cluster: ClusterSpec, progress: Progress) -> Iterator[str]:
-    """Register a new stress test run and yield its ID.
-
-    Objects left by earlier runs are deleted on entry, and this run's objects are deleted on exit.
-    """
+def _locked_journal(cluster: ClusterSpec) -> Iterator[Journal]:
     journal = Journal(Path(cluster.path(JOURNAL)))
-
-    def remove(title: str) -> None:
-        with progress.step(title):
-            for problem in with_api(cluster, journal.remove_objects):
-                click.echo(f"raykube: warning: {problem}", err=True)
-
     with contextlib.ExitStack() as stack:
         try:
             stack.enter_context(journal.locked())
         except BlockingIOError:
             text = f"another stress test is running on cluster {cluster.name}"
             raise CommandError(text, hint="wait for it to finish") from None
-        if journal.run_ids():
-            remove("Removing the objects of an earlier run")
-        stack.callback(remove, "Removing the run's objects and nodes")
+        yield journal
+
+
+@contextlib.contextmanager
+def _own_run(cluster: ClusterSpec, journal: Journal, progress: Progress) -> Iterator[str]:
+    """Register a new stress test run and yield its ID.
+
+    Objects left by earlier runs are deleted on entry, and this run's objects are deleted on exit.
+    """
+
+    def remove(title: str) -> None:
+        with progress.step(title):
+            for problem in with_api(cluster, journal.remove_objects):
+                click.echo(f"raykube: warning: {problem}", err=True)
+
+    if journal.run_ids():
+        remove("Removing the objects of an earlier run")
+    try:
         yield journal.begin()
+    finally:
+        remove("Removing the run's objects and nodes")
 
 
 async def _until_stopped(
@@ -172,16 +239,3 @@ async def _until_stopped(
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, task.cancel)
     return await runner.run(cluster.path("kubeconfig"), run_id, workload, progress.say, record)
-
-
-def _summary(result: Row) -> str:
-    rows = [("verdict", result["verdict"]), *(("", reason) for reason in result["reasons"])]
-    rows += [("warning", text) for text in result["warnings"]]
-    rows += [
-        (text, f"{result['figures'][key]:,}{unit}") for key, text, unit in verdict.cards(result)
-    ]
-    for row in result["objectives"]:
-        value = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']} "
-        text = f"{row['name']}: {value}(limit: {row['limit']:g} {row['unit']})"
-        rows.append((f"objective {summaries.objective_result(row)}", text))
-    return lines(rows)

@@ -22,7 +22,7 @@ from cluster.dashboard.views.markup import (
     tag,
 )  # fmt: skip
 from cluster.dashboard.views.page import Page
-from cluster.stress import verdict as stress
+from cluster.stress import report as stress_report
 
 RUN_S = 60
 BANNERS_MAX, RUNS_OPEN = 3, 10
@@ -164,8 +164,7 @@ def run(page: Page) -> Content:
     else:
         is_stress = wanted.startswith(f"{runs.STRESS_DIRECTORY}/")
         content = _report(
-            [page.details.result(wanted)],
-            lambda result: report.body(result, stress.cards(result) if is_stress else None),
+            [page.details.result(wanted)], stress_report.body if is_stress else report.body
         )
     return tag("h1", row["experiment"]), content
 

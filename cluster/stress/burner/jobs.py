@@ -121,8 +121,7 @@ class Jobs:
     def _request_objectives(self, job: Job, calls: Sequence[Call], ended_s: float) -> Iterator[Row]:
         for verb in [VERBS[job.fields["jobType"]], *["delete"] * job.churns]:
             limit_s = self._profile.p99_s[verb]
-            seconds = verdict.latencies(calls, verb, limit_s, ended_s)
-            yield objective(f"{job.name}: p99 {verb} latency", verdict.p99(seconds), limit_s)
+            yield verdict.request_objective(f"{job.name}: ", calls, verb, limit_s, ended_s)
 
     def _pod_objective(self, job: str, threshold: Object, ended_s: float) -> Row:
         condition, metric = threshold["conditionType"], threshold["metric"]

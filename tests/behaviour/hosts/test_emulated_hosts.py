@@ -7,8 +7,10 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+import rate_limited
 from patience import seconds
 from ray_machines import NEEDS, RESTARTS_THE_HEAD
 
@@ -92,3 +94,35 @@ def test_a_stress_test_spreads_its_servers_fleets_and_watchers_over_the_hosts() 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "Starting 5 watchers on 2 hosts" in done.stdout + done.stderr
     assert "load-generator" not in hosts("run", "1", "raykube", "status")
+
+
+@pytest.mark.more
+@pytest.mark.timeout(1800)
+def test_the_rate_limits_of_an_operator_and_of_a_server_are_found(tmp_path: Path) -> None:
+    def search(name: str, **spec: object) -> Any:
+        profile = rate_limited.profile_option(tmp_path / f"{name}.yaml", **spec)
+        options = (profile, "--find-limit", "--duration=15s", "-o", "json")
+        done = tried("run", "1", "raykube", "stress", *options)
+        assert done.stdout, done.stderr
+        (tmp_path / f"{name}.json").write_text(done.stdout)
+        result = json.loads(done.stdout)
+        print([(step["load"], step["verdict"]) for step in result["steps"]], result["bottleneck"])
+        assert (result["verdict"], result["reasons"]) == ("Passed", [])
+        return result
+
+    hosts("create", "3")
+    options = ("--ray-address=auto", "--nodes=auto", "--members=1", "--wait=10m")
+    hosts("run", "1", "raykube", "up", *options)
+    for manifest in (json.dumps(rate_limited.DEFINITION), rate_limited.server(50)):
+        hosts("run", "1", "sh", "-c", 'printf %s "$0" | kubectl create -f-', manifest)
+
+    foos = rate_limited.FOOS | {"count": 10, "churnPerSecond": 3.3, "p99": {"ready": "5s"}}
+    result = search("foos", objects=[foos], operator={"command": rate_limited.operator(5)})
+    assert result["limit"]["passed"] == pytest.approx(5, rel=0.15)
+    assert result["bottleneck"]["name"] == "the operator"
+
+    web = {"name": "web", "http": {"url": "http://web.default:8080"}, "requestsPerSecond": 20}
+    result = search("web", traffic=[web | {"p99": "2s"}])
+    assert result["limit"]["passed"] == pytest.approx(50, rel=0.15)
+    assert result["bottleneck"]["name"] == "application web"
+    assert len({name.split()[-1] for name in result["subjects"][0]["generators"]}) == 3

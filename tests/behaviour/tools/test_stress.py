@@ -9,15 +9,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import rate_limited
 import yaml
+from patience import eventually
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.harness.cluster import Cluster
+from cluster.operator_tests.process import OperatorProcess
 from cluster.stress import cleanup, profile, runner, steady
 from cluster.stress.burner import config
 from cluster.stress.burner.jobs import Jobs
 from cluster.stress.cleanup import Journal
+from cluster.stress.limit import LimitSearch
 from cluster.stress.load import Plan, Population
 from cluster.stress.manifests import NODE_LABEL
 from cluster.stress.session import RUN_LABEL
@@ -126,6 +130,8 @@ def test_the_objects_of_a_profile_are_churned_and_measured(
     result = runs.play(load)
     assert (result["verdict"], result["reasons"]) == ("Passed", [])
     names = {row["name"] for row in result["objectives"]}
+    assert result["judged"] == ["raykube"]
+    assert "the operator of Widget is not judged" in result["warnings"][0]
     assert {"widgets: p99 delete latency", "web: p99 pod startup latency"} <= names
 
 
@@ -146,6 +152,66 @@ def test_pods_that_never_start_do_not_pass(
     result = runs.play(SteadyLoad(Plan(0, 0, 0, 1), limits(objects=objects)))
     assert result["verdict"] == verdict
     assert any("steady state was not reached" in reason for reason in result["reasons"])
+
+
+@pytest.fixture
+def slow_operator(kube: Cluster, tmp_path: Path) -> Iterator[None]:
+    kube.apply(rate_limited.DEFINITION)
+    environment = {"KUBECONFIG": kube.kubeconfig}
+    process = OperatorProcess(rate_limited.operator(10), environment, "/", tmp_path / "log")
+    process.start()
+    try:
+        kube.apply(rate_limited.FOO | {"metadata": {"name": "first"}})
+        eventually(lambda: "status" in kube.get("foo", "first"))
+        yield
+    finally:
+        process.kill()
+        kube.delete("foo", "first")
+
+
+@pytest.mark.usefixtures("slow_operator")
+@pytest.mark.parametrize(
+    ("count", "limit", "duration_s"),
+    [(3, "500ms", 2), pytest.param(300, "5s", 30, marks=pytest.mark.more)],
+)
+def test_an_operator_that_falls_behind_fails_although_its_objects_are_replaced(
+    runs: Runs, count: int, limit: str, duration_s: float
+) -> None:
+    foos = rate_limited.FOOS | {"count": count, "churnPerSecond": 20, "p99": {"ready": limit}}
+    result = runs.play(SteadyLoad(Plan(0, 0, 0, duration_s), limits(objects=[foos])))
+    assert (result["verdict"], result["judged"]) == ("Failed", ["operator", "raykube"])
+    assert result["reasons"][0].startswith("foos: p99 reconcile latency")
+    assert result["subjects"][0]["readyObjects"] < result["subjects"][0]["objects"]
+
+
+@pytest.mark.more
+@pytest.mark.usefixtures("slow_operator")
+def test_the_largest_burst_that_an_operator_handles_in_time_is_found(runs: Runs) -> None:
+    foos = rate_limited.FOOS | {"count": 28, "churnPerSecond": 0, "p99": {"ready": "4s"}}
+    result = runs.play(LimitSearch(Plan(0, 0, 0, 1), limits(objects=[foos]), "foos.count"))
+    assert result["verdict"] == "Passed", result["reasons"]
+    assert result["limit"]["passed"] == pytest.approx(40, rel=0.25)
+
+
+@pytest.mark.parametrize(
+    ("ready", "verdict", "reason"),
+    [
+        ("object.spce.done", "Failed", "no such key: spce"),
+        pytest.param(
+            "true", "Undecided", "before an operator could see them", marks=pytest.mark.more
+        ),
+        pytest.param("", "Undecided", "p99.ready needs a condition", marks=pytest.mark.more),
+    ],
+)
+def test_a_wrong_readiness_condition_does_not_pass(
+    runs: Runs, monkeypatch: pytest.MonkeyPatch, ready: str, verdict: str, reason: str
+) -> None:
+    monkeypatch.setattr(steady, "SETTLE_S", 0.0)
+    maps = {"name": "maps", "template": "{apiVersion: v1, kind: ConfigMap}", "ready": ready}
+    maps |= {"churnPerSecond": 0, "p99": {"ready": "1ms" if verdict == "Failed" else "2m"}}
+    result = runs.play(SteadyLoad(Plan(0, 0, 0, 0.1), limits(objects=[maps])))
+    assert result["verdict"] == verdict
+    assert reason in " ".join(result["reasons"])
 
 
 def test_the_example_jobs_create_churn_patch_read_and_delete(runs: Runs) -> None:

@@ -1,0 +1,41 @@
+"""`raykube stress` measures the user's operator and application on a real cluster."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+import rate_limited
+from cluster_commands import Cluster
+from patience import timeout
+
+
+def test_an_operator_and_an_application_are_judged_and_their_usage_is_measured(
+    cluster: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    cluster.kubectl("create", "-n", namespace, "-f-", stdin=rate_limited.server(1000))
+    cluster.kubectl("rollout", "status", "-n", namespace, "deployment/web", timeout())
+    definition = {"name": "crd", "template": json.dumps(rate_limited.DEFINITION)}
+    http = {"url": f"http://web.{namespace}.svc:8080/", "contains": "ok"}
+    web = {"name": "web", "http": http, "requestsPerSecond": 20, "p99": "20s", "timeout": "25s"}
+    profile = rate_limited.profile_option(
+        tmp_path / "profile.yaml",
+        objects=[definition | {"churnPerSecond": 0}, rate_limited.FOOS | {"churnPerSecond": 5}],
+        operator={"command": rate_limited.operator(1000)},
+        traffic=[web | {"generators": 2}],
+    )
+    done = cluster.raykube("stress", profile, "--duration=3s", "-o", "json", check=False)
+    assert done.stdout, done.stderr
+    result = json.loads(done.stdout)
+    assert (result["verdict"], result["reasons"]) == ("Passed", [])
+    assert result["judged"] == ["application", "operator", "raykube"]
+    foos, requests = result["subjects"]
+    assert (foos["readyObjects"], requests["requests"]) == (foos["objects"], 60)
+    assert result["figures"]["operatorRequestsPerObject"] == pytest.approx(1, abs=0.3)
+    measured = {each["of"] for each in result["usage"]["subjects"] if each["megabytes"]}
+    assert measured == {"operator", "web"}
+    assert "namespace/stress\n" not in cluster.out("get", "namespaces", "-o", "name")
+
+    refused = cluster.raykube("stress", "--baseline", result["run"], check=False)
+    assert (refused.returncode, "its load differs" in refused.stderr) == (2, True)
