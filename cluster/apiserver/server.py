@@ -26,6 +26,7 @@ from cluster.apiserver import (
     configuration_metrics,
     health,
     openid,
+    request_log,
     routing,
     security,
     serving_tls,
@@ -151,7 +152,8 @@ class ApiServer:
         self._definition_controller.start()
         self._aggregation.start()
         host, _, port = settings.address.rpartition(":")
-        self._listener = HttpListener(seams, self._app.handle, flows=routing.is_proxied)
+        handle = request_log.recording(self._app.handle)
+        self._listener = HttpListener(seams, handle, flows=routing.is_proxied)
         self._tls = serving_tls.ServingTls(settings, self._listener.disconnect)
         tls, kubelets = self._tls.context, self._context.kubelets
         self._follow_certificates(self._tls.paths, self._reload_tls)

@@ -87,12 +87,16 @@ class Side:
         per: int = 0,
         kind: str = "",
         accept: str = JSON,
+        gzip: bool = False,
     ) -> int:
         """Send requests for a time, record the result as `name`, and return how many succeeded.
 
         A relative `path` is below the namespace's core API. With `per`, the time is recorded per
         object of a list of that length. `kind` is the body's media type.
         """
+        if isinstance(body, bytes):
+            (file := self.folder / "body").write_bytes(body)
+            body = f"<{file}"
         text = body if isinstance(body, str) else json.dumps(body)
         kind = kind or (MERGE if method == "PATCH" else JSON)
         target = path if path.startswith("/") else f"/api/v1/namespaces/{self.namespace}/{path}"
@@ -100,7 +104,7 @@ class Side:
         duration = f"-d{max(1, round(seconds)) + warm_up_s}s"
         load = ["wrk", "-t1", f"-c{connections}", duration, "--timeout=60s", "-s", str(SCRIPT)]
         load += [self._url, "--", method, target, text, kind, self._token]
-        load += [str(limit), accept, str(warm_up_s)]
+        load += [str(limit), accept, str(warm_up_s), "gzip" if gzip else "identity"]
         with subprocess.Popen(load, stdout=subprocess.PIPE, text=True) as process:
             time.sleep(warm_up_s)
             used_s = self._cpu_s()

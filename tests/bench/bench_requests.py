@@ -1,10 +1,11 @@
 """The CPU time of each kind of API request, and its breakdown by layer.
 
-usage: scripts/bench requests [--requests 500] [--rounds 5] [--profile create|get|patch|delete]
+usage: scripts/bench requests [--requests 500] [--rounds 5] [--only NAME...] [--profile NAME]
 
 One process runs with an in-memory store. Requests go straight into the HTTP connection, so TLS and
 Raft are excluded. They are timed in batches of 50, and the 20th percentile is reported, since other
-load on the host only adds time. --profile reports layers and functions instead.
+load on the host only adds time. --profile reports layers and functions instead. The names are those
+of client_requests.py. Lists have one pod for each of --requests, and 2 % change before each list.
 """
 
 from __future__ import annotations
@@ -12,31 +13,38 @@ from __future__ import annotations
 import argparse
 import asyncio
 import cProfile
+import itertools
 import json
 import os
 import pstats
+import re
 import sys
 import tempfile
 import time
 from collections import Counter, defaultdict
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
 import uvloop
+from client_requests import CHANGE, SETUP, SHAPES, TEARDOWN, Shape
 from figures import tell
-from pods import NAMESPACE, PODS, Requests, pod
+from pods import NAMESPACE
 
 from actors import collector
 from actors.seams import system_seams
 from actors.tasks import Tasks
 from campaigns.servers.processes import ServerProcesses
+from cluster.apiserver import request_log
 from cluster.apiserver.server import ApiServer
 from cluster.http.connection import HttpConnection, Limits
 from raftstore.testing import MemoryStore
 
-TIMED = 50
+TIMED, LISTS, CHANGED_SHARE = 50, 5, 0.02
+ALL = SETUP | SHAPES | TEARDOWN
 CONNECTIONS = 16
 SHOWN = 30
+LEASE = re.compile(rb'"resourceVersion":"(\d+)","name":"lease-(\d+)"')
 USER = {"subject": ((("commonName", "bench"),),), "issuer": ()}
 ADMINISTRATOR = {
     "metadata": {"name": "bench"},
@@ -44,7 +52,6 @@ ADMINISTRATOR = {
                 "name": "cluster-admin"},
     "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "bench"}],
 }  # fmt: skip
-NOW = {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0}
 
 
 class Transport:
@@ -52,10 +59,22 @@ class Transport:
 
     def __init__(self) -> None:
         self.answered: asyncio.Future[bytes]
+        self._start, self._missing = b"", 0
 
     def write(self, data: bytes) -> None:
-        if not self.answered.done():
-            self.answered.set_result(bytes(data[:900]))
+        if not self._missing:
+            self._start = bytes(data[:900])
+            length = self._start.partition(b"Content-Length: ")[2].partition(b"\r")[0]
+            self._missing = self._start.index(b"\r\n\r\n") + 4 + int(length)
+        self._missing -= len(data)
+        if not self._missing:
+            self.answered.set_result(self._start)
+
+    def writelines(self, pieces: list[bytes]) -> None:
+        self.write(b"".join(pieces))
+
+    def is_closing(self) -> bool:
+        return False
 
     def get_extra_info(self, name: str) -> object:
         return {"peercert": USER, "ssl_object": self}.get(name)
@@ -69,15 +88,20 @@ class Transport:
 
 class Bench:
     def __init__(self, server: ApiServer) -> None:
-        clock = system_seams().clock
+        clock, handle = system_seams().clock, request_log.recording(server._app.handle)
+        self._numbers, self._versions = itertools.count(), dict[bytes, bytes]()
         self._free: list[tuple[HttpConnection, Transport]] = []
         for _ in range(CONNECTIONS):
             transport = Transport()
             connection = HttpConnection(
-                server._app.handle, clock, Tasks(clock), Limits(), lambda _: None, lambda _: None
+                handle, clock, Tasks(clock), Limits(), lambda _: None, lambda _: None
             )
             connection.connection_made(transport)  # type: ignore[arg-type]
             self._free.append((connection, transport))
+
+    def requests(self, shape: Shape, objects: range) -> list[bytes]:
+        versions = {obj: self._versions.get(b"%d" % obj, b"").decode() for obj in objects}
+        return [shape.encode(NAMESPACE, n, next(self._numbers), versions[n]) for n in objects]
 
     async def run(self, requests: list[bytes]) -> float:
         """Return the CPU time per request, in microseconds."""
@@ -94,17 +118,8 @@ class Bench:
             answer = await transport.answered
             if not answer.startswith(b"HTTP/1.1 20"):
                 raise ValueError(answer)
-
-
-def loads(number: int, count: int) -> dict[str, list[bytes]]:
-    """The requests of a round, by kind."""
-    made, names = Requests("bench"), [f"pod-{number}-{at}" for at in range(count)]
-    return {
-        "create": [made.of("POST", PODS, pod(name)) for name in names],
-        "get": [made.of("GET", f"{PODS}/{name}") for name in names],
-        "patch": [made.status_patch(name, number) for name in names],
-        "delete": [made.of("DELETE", f"{PODS}/{name}", NOW) for name in names],
-    }
+            if lease := LEASE.search(answer):
+                self._versions[lease[2]] = lease[1]
 
 
 async def prepare(server: ApiServer, folder: Path) -> None:
@@ -118,23 +133,29 @@ async def prepare(server: ApiServer, folder: Path) -> None:
     await admin.close()
 
 
-async def measure(folder: Path, rounds: int, count: int, profiled: str) -> None:
+async def measure(
+    folder: Path, rounds: int, count: int, profiled: str, only: Collection[str]
+) -> None:
     server, profile = ApiServer(MemoryStore()), cProfile.Profile()
     await prepare(server, folder)
     bench, found = Bench(server), defaultdict[str, list[float]](list)
-    for number in range(rounds):
-        for kind, requests in loads(number, count).items():
+    needed = {*SETUP, *([profiled] if profiled else only), *TEARDOWN}
+    for _, kind in itertools.product(range(rounds), filter(needed.__contains__, ALL)):
+        batches = [range(count)[start : start + TIMED] for start in range(0, count, TIMED)]
+        for objects in [range(1)] * LISTS if ALL[kind].is_list else batches:
+            if ALL[kind].is_list:
+                await bench.run(bench.requests(CHANGE, range(1 + int(count * CHANGED_SHARE))))
+            requests = bench.requests(ALL[kind], objects)
             if kind == profiled:
                 profile.enable()
-            while requests:
-                batch = [requests.pop() for _ in range(min(TIMED, len(requests)))]
-                found[kind].append(await bench.run(batch))
+            found[kind].append(await bench.run(requests))
             profile.disable()
     if profiled:
-        tell_profile(pstats.Stats(profile), rounds * count)
+        tell_profile(pstats.Stats(profile), rounds * (LISTS if ALL[profiled].is_list else count))
         return
     for kind, times_us in found.items():
-        tell(f"processor time of a {kind}", "us", sorted(times_us)[len(times_us) // 5], None)
+        if kind in only:
+            tell(f"CPU time of {kind}", "us", sorted(times_us)[len(times_us) // 5], None)
 
 
 def tell_profile(stats: Any, count: int) -> None:
@@ -165,12 +186,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(usage=(__doc__ or "").partition("usage: ")[2])
     parser.add_argument("--requests", type=int, default=500)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--profile", default="", choices=("create", "get", "patch", "delete"))
+    parser.add_argument("--profile", default="", choices=ALL)
+    parser.add_argument("--only", nargs="+", default=ALL, choices=ALL)
     asked = parser.parse_args()
     collector.calm()
     uvloop.install()
     with tempfile.TemporaryDirectory(prefix="rk-") as folder:
-        asyncio.run(measure(Path(folder), asked.rounds, asked.requests, asked.profile))
+        asyncio.run(measure(Path(folder), asked.rounds, asked.requests, asked.profile, asked.only))
     sys.stdout.flush()
     os._exit(0)
 

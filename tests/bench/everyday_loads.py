@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import itertools
 import json
 import ssl
 import subprocess
@@ -21,9 +22,11 @@ from typing import Any
 import orjson
 import uvloop
 from api_sides import CONNECTIONS, Side, named
-from pods import pod
+from client_requests import APPLY, CHANGE, OBJECTS, PROTOBUF, SETUP, SHAPES, TABLE, Shape
+from pods import POD_SPEC, pod
 
 from actors.seams import system_seams
+from actors.tasks import alongside
 from cluster.client import Client, ClientConfig
 from cluster.http.connection import Limits
 from cluster.http.listener import HttpListener
@@ -33,27 +36,22 @@ from cluster.machinery.codec import protobuf
 from cluster.machinery.meta import Object
 from cluster.pki import Authority
 
-GROUPS = ("custom", "converted", "apply", "kubectl", "protobuf", "admission", "definitions")
-APPLY, PROTOBUF = "application/apply-patch+yaml", "application/vnd.kubernetes.protobuf"
-TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
+GROUPS = (
+    "custom",
+    "converted",
+    "apply",
+    "kubectl",
+    "protobuf",
+    "admission",
+    "definitions",
+    "recorded",
+)
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 ADMISSION = "admissionregistration.k8s.io"
-OBJECTS, WATCHED, DEFINITIONS = 500, 50, 50
+WATCHED, DEFINITIONS, CHANGES_PER_S = 50, 50, 50
 SETTLE_S = 3.0
 """Neither server reports when a webhook or policy takes effect."""
-POD_SPEC = {
-    "containers": [{
-        "name": "main", "image": "registry.example/app:1", "args": ["--a", "--b"],
-        "env": [{"name": "A", "value": "b"},
-                {"name": "P", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
-        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
-        "ports": [{"containerPort": 80, "name": "http"}],
-        "readinessProbe": {"httpGet": {"path": "/", "port": "http"}},
-        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
-    }],
-    "volumes": [{"name": "data", "emptyDir": {}}],
-}  # fmt: skip
 Load = Callable[[Side, float], Awaitable[None]]
 
 
@@ -61,6 +59,7 @@ def groups(hook: Object, pod_template: Object) -> dict[str, Load]:
     loads = (
         partial(_custom, pod_template, None), partial(_custom, pod_template, hook), _apply,
         _kubectl, _protobuf, partial(_admission, hook), partial(_definitions, pod_template),
+        _recorded,
     )  # fmt: skip
     return dict(zip(GROUPS, loads, strict=True))
 
@@ -244,9 +243,34 @@ async def _protobuf(side: Side, seconds: float) -> None:
     load = partial(side.load, kind=PROTOBUF, accept=PROTOBUF)
     load("protobuf gets", seconds, "GET", "pods/pod-@", limit=OBJECTS)
     load("protobuf lists", seconds, "GET", "pods", connections=1, per=OBJECTS)
-    file = side.folder / "pod.protobuf"
-    file.write_bytes(protobuf.encode(pod("") | {"metadata": {"generateName": "generated-"}}))
-    load("protobuf creates", seconds, "POST", "pods", f"<{file}")
+    body = protobuf.encode(pod("") | {"metadata": {"generateName": "generated-"}})
+    load("protobuf creates", seconds, "POST", "pods", body)
+
+
+async def _recorded(side: Side, seconds: float) -> None:
+    """Send the requests of `client_requests`. Pods change while they are listed."""
+
+    async def send(shape: Shape, obj: int, request: int) -> None:
+        target, body = shape.target(side.namespace, obj), shape.content(obj, request)
+        headers = {"Content-Type": shape.kind}
+        response = await client.raw(shape.method, target, body=body, headers=headers)
+        assert response.status < 300, response.body
+
+    async def change() -> None:
+        for number in itertools.count():
+            pause = asyncio.sleep(1 / CHANGES_PER_S)
+            await asyncio.gather(send(CHANGE, number % OBJECTS + 1, time.monotonic_ns()), pause)
+
+    async with _client(side.config) as client:
+        await asyncio.gather(*(send(s, n + 1, 0) for s in SETUP.values() for n in range(OBJECTS)))
+        for name, shape in SHAPES.items():
+            async with alongside(*([change()] if shape.is_list else ())):
+                await asyncio.to_thread(
+                    side.load, name, seconds, shape.method, shape.target(side.namespace, "@"),
+                    shape.body, limit=OBJECTS, kind=shape.kind, accept=shape.accept,
+                    gzip=shape.gzip, connections=8 if shape.is_list else CONNECTIONS,
+                )  # fmt: skip
+        await client.delete_collection("secrets", side.namespace)
 
 
 async def _admission(hook: Object, side: Side, seconds: float) -> None:

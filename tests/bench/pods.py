@@ -7,6 +7,18 @@ from typing import Any
 
 NAMESPACE = "bench"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+POD_SPEC = {
+    "containers": [{
+        "name": "main", "image": "registry.example/app:1", "args": ["--a", "--b"],
+        "env": [{"name": "A", "value": "b"},
+                {"name": "P", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
+        "ports": [{"containerPort": 80, "name": "http"}],
+        "readinessProbe": {"httpGet": {"path": "/", "port": "http"}},
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+    }],
+    "volumes": [{"name": "data", "emptyDir": {}}],
+}  # fmt: skip
 
 
 def pod(name: str, watchers: int = 0) -> dict[str, Any]:

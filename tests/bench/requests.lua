@@ -1,5 +1,6 @@
--- wrk -s requests.lua URL -- METHOD PATH BODY CONTENT_TYPE TOKEN LIMIT ACCEPT WARM_UP_SECONDS
+-- wrk -s requests.lua URL -- METHOD PATH BODY CONTENT_TYPE TOKEN LIMIT ACCEPT WARM_UP_SECONDS ACCEPT_ENCODING
 -- "@" in PATH and BODY is a number from 1 to LIMIT, "#" in BODY that of the request.
+-- "$" in BODY is the resourceVersion of the object's last response; a GET fetches the first one.
 -- A BODY of "<FILE" sends that file unchanged. A DELETE load stops after LIMIT requests.
 local ffi = require("ffi")
 ffi.cdef("typedef struct { long s, ns; } moment; int clock_gettime(int, moment *);")
@@ -17,6 +18,13 @@ end
 function init(args)
   method, path, body, limit = args[1], args[2], args[3], tonumber(args[6])
   headers = { ["Content-Type"] = args[4], ["Authorization"] = "Bearer " .. args[5], ["Accept"] = args[7] }
+  headers["Accept-Encoding"] = args[9]
+  if body:find("$", 1, true) then
+    versions = {}
+    response = function(_, _, text)
+      versions[text:match('"name":"%a+%-(%d+)"') or ""] = text:match('"resourceVersion":"(%d+)"')
+    end
+  end
   binary = body:sub(1, 1) == "<" and io.open(body:sub(2), "rb"):read("*a")
   sent = -1 -- wrk discards the result of its first call of request().
   warm_s, timed = now_s() + tonumber(args[8]), 0
@@ -30,7 +38,12 @@ function request()
     stopped_s = now_s()
     wrk.thread:stop()
   end
-  return wrk.format(method, (path:gsub("@", number)), headers, binary or (body:gsub("@", number):gsub("#", sent)))
+  local target, text = path:gsub("@", number), binary or body:gsub("@", number):gsub("#", sent)
+  if versions then
+    if not versions[number] then return wrk.format("GET", target, headers) end
+    text, versions[number] = text:gsub("%$", versions[number]), nil
+  end
+  return wrk.format(method, target, headers, text)
 end
 
 function done(summary, latency, requests)

@@ -1,0 +1,146 @@
+"""One request for each common group that `scripts/bench recorded` finds.
+
+`scripts/bench api` sends them to raykube and to its peer, and `scripts/bench requests` measures
+their CPU time in one process. As in requests.lua, "@" is the number of an object, "#" the number of
+the request, and "$" the object's resourceVersion.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import random
+from dataclasses import dataclass
+from typing import Any
+
+import yaml
+from pods import POD_SPEC, pod
+
+from cluster.machinery.codec import protobuf
+
+JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf"
+MERGE, APPLY = "application/merge-patch+json", "application/apply-patch+yaml"
+STRATEGIC, JSON_PATCH = "application/strategic-merge-patch+json", "application/json-patch+json"
+TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
+METADATA = ";as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
+OBJECTS = 500
+CORE = "/api/v1/namespaces/{namespace}"
+PODS, LEASES = f"{CORE}/pods", "/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
+Object = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Shape:
+    method: str
+    path: str
+    body: Any = ""
+    """JSON data, text, or bytes without placeholders."""
+    kind: str = JSON
+    accept: str = JSON
+    gzip: bool = False
+
+    @property
+    def is_list(self) -> bool:
+        return self.method == "GET" and "@" not in self.path
+
+    def target(self, namespace: str, obj: int | str) -> str:
+        return self.path.format(namespace=namespace).replace("@", str(obj))
+
+    def content(self, obj: int, request: int, version: str = "") -> bytes:
+        if isinstance(body := self.body, bytes):
+            return body
+        text = body if isinstance(body, str) else json.dumps(body)
+        return text.replace("@", str(obj)).replace("#", str(request)).replace("$", version).encode()
+
+    def encode(self, namespace: str, obj: int, request: int, version: str) -> bytes:
+        """Return the request in HTTP/1.1."""
+        body = self.content(obj, request, version)
+        head = [
+            f"{self.method} {self.target(namespace, obj)} HTTP/1.1",
+            "Host: bench", f"Accept: {self.accept}", *["Accept-Encoding: gzip"] * self.gzip,
+            *[f"Content-Type: {self.kind}", f"Content-Length: {len(body)}"] * bool(body),
+        ]  # fmt: skip
+        return "\r\n".join([*head, "", ""]).encode() + body
+
+
+def _object(version: str, kind: str, name: str = "", **fields: Any) -> Object:
+    metadata = {"name": name} if name else {"generateName": "generated-"}
+    return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
+
+
+def _lease(**metadata: str) -> Object:
+    spec = {"holderIdentity": "holder-#", "renewTime": "2026-01-01T00:00:00.000000Z"}
+    spec["leaseDurationSeconds"] = 40
+    lease = _object("coordination.k8s.io/v1", "Lease", spec=spec)
+    return lease | {"metadata": {"name": "lease-@", **metadata}}
+
+
+def _secret(size_bytes: int) -> Object:
+    content = base64.b64encode(random.Random(0).randbytes(size_bytes)).decode()
+    return _object("v1", "Secret", data={"release": content})
+
+
+def _deployment() -> Object:
+    containers = [POD_SPEC["containers"][0] | {"name": name, "ports": []} for name in "abc"]
+    template = {"metadata": {"labels": {"app": "d"}}, "spec": POD_SPEC | {"containers": containers}}
+    spec = {"replicas": 0, "selector": {"matchLabels": {"app": "d"}}, "template": template}
+    # The copy prevents YAML aliases.
+    return json.loads(json.dumps(_object("apps/v1", "Deployment", "d-@", spec=spec)))
+
+
+def _protobuf(method: str, path: str, obj: Object) -> Shape:
+    return Shape(method, path, protobuf.encode(obj), PROTOBUF, PROTOBUF)
+
+
+EVENT = _object(
+    "v1", "Event", involvedObject={"kind": "Node", "name": "node-@"}, reason="Benchmark",
+    message="request #", type="Normal", count=1, source={"component": "bench"},
+    firstTimestamp="2026-01-01T00:00:00Z", lastTimestamp="2026-01-01T00:00:00Z",
+)  # fmt: skip
+REVIEW = {
+    "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
+    "spec": {"user": "user-@", "groups": ["system:authenticated"],
+             "resourceAttributes": {"verb": "get", "resource": "pods", "namespace": "default"}},
+}  # fmt: skip
+TOKEN = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
+CONDITION = {"status": {"conditions": [{"type": "Bench", "status": "True", "message": "m#"}]}}
+LABEL = [{"op": "add", "path": "/metadata/labels/round", "value": "r#"}]
+NOW = {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0}
+DRY_APPLY = "/apis/apps/v1/namespaces/{namespace}/deployments/d-@?fieldManager=bench&dryRun=All"
+EVENTS = "/api/v1/namespaces/default/events"
+
+SETUP = {
+    "create": Shape("POST", PODS, pod("pod-@")),
+    "lease-create": Shape("POST", LEASES, _lease()),
+}
+"""Each is sent once for each object, before SHAPES."""
+CHANGE = Shape("PATCH", f"{PODS}/pod-@/status", {"status": {"message": "request #"}}, MERGE)
+"""Changes the pods while they are listed, so that caches do not always hit."""
+SHAPES = {
+    "get": Shape("GET", f"{PODS}/pod-@"),
+    "patch": CHANGE,
+    "strategic-patch": Shape("PATCH", f"{PODS}/pod-@/status", CONDITION, STRATEGIC),
+    "protobuf-patch": Shape("PATCH", f"{PODS}/pod-@/status", CONDITION, STRATEGIC, PROTOBUF),
+    "json-patch": Shape("PATCH", f"{PODS}/pod-@", LABEL, JSON_PATCH),
+    "lease-update": Shape("PUT", f"{LEASES}/lease-@", _lease(resourceVersion="$")),
+    "event": Shape("POST", EVENTS, EVENT),
+    "protobuf-event": _protobuf("POST", EVENTS, EVENT),
+    "access-review": Shape("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", REVIEW),
+    "token": Shape("POST", f"{CORE}/serviceaccounts/default/token", TOKEN),
+    "yaml-apply": Shape("PATCH", DRY_APPLY, yaml.safe_dump(_deployment()), APPLY),
+    "json-apply": Shape("PATCH", DRY_APPLY, _deployment(), APPLY),
+    "secret-10kb": _protobuf("POST", f"{CORE}/secrets", _secret(10_000)),
+    "secret-100kb": Shape("POST", f"{CORE}/secrets", json.dumps(_secret(100_000)).encode()),
+    "list": Shape("GET", PODS),
+    "gzip-list": Shape("GET", PODS, gzip=True),
+    "label-list": Shape("GET", f"{PODS}?labelSelector=app%3Dbench"),
+    "field-list": Shape("GET", f"{PODS}?fieldSelector=metadata.name%3Dpod-1"),
+    "table-list": Shape("GET", PODS, accept=TABLE),
+    "protobuf-list": Shape("GET", PODS, accept=PROTOBUF),
+    "metadata-list": Shape("GET", PODS, accept=JSON + METADATA),
+    "protobuf-metadata-list": Shape("GET", PODS, accept=PROTOBUF + METADATA),
+}
+TEARDOWN = {
+    "delete": Shape("DELETE", f"{PODS}/pod-@", NOW),
+    "protobuf-delete": _protobuf("DELETE", f"{LEASES}/lease-@", NOW),
+}
