@@ -51,7 +51,20 @@ class NodeLifecycleController(Controller):
         self._pods = self.informers.indexed("pods", "node", index_by_node)
 
     def watches(self) -> Sequence[Watch]:
-        return [Watch("nodes"), Watch(LEASES, _node_of_lease), Watch("pods", self._silent_node)]
+        return [Watch("nodes"), Watch(LEASES, self._renewed), Watch("pods", self._silent_node)]
+
+    def _renewed(self, lease: Object) -> Iterable[str]:
+        """Yield a Lease's node, unless it is enough to record the heartbeat.
+
+        A Ready node is already queued for the end of its grace period.
+        """
+        if meta.namespace(lease) != LEASE_NAMESPACE:
+            return
+        node = self.informers.of("nodes").get(name := meta.name(lease))
+        if node is not None and name in self._signs and meta.condition_is(node, "Ready"):
+            self._silent_s(node, self.informers.of(LEASES).get(meta.key(lease)))
+        else:
+            yield name
 
     def _silent_node(self, pod: Object) -> Iterable[str]:
         """Yield a pod's node if that node is unreachable, so that the pod is marked unready."""
@@ -157,10 +170,6 @@ class NodeLifecycleController(Controller):
 
 def index_by_node(pod: Object) -> Iterable[str]:
     return [pods.node_name(pod)] if pods.node_name(pod) else []
-
-
-def _node_of_lease(lease: Object) -> Iterable[str]:
-    return [lease["metadata"]["name"]] if meta.namespace(lease) == LEASE_NAMESPACE else []
 
 
 def _as_reference(node: Object) -> Object:

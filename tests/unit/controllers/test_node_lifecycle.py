@@ -20,7 +20,10 @@ NODE = {
     "spec": {},
     "status": {"conditions": [READY]},
 }
-LEASE = {"metadata": {"name": "node-1"}, "spec": {"renewTime": "2026-01-01T00:00:00.000000Z"}}
+LEASE = {
+    "metadata": {"name": "node-1", "namespace": "kube-node-lease"},
+    "spec": {"renewTime": "2026-01-01T00:00:00.000000Z"},
+}
 
 
 class World:
@@ -29,6 +32,7 @@ class World:
     def __init__(self, answer_s: float) -> None:
         self.now_s, self._answer_s = 0.0, answer_s
         self.node: dict[str, Any] = NODE
+        self.lease = LEASE
 
     def now(self) -> float:
         return self.now_s
@@ -36,7 +40,7 @@ class World:
     wall = now
 
     def of(self, resource: str) -> Any:
-        found = self.node if resource == "nodes" else LEASE
+        found = self.node if resource == "nodes" else self.lease
         return SimpleNamespace(get=lambda key: found, list=lambda: [found])
 
     def indexed(self, *_: object) -> Any:
@@ -54,17 +58,35 @@ class World:
         """Ignore taint patches, which these tests do not check."""
 
 
-@pytest.mark.parametrize(("answer_s", "status"), [(0.01, "Unknown"), (20.0, "True")])
-def test_a_silent_node_is_marked_unknown_unless_the_api_was_down_too(
-    answer_s: float, status: str
-) -> None:
-    world = World(answer_s)
+def controller_of(world: World) -> NodeLifecycleController:
     seams = SimpleNamespace(clock=world, randomness=system_seams().randomness)
     given = {"client": world, "seams": seams, "informers": world}
     controller = NodeLifecycleController(
         Context(**cast(Any, given), config={"node_grace_s": GRACE_S})
     )
     controller.events = cast(Any, SimpleNamespace(event=lambda *_: None))
+    return controller
+
+
+def test_a_renewal_of_a_ready_node_is_recorded_without_a_reconciliation() -> None:
+    controller = controller_of(world := World(0))
+    keys = controller.watches()[1].keys
+    asyncio.run(controller.reconcile("node-1"))
+    world.now_s, world.lease = 10, LEASE | {"spec": {"renewTime": "2026-01-01T00:00:10.000000Z"}}
+    assert [*keys(LEASE), *keys(world.lease)] == []
+    for now_s, status in ((GRACE_S + 9, "True"), (GRACE_S + 11, "Unknown")):
+        world.now_s = now_s
+        asyncio.run(controller.reconcile("node-1"))
+        assert meta.condition_is(world.node, "Ready", status)
+    assert [*keys(world.lease)] == ["node-1"]
+
+
+@pytest.mark.parametrize(("answer_s", "status"), [(0.01, "Unknown"), (20.0, "True")])
+def test_a_silent_node_is_marked_unknown_unless_the_api_was_down_too(
+    answer_s: float, status: str
+) -> None:
+    world = World(answer_s)
+    controller = controller_of(world)
 
     async def looked_at() -> None:
         await controller.reconcile("node-1")
