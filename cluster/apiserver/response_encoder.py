@@ -18,7 +18,7 @@ from cluster.http.pieces import LazyParts, Part
 from cluster.machinery import printing, resources, status
 from cluster.machinery.codec import json_codec, protobuf
 from cluster.machinery.resources import Resource
-from cluster.storage import offload
+from cluster.storage import encoding, offload
 from cluster.storage.entry import Entry
 from cluster.storage.listing import Page
 
@@ -131,8 +131,15 @@ class ResponseEncoder:
             return Response(200, head, self.wanted.encoding, rest=rest)
         if self.wanted.shape == TABLE:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
+        if self.wanted.shape and self.wanted.encoding == JSON:
+            head = json_codec.encode(self._partial_list((), list_meta)).removesuffix(b"]}")
+            items = [
+                b"," * bool(at) + self._partial_json(entry.data)
+                for at, entry in enumerate(page.entries)
+            ]
+            return Response(200, head, JSON, rest=[*items, _END])
         if self.wanted.shape:
-            return self._list(self._partial_list(page.entries, list_meta), "items")
+            return self._encoded(200, self._partial_list(page.entries, list_meta))
         parts = _item_parts(page.entries, self._omitted_prefix())
         return self._bytes(200, b"".join((self._list_head(page), *parts)))
 
@@ -194,12 +201,16 @@ class ResponseEncoder:
     def _partial(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"kind": PARTIAL, "apiVersion": self._meta_version, "metadata": obj["metadata"]}
 
+    def _partial_json(self, stored: bytes) -> bytes:
+        parts = PARTIAL.encode(), self._meta_version.encode(), encoding.metadata_of(stored)
+        return b'{"kind":"%b","apiVersion":"%b","metadata":%b}' % parts
+
     def _partial_list(self, entries: Sequence[Entry], list_meta: Any) -> dict[str, Any]:
         return {
             "kind": PARTIAL_LIST,
             "apiVersion": self._meta_version,
             "metadata": list_meta,
-            "items": [self._partial(entry.decode()) for entry in entries],
+            "items": [encoding.decode(self._partial_json(entry.data)) for entry in entries],
         }
 
     def _encoded(self, code: int, obj: dict[str, Any]) -> Response:
@@ -225,7 +236,9 @@ class ResponseEncoder:
 
     def frame(self, type_: str, data: bytes) -> bytes:
         """Encode one event as a chunk. Only a table's first event describes the columns."""
-        if not self.wanted.shape and self.wanted.encoding != PROTOBUF:
+        if self.wanted.shape not in ("", TABLE):
+            data = self._partial_json(data)
+        if self.wanted.shape != TABLE and self.wanted.encoding != PROTOBUF:
             return chunk(b'{"type":"%b","object":%b}\n' % (type_.encode(), data))
         return self._event(type_, self._shown(json_codec.decode(data)))
 
@@ -242,7 +255,7 @@ class ResponseEncoder:
 
     def _shown(self, obj: dict[str, Any]) -> dict[str, Any]:
         if self.wanted.shape != TABLE:
-            return self._partial(obj) if self.wanted.shape else obj
+            return obj
         return printing.table(
             self.resource,
             [obj],

@@ -73,7 +73,7 @@ def rewrite(obj: Object, type_name: str, by: Callable[[Any], Any] = quantity.can
 
 def unwrap(obj: Object, type_name: str) -> None:
     """Remove the line breaks from byte values, in place."""
-    _rewrite(obj, _struct(type_name, BYTES), lambda text: "".join(text.splitlines()))
+    _rewrite(obj, _struct(type_name, BYTES), lambda text: text.replace("\r", "").replace("\n", ""))
 
 
 def _rewrite(obj: Object, struct: _Struct, by: Callable[[Any], Any]) -> None:

@@ -162,7 +162,7 @@ def _lost_no_key(body: bytes, value: Any) -> bool:
     contains this sequence counts equally in both, unless the body escapes it, in which case the
     result is False.
     """
-    if _ESCAPED_KEY_END.search(body):
+    if b"\\" in body and _ESCAPED_KEY_END.search(body):
         return False
     try:
         return _key_ends(body) == json_codec.encode(value).count(b'":')

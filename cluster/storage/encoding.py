@@ -80,6 +80,12 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
     return decode(text.encode())
 
 
+def metadata_of(data: bytes) -> bytes:
+    """Return the JSON of an encoded object's metadata, without decoding the object."""
+    text = data[data.index(_METADATA) + len(_METADATA) - 1 :].decode()
+    return text[: _end_of_value(text, 0)].encode()
+
+
 def _end_of_value(text: str, start: int) -> int:
     """Return the offset at which the JSON value that begins at `start` ends.
 

@@ -196,8 +196,7 @@ def read(call: Call) -> Object:
 
     Defaults are not applied, because the field manager must not own them.
     """
-    config = document(call.request)
-    _refuse_doubles(call.request, config)
+    config = document(call.request, strict=True)
     resource, name = call.resource, call.target.name
     for field, expected in (("apiVersion", resource.api_version), ("kind", resource.kind)):
         if config.get(field) != expected:
@@ -257,14 +256,17 @@ def _refuse_doubles(request: Request, config: Object) -> None:
     raise status.bad_request(f"error strict decoding YAML: {text}")
 
 
-def document(request: Request) -> dict[str, Any]:
-    """Decode the body of an apply request. Raises a 422 if `fieldManager` is missing."""
+def document(request: Request, *, strict: bool = False) -> dict[str, Any]:
+    """Decode the body of an apply request. Raises a 422 if `fieldManager` is missing.
+
+    With `strict`, duplicate fields are reported according to the request's fieldValidation.
+    """
     if not request.parameter("fieldManager"):
         text = "Required value: is required for apply patch"
         raise field_managers.refused("FieldValueRequired", text, "fieldManager")
-    if request.body.lstrip()[:1] == b"{":  # kubectl sends JSON, which is valid YAML but faster.
-        try:
-            return json_codec.decode(request.body)
-        except BadRequest:
-            pass
-    return yaml_codec.decode(request.body)
+    is_json = request.body.lstrip()[:1] == b"{"
+    simple = None if is_json else yaml_codec.decode_simple(request.body)
+    config = simple or yaml_codec.decode(request.body)
+    if strict and bodies.field_validation(request) != bodies.IGNORE and not simple:
+        _refuse_doubles(request, config)
+    return config

@@ -1,5 +1,7 @@
 """JSON and YAML."""
 
+import random
+
 import pytest
 
 from cluster.machinery.codec import json_codec, yaml_codec
@@ -15,6 +17,22 @@ def test_json_survives_a_round_trip() -> None:
 def test_a_body_that_is_no_json_object_is_refused(body: bytes) -> None:
     with pytest.raises(BadRequest):
         json_codec.decode(body)
+
+
+def test_the_decoder_for_simple_yaml_agrees_with_the_general_one() -> None:
+    scalars = (
+        "a b 'a' y '1' 010 1.5 .inf ~ << &x *x !!str [a,1] {a,b} {a,a} |- 99999999999999999999"
+    )
+    words, starts = [*scalars.split(), ""], ["", "", "  ", "- ", "? ", "---\n"]
+    choose, decoded = random.Random(1).choice, 0
+    for _ in range(2000):
+        lines = (f"{choose(starts)}{choose(words[:10])}: {choose(words)}\n" for _ in range(2))
+        if simple := yaml_codec.decode_simple(body := "".join(lines).encode()):
+            assert repr([simple]) == repr(yaml_codec.decode_all(body)), body
+            decoded += 1
+    assert decoded > 10
+    for body in (b"", b"a: 1\n'a': 2", b"<<: {a: 1}", b"a: " + b"[" * 999 + b"]" * 999):
+        assert yaml_codec.decode_simple(body) is None
 
 
 def test_yaml_is_read_with_the_types_of_json() -> None:

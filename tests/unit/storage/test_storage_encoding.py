@@ -41,3 +41,10 @@ def test_a_foreign_continue_token_is_a_bad_request(token: str) -> None:
 def test_tokens_survive_the_round_trip() -> None:
     token = listing.Continuation(17, "default/ü")
     assert listing.decode_continuation(token.encode()) == token
+
+
+def test_metadata_is_cut_out_whatever_its_strings_contain() -> None:
+    metadata = {"name": "a", "annotations": {"note": 'é😀\n"},"spec":{'}}
+    for rest in ({}, {"spec": {"metadata": {"name": "ü"}}}):
+        stored = encoding.encode({**rest, "kind": "K", "apiVersion": "v1", "metadata": metadata})
+        assert encoding.decode(encoding.metadata_of(stored)) == metadata
