@@ -38,7 +38,7 @@ from cluster.apiserver.routing import Target
 from cluster.apiserver.security import Security
 from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.tracing.tracer import Tracer
-from cluster.http.messages import Headers, Request, Response, Stream
+from cluster.http.messages import UNKNOWN_METHOD, Headers, Request, Response, Stream
 from cluster.machinery import fencing, status
 from cluster.machinery.apiservices import ApiService
 from cluster.machinery.customresources.kind import CustomKind
@@ -215,6 +215,8 @@ class App:
     async def _served(
         self, request: Request, target: Target | None, user: User, ticket: Ticket
     ) -> Response | None:
+        if request.method == UNKNOWN_METHOD:
+            raise _method_not_allowed()
         owner = await self._aggregation.owner(request.path)
         if owner is not None:
             return await self._forward(request, target, user, ticket, owner)
@@ -278,9 +280,7 @@ class App:
             if response is None:
                 continue
             if request.method not in ("GET", "HEAD"):
-                raise status.failure(
-                    405, "MethodNotAllowed", "the server does not allow this method"
-                )
+                raise _method_not_allowed()
             return response
         raise status.path_not_found()
 
@@ -288,6 +288,8 @@ class App:
         self, request: Request, target: Target, user: User, ticket: Ticket
     ) -> Response | None:
         handler, served = await self.find(target)
+        if request.method == "HEAD" and target.subresource != "proxy":
+            raise _method_not_allowed()
         if served.warning:
             request.warnings.append(served.warning)
         call = Call(self._context, request, target, _fenced(served, request), user)
@@ -394,6 +396,10 @@ def _finished(request: Request, response: Response) -> Response:
         headers["Warning"] = _warning_header(request)
     response.headers = headers
     return response
+
+
+def _method_not_allowed() -> status.ApiError:
+    return status.failure(405, "MethodNotAllowed", "the server does not allow this method")
 
 
 def _starting() -> status.ApiError:

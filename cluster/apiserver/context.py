@@ -30,7 +30,7 @@ from cluster.machinery.resources import Resource
 from cluster.machinery.strategy import keep
 from cluster.storage import offload
 from cluster.storage.feed import Feed
-from cluster.storage.registry import Change, Registry, Validator, Written
+from cluster.storage.registry import Change, InvalidObject, Registry, Validator, Written
 
 INVALID_MANAGED_FIELDS = (
     ".metadata.managedFields was in an invalid state after admission; this could be caused by an "
@@ -162,15 +162,24 @@ class Call:
 
     async def update(self, change: Change, *, leaves_old: bool = False) -> Written:
         """Update the object or subresource that the path names."""
-        return await self.registry.update(
-            self.namespace,
-            self.target.name,
-            change,
-            subresource=self.target.subresource,
-            dry_run=self.dry_run,
-            validate=self.validator("update"),
-            leaves_old=leaves_old,
-        )
+        try:
+            return await self.registry.update(
+                self.namespace,
+                self.target.name,
+                change,
+                subresource=self.target.subresource,
+                dry_run=self.dry_run,
+                validate=self.validator("update"),
+                leaves_old=leaves_old,
+            )
+        except InvalidObject as error:
+            raise await self._with_all_causes("update", error) from None
+
+    async def _with_all_causes(self, operation: Operation, error: InvalidObject) -> InvalidObject:
+        review = self._review(operation, error.new, error.old)
+        if more := await self.context.admission.more_causes(review):
+            return InvalidObject(self.resource, [*error.causes, *more], error.new, error.old)
+        return error
 
     async def create_missing(self, obj: Object) -> Written:
         """Create the object that a PUT or an apply did not find.
@@ -199,7 +208,10 @@ class Call:
                 text = "resourceVersion should not be set on objects to be created"
                 raise status.failure(500, "", text)
 
-        return await self.registry.create(obj, dry_run=self.dry_run, validate=validate)
+        try:
+            return await self.registry.create(obj, dry_run=self.dry_run, validate=validate)
+        except InvalidObject as error:
+            raise await self._with_all_causes("create", error) from None
 
     def validator(self, operation: Operation) -> Validator:
         """Return a callback that runs validating admission after the registry's own validation."""

@@ -57,7 +57,7 @@ def wanted(accept: str, tables: bool = True, messages: frozenset[str] = TYPED) -
 @lru_cache(maxsize=256)
 def plain_encoding(accept: str) -> str:
     """Choose the encoding of a response that must always be sent, such as an error."""
-    names = {clause.name for clause in parse_accept(accept)}
+    names = {clause.name for clause in parse_accept(accept) if clause.parameter("as") != "Table"}
     others = (name for name in (PROTOBUF, YAML) if name in names)
     return next(others, JSON) if names.isdisjoint(AS_JSON) else JSON
 

@@ -147,10 +147,10 @@ def check(seams: Seams, settings: ApiServerSettings, issuer: str) -> None:
         Backends(seams, {"webhook": webhook})
 
 
-def _with_first(authorizers: Sequence[CountingAuthorizer]) -> list[Authorizer]:
-    """Prepend the fixed authorizers. With RBAC, probes must work before the roles exist."""
+def _with_fixed(authorizers: Sequence[CountingAuthorizer]) -> list[Authorizer]:
+    """Add the fixed authorizers. With RBAC, probes must work before the roles exist."""
     probes = [AlwaysAllowedPaths()] if any(each.type == "RBAC" for each in authorizers) else []
-    return [*probes, Superusers(), *authorizers]
+    return [Superusers(), *authorizers, *probes]
 
 
 def _authorizers(
@@ -171,7 +171,7 @@ def _authorizers(
             text = f"authorization mode {unknown[0]} is not available"
             raise ValueError(f"{text}; use {', '.join(known)}, or ABAC or Webhook with its file")
         counted = [CountingAuthorizer(known[m], m.lower(), m, chain.metrics) for m in modes]
-        chain.replace(_with_first(counted))
+        chain.replace(_with_fixed(counted))
         return []
     if webhook or settings.authorization_policy_file:
         other = "authorization_webhook" if webhook else "authorization_policy_file"
@@ -179,12 +179,12 @@ def _authorizers(
         raise ValueError(text)
     parse = partial(authorization.parse, path=path, seams=seams, own=own, metrics=chain.metrics)
     first = parse(Path(path).read_bytes())
-    chain.replace(_with_first(first))
+    chain.replace(_with_fixed(first))
 
     async def reload(text: bytes) -> None:
         authorizers = parse(text)
         authorization.check_reload(first, authorizers)
-        chain.replace(_with_first(authorizers))
+        chain.replace(_with_fixed(authorizers))
 
     interval_s = settings.config_reload_s
     return [FollowedFile(path, seams.clock, reload, interval_s, "authorization")]

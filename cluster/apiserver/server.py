@@ -306,6 +306,7 @@ class ApiServer:
             secured.node_restriction,
         )
         dependencies = AdmissionDependencies(seams, self._catalogue, secured, self._webhook_client)
+        self._pod_security_metrics = dependencies.pod_security
         self._context = Context(
             self._egress.cluster,
             self._catalogue,
@@ -532,6 +533,7 @@ class ApiServer:
             *self._security.authorization_metrics.lines(),
             *self._aggregation.metrics(),
             *self._fairness.metrics(),
+            *self._pod_security_metrics.lines(),
             *self._security.impersonation.metrics(),
             *self._context.issuer.metrics(),
             *configuration_metrics.lines(

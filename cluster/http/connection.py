@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import logging
 import math
+import re
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from actors.seams.clock import Clock, TimerHandle
 from actors.tasks import Tasks
 from cluster.http import certificates
 from cluster.http.messages import (
+    UNKNOWN_METHOD,
     Handler,
     Headers,
     Request,
@@ -32,6 +34,7 @@ from cluster.streaming.link import Link
 
 log = logging.getLogger(__name__)
 
+_METHOD = re.compile(rb"[A-Z]{1,32}(?= /)")
 TURN_BYTES = 2 * 1024 * 1024
 """Yield to other connections after writing this many bytes of one response."""
 
@@ -99,6 +102,7 @@ class HttpConnection(asyncio.Protocol):
         self._after_upgrade = b""
         self._ending = False
         self._told_to_close = False
+        self._has_unknown_method = False
         self._start_message()
 
     # -- transport ---------------------------------------------------------------------------
@@ -154,7 +158,7 @@ class HttpConnection(asyncio.Protocol):
         try:
             if not self._in_body and self._unparsed_bytes > self._limits.header_bytes:
                 raise _Refused(431, "request header too large")
-            self._parser.feed_data(data)
+            self._parse(data)
         except httptools.HttpParserUpgrade as upgrade:
             self._after_upgrade = data[upgrade.args[0] :]
             self._stop_reading()
@@ -164,6 +168,17 @@ class HttpConnection(asyncio.Protocol):
         except _Refused as refused:
             self._refuse(refused)
         self._set_timer()
+
+    def _parse(self, data: bytes) -> None:
+        """Feed the parser. HTTP allows any method, but the parser knows only a fixed list."""
+        was_in_message, queued = self._in_message, len(self._queue)
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserInvalidMethodError:
+            if was_in_message or len(self._queue) > queued or not (method := _METHOD.match(data)):
+                raise
+            self._parser, self._has_unknown_method = httptools.HttpRequestParser(self), True
+            self._parser.feed_data(b"POST" + data[method.end() :])
 
     # -- parser callbacks --------------------------------------------------------------------
 
@@ -240,8 +255,9 @@ class HttpConnection(asyncio.Protocol):
 
     def _request(self) -> Request:
         raw_path, _, raw_query = self._url.decode("latin-1").partition("?")
+        is_unknown, self._has_unknown_method = self._has_unknown_method, False
         return Request(
-            method=self._parser.get_method().decode(),
+            method=UNKNOWN_METHOD if is_unknown else self._parser.get_method().decode(),
             path=unquote(raw_path),
             query=parse_query(raw_query),
             headers=self._headers,

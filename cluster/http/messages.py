@@ -12,6 +12,8 @@ from cluster.http.pieces import LazyParts, Part
 from cluster.streaming.incoming import Incoming
 from cluster.streaming.link import Link
 
+UNKNOWN_METHOD = "UNKNOWN"
+"""Replaces all nonstandard methods, so that clients cannot invent verbs or metric labels."""
 Headers = Mapping[str, str]
 
 REASONS = {

@@ -65,6 +65,17 @@ async def _anything(new: Object, old: Object | None) -> None:
     """Accept every write. This is the default for writes without validating admission."""
 
 
+class InvalidObject(ApiError):
+    """The 422 of a failed validation, with the objects, so that the caller can add causes."""
+
+    def __init__(
+        self, resource: Resource, causes: Sequence[status.Cause], new: Object, old: Object | None
+    ) -> None:
+        name = (old or new)["metadata"].get("name", "")
+        super().__init__(status.invalid(resource.group_kind, name, causes).status)
+        self.causes, self.new, self.old = causes, new, old
+
+
 class Stored(NamedTuple):
     """One revision of an object as it is stored."""
 
@@ -277,7 +288,8 @@ class Registry:
                     name, self._env.allocator.out_of_range(self.strategy.claims(obj))
                 )
             created = partial(self.strategy.validate_create, obj)
-            self._refuse_invalid(name, await offload.evaluate(created))
+            if causes := await offload.evaluate(created):
+                raise InvalidObject(self.resource, causes, obj, None)
             if attempt == 0:
                 await validate(obj, None)
             written = await self._try_create(obj, pristine, checks, dry_run)
@@ -480,7 +492,8 @@ class Registry:
             if early := self.strategy.early_claims(new, old):
                 self._refuse_invalid(name, self._env.allocator.out_of_range(early))
             updated = partial(self.strategy.validate_update, new, old, subresource)
-            self._refuse_invalid(name, await offload.evaluate(updated))
+            if causes := await offload.evaluate(updated):
+                raise InvalidObject(self.resource, causes, new, old)
         added = {k: v for k, v in self.strategy.claims(new).items() if k not in held}
         self._refuse_invalid(name, self._env.allocator.out_of_range(added))
         await validate(new, old)

@@ -40,7 +40,7 @@ CASES = {
         f'{SERVER}AuthenticationConfiguration\nanonymous:\n  enabled: "false"',
     ),
     "authorizers[0].webhook.cacheAuthorizedRequests": (
-        lambda path: authz.parse(Path(path).read_bytes(), path, None, {}),
+        lambda path: authz.parse(Path(path).read_bytes(), path, None, {}, None),
         f"{SERVER}AuthorizationConfiguration\nauthorizers:\n"
         '- webhook:\n    cacheAuthorizedRequests: "false"',
     ),

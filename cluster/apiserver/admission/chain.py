@@ -9,6 +9,7 @@ from typing import Any, Literal
 from cluster.apiserver.authn.user import User
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
+from cluster.machinery.status import ApiError, Cause
 
 Operation = Literal["create", "update", "delete", "connect"]
 
@@ -90,8 +91,15 @@ def _concerned(plugins: Sequence[Plugin], plural: str) -> tuple[Plugin, ...]:
 class Chain:
     """Runs plugins in order. The first ApiError rejects the write."""
 
-    def __init__(self, mutating: Sequence[Plugin], validating: Sequence[Plugin] = ()) -> None:
-        self._phases = tuple(mutating), tuple(validating)
+    def __init__(
+        self,
+        mutating: Sequence[Plugin],
+        validating: Sequence[Plugin] = (),
+        field_checks: Sequence[Plugin] = (),
+    ) -> None:
+        """`field_checks` are the parts of validation that need the server, and raise only 422."""
+        self._field_checks = field_checks
+        self._phases = tuple(mutating), (*field_checks, *validating)
         self._known: dict[str, tuple[Sequence[Plugin], Sequence[Plugin]]] = {}
 
     def _of(self, review: Review) -> tuple[Sequence[Plugin], Sequence[Plugin]]:
@@ -125,3 +133,12 @@ class Chain:
         """Run the validating phase on the final object."""
         for plugin in self._of(review)[1]:
             await plugin(review)
+
+    async def more_causes(self, review: Review) -> list[Cause]:
+        """Run the field checks on an object that is already known to be invalid."""
+        try:
+            for plugin in _concerned(self._field_checks, review.resource.plural):
+                await plugin(review)
+        except ApiError as error:
+            return [Cause(**each) for each in error.status.get("details", {}).get("causes", ())]
+        return []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from actors.seams import Seams
 from cluster.apiserver.admission import (
@@ -26,6 +26,7 @@ from cluster.apiserver.admission.namespace_tolerations import NamespaceToleratio
 from cluster.apiserver.admission.namespaces import Namespaces
 from cluster.apiserver.admission.node_selectors import NodeSelectors
 from cluster.apiserver.admission.pod_security import PodSecurity
+from cluster.apiserver.admission.pod_security_metrics import PodSecurityMetrics
 from cluster.apiserver.admission.pods_on_nodes import PodsOnNodes
 from cluster.apiserver.admission.selection import Selection
 from cluster.apiserver.admission.validating_policies import ValidatingPolicies
@@ -55,6 +56,7 @@ class AdmissionDependencies:
     security: Security
     webhooks: Callable[[WebhookIdentities], WebhookClient]
     """Creates a webhook client that is closed with the server."""
+    pod_security: PodSecurityMetrics = field(default_factory=PodSecurityMetrics)
 
     def cache(self, key: str) -> ResourceCache:
         """Return the watch cache of a built-in resource."""
@@ -176,7 +178,12 @@ def chain(
             ),
         ),
     ]
-    return Chain(_chosen(mutating, selection), _chosen(validating, selection))
+    field_checks: list[Plugin] = [
+        registrations.check,
+        About(device_admins.check(dependencies.find_labels), *device_admins.PATHS),
+        About(claim_status.check(dependencies.security.authorizer), claim_status.PLURAL),
+    ]
+    return Chain(_chosen(mutating, selection), _chosen(validating, selection), field_checks)
 
 
 def _chosen(named: Sequence[Named], selection: Selection) -> list[Plugin]:
@@ -226,6 +233,7 @@ def _pod_security(dependencies: AdmissionDependencies, selection: Selection) -> 
         dependencies.find_labels,
         lambda namespace: dependencies.list("v1/pods", namespace),
         selection.of("PodSecurity"),
+        dependencies.pod_security,
     )
 
 
@@ -244,9 +252,6 @@ def _validating(dependencies: AdmissionDependencies) -> list[Named]:
         ("CertificateSubjectRestriction", About(certificates.subject_restriction, requests)),
         ("DenyServiceExternalIPs", optional_plugins.deny_external_ips),
         ("", About(dependencies.security.escalation, *rbac.KINDS)),
-        ("", registrations.check),
-        ("", About(device_admins.check(dependencies.find_labels), *device_admins.PATHS)),
-        ("", About(claim_status.check(authorizer), claim_status.PLURAL)),
         (
             "ValidatingAdmissionPolicy",
             ValidatingPolicies(_policy_parts(dependencies, "validating")),

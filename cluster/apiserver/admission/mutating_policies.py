@@ -74,7 +74,7 @@ def policy(obj: Object) -> Policy:
     spec = obj.get("spec") or {}
     variables, known = policies.variables_of(spec, STRUCTS)
     return Policy(
-        obj["metadata"]["name"],
+        obj["metadata"].get("name", ""),
         spec,
         evaluation.conditions(spec, IN_POLICIES),
         variables,

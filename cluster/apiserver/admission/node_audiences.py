@@ -7,15 +7,14 @@ account as the resource name.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.authz.attributes import Attributes, Authorizer
 from cluster.apiserver.lookup import Lookup
-from cluster.machinery import status
+from cluster.machinery import resources, status
 from cluster.machinery.meta import Object
 
 VERB = "request-serviceaccounts-token-audience"
+_DRIVERS = "storage.k8s.io/v1/csidrivers"
 _MIGRATED = {
     "awsElasticBlockStore": "ebs.csi.aws.com",
     "azureDisk": "disk.csi.azure.com",
@@ -40,28 +39,35 @@ class NodeAudiences:
         audience = audiences[0] if audiences else ""
         if audience in _projected(pod):
             return
-        async for driver in self._drivers(pod):
+        missing = list[str]()
+        for volume in pod["spec"].get("volumes") or ():
+            try:
+                name = _driver(volume) or await self._driver_of(pod, volume)
+                driver = await self._require(_DRIVERS, "", name) if name else {}
+            except status.ApiError as error:
+                missing.append(error.message)
+                continue
             requests = (driver.get("spec") or {}).get("tokenRequests") or ()
             if audience in [each.get("audience", "") for each in requests]:
                 return
+        if missing:
+            text = f'error validating audience "{audience}": {", ".join(missing)}'
+            raise status.forbidden(review.resource, review.name, text)
         asked = Attributes(
-            review.user, VERB, "", "", "", audience, "", review.namespace, review.name
+            review.user, VERB, "", "", "v1", audience, "", review.namespace, review.name
         )
-        if not audience or not (await self._authorizer.decide(asked)).allowed:
+        if not (await self._authorizer.decide(asked)).allowed:
             text = (
                 f'audience "{audience}" not found in pod spec volume, {review.user.name} is not '
                 "authorized to request tokens for this audience"
             )
             raise status.forbidden(review.resource, review.name, text)
 
-    async def _drivers(self, pod: Object) -> AsyncIterator[Object]:
-        """Yield the CSIDrivers of the pod's volumes."""
-        for volume in pod["spec"].get("volumes") or ():
-            name = _driver(volume) or await self._driver_of(pod, volume)
-            key = "storage.k8s.io/v1/csidrivers"
-            driver = await self._lookup.find(key, "", name) if name else None
-            if driver is not None:
-                yield driver
+    async def _require(self, key: str, namespace: str, name: str) -> Object:
+        obj = await self._lookup.find(key, namespace, name) if name else None
+        if obj is None:
+            raise status.not_found(resources.find(key).group_kind.lower(), name)
+        return obj
 
     async def _driver_of(self, pod: Object, volume: Object) -> str:
         """Return the CSI driver behind a volume's claim, or ""."""
@@ -71,10 +77,9 @@ class NodeAudiences:
         if not named:
             return ""
         namespace = pod["metadata"]["namespace"]
-        claim = await self._lookup.find("v1/persistentvolumeclaims", namespace, named) or {}
-        bound = (claim.get("spec") or {}).get("volumeName")
-        found = await self._lookup.find("v1/persistentvolumes", "", bound) if bound else None
-        return _driver((found or {}).get("spec") or {})
+        claim = await self._require("v1/persistentvolumeclaims", namespace, named)
+        bound = await self._require("v1/persistentvolumes", "", claim["spec"].get("volumeName", ""))
+        return _driver(bound["spec"])
 
 
 def _driver(source: Object) -> str:

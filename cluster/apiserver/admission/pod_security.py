@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from cluster.apiserver.admission.chain import Review
+from cluster.apiserver.admission.pod_security_metrics import PodSecurityMetrics
 from cluster.machinery import podsecurity, status
 from cluster.machinery.meta import Object
 from cluster.machinery.podsecurity import Level
@@ -39,7 +40,14 @@ MAX_TOLD = 10
 class PodSecurity:
     """The PodSecurity admission plugin. The `pods` callback lists the pods of a namespace."""
 
-    def __init__(self, find_labels: FindLabels, pods: ListPods, config: Mapping[str, Any]) -> None:
+    def __init__(
+        self,
+        find_labels: FindLabels,
+        pods: ListPods,
+        config: Mapping[str, Any],
+        metrics: PodSecurityMetrics,
+    ) -> None:
+        self._metrics = metrics
         self._find_labels, self._pods = find_labels, pods
         self._defaults: Mapping[str, str] = config.get("defaults") or {}
         self._exempt: Mapping[str, Sequence[str]] = config.get("exemptions") or {}
@@ -64,11 +72,14 @@ class PodSecurity:
         return podsecurity.read(labels, self._defaults)
 
     def _exempts(self, review: Review, spec: Object) -> bool:
-        return (
+        is_exempt = (
             review.namespace in (self._exempt.get("namespaces") or ())
             or review.user.name in (self._exempt.get("usernames") or ())
             or spec.get("runtimeClassName") in (self._exempt.get("runtimeClasses") or ())
         )
+        if is_exempt:
+            self._metrics.exempted(review)
+        return is_exempt
 
     async def _pod(self, review: Review, pod: Object) -> None:
         spec = pod.get("spec") or {}
@@ -77,13 +88,15 @@ class PodSecurity:
         policy = await self._policy(review.namespace)
         review.annotations["pod-security.kubernetes.io/enforce-policy"] = str(policy.enforce)
         if policy is NO_POLICY:
+            self._metrics.evaluated(review, "enforce", policy.enforce, "allow")
             return
         found = await offload.compute(podsecurity.violations, pod["metadata"], spec, policy.enforce)
-        await offload.compute(self._audit, review, pod["metadata"], spec, policy.audit)
+        self._metrics.evaluated(review, "enforce", policy.enforce, "deny" if found else "allow")
+        await self._audit(review, pod["metadata"], spec, policy.audit)
         if found:
             text = f'violates PodSecurity "{policy.enforce}": {found}'
             raise status.forbidden(review.resource, review.name, text)
-        await offload.compute(self._warn, review, pod["metadata"], spec, policy.warn)
+        await self._warn(review, pod["metadata"], spec, policy.warn)
 
     async def _workload(self, review: Review, obj: Object, path: Sequence[str]) -> None:
         template: Any = obj
@@ -96,18 +109,20 @@ class PodSecurity:
         if policy is NO_POLICY:
             return
         metadata = (template or {}).get("metadata") or {}
-        await offload.compute(self._audit, review, metadata, spec, policy.audit)
-        await offload.compute(self._warn, review, metadata, spec, policy.warn)
+        await self._audit(review, metadata, spec, policy.audit)
+        await self._warn(review, metadata, spec, policy.warn)
 
-    def _audit(self, review: Review, metadata: Object, spec: Object, level: Level) -> None:
-        found = podsecurity.violations(metadata, spec, level)
+    async def _audit(self, review: Review, metadata: Object, spec: Object, level: Level) -> None:
+        found = await offload.compute(podsecurity.violations, metadata, spec, level)
         if found:
+            self._metrics.evaluated(review, "audit", level, "deny")
             key = "pod-security.kubernetes.io/audit-violations"
             review.annotations[key] = f'would violate PodSecurity "{level}": {found}'
 
-    def _warn(self, review: Review, metadata: Object, spec: Object, level: Level) -> None:
-        found = podsecurity.violations(metadata, spec, level)
+    async def _warn(self, review: Review, metadata: Object, spec: Object, level: Level) -> None:
+        found = await offload.compute(podsecurity.violations, metadata, spec, level)
         if found:
+            self._metrics.evaluated(review, "warn", level, "deny")
             review.warn(f'would violate PodSecurity "{level}": {found}')
 
     def _namespace(self, review: Review, new: Object) -> None:

@@ -114,7 +114,7 @@ def policy(obj: Object) -> Policy:
     spec = obj.get("spec") or {}
     variables, known = variables_of(spec)
     return Policy(
-        obj["metadata"]["name"],
+        obj["metadata"].get("name", ""),
         spec,
         evaluation.conditions(spec, IN_POLICIES),
         variables,

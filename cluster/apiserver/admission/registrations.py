@@ -75,7 +75,7 @@ def _cause(expression: Any, path: str) -> Iterator[status.Cause]:
             literals.check(expression.program)
     except CompileError as error:
         problem = f"compilation failed: {error}"
-    if problem:
+    if problem and expression.source.strip():  # Validation reports a missing expression.
         shown = json_codec.encode(expression.source).decode()
         message = f"Invalid value: {shown}: {problem}"
         yield status.Cause("FieldValueInvalid", message, path)

@@ -51,7 +51,7 @@ class WebhookTokens:
         info = status.get("user") or {}
         extra = tuple((key, tuple(values)) for key, values in (info.get("extra") or {}).items())
         groups = tuple(info.get("groups") or ())
-        user = User(str(info.get("username")), groups, str(info.get("uid") or ""), extra)
+        user = User(str(info.get("username") or ""), groups, str(info.get("uid") or ""), extra)
         suited = tuple(a for a in status.get("audiences") or audiences if a in audiences)
         if not suited:
             raise InvalidToken("the token is not meant for these audiences")

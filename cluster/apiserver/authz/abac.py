@@ -64,7 +64,7 @@ def _allows(policy: Object, asked: Attributes) -> bool:
     is_read = asked.verb in ("get", "list", "watch")
     if not ((user or group) and is_subject) or (policy.get("readonly") and not is_read):
         return False
-    if not asked.resource:
+    if not asked.is_resource:
         path: str = policy.get("nonResourcePath") or ""
         return asked.path.startswith(path.rstrip("*")) if path.endswith("*") else asked.path == path
     values = {"namespace": asked.namespace, "resource": asked.resource, "apiGroup": asked.group}

@@ -38,6 +38,11 @@ class Attributes(NamedTuple):
     labels: selecting.Labels = ()
 
     @property
+    def is_resource(self) -> bool:
+        """Whether the request is for a resource. The default token audience is the resource ""."""
+        return bool(self.resource or self.namespace)
+
+    @property
     def full_resource(self) -> str:
         """The resource with its subresource, such as "pods/log"."""
         return f"{self.resource}/{self.subresource}" if self.subresource else self.resource

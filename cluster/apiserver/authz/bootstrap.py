@@ -138,7 +138,7 @@ async def _ensure(served: ServedResource, wanted: Object) -> None:
     entry = served.registry.cache.get(served.registry.key(namespace, name))
     if entry is None:
         try:
-            await served.registry.create(wanted)
+            await served.registry.create(_initial(served, wanted))
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise
@@ -151,6 +151,19 @@ async def _ensure(served: ServedResource, wanted: Object) -> None:
         return reconciled(old, wanted) or old
 
     await served.registry.update(namespace, name, change)
+
+
+def _initial(served: ServedResource, wanted: Object) -> Object:
+    """Keep public information closed to users from whom an administrator has withheld discovery."""
+    metadata, registry = wanted["metadata"], served.registry
+    if (wanted["kind"], metadata["name"]) != ("ClusterRoleBinding", "system:public-info-viewer"):
+        return wanted
+    if (entry := registry.cache.get(registry.key("", "system:discovery"))) is None:
+        return wanted
+    source = entry.decode()
+    copied = {part: source["metadata"].get(part) or {} for part in ("labels", "annotations")}
+    inherited = {**wanted, "metadata": metadata | copied, "subjects": source.get("subjects") or []}
+    return reconciled(inherited, wanted) or inherited
 
 
 def reconciled(old: Object, wanted: Object) -> Object | None:

@@ -208,7 +208,7 @@ class RbacAuthorizer:
 
     def _permitted(self, asked: Attributes) -> tuple[frozenset[str] | None, str]:
         """Return the permitted object names (ANY_NAME for all), or None if there are none."""
-        what = asked.path if not asked.resource else (asked.group, asked.full_resource)
+        what = asked.path if not asked.is_resource else (asked.group, asked.full_resource)
         key = (asked.user, asked.namespace, asked.verb, what)
         found = self._remembered.get(key)
         if found is None:
@@ -220,7 +220,7 @@ class RbacAuthorizer:
     def _search(self, asked: Attributes) -> tuple[frozenset[str] | None, str]:
         names: set[str] = set()
         shown = ""
-        for grant in self._index.grants(asked.user, asked.namespace if asked.resource else ""):
+        for grant in self._index.grants(asked.user, asked.namespace if asked.is_resource else ""):
             for rule in self._index.rules_of(grant):
                 if not _permits(rule, asked):
                     continue
@@ -242,7 +242,7 @@ class RbacAuthorizer:
 
 
 def _permits(rule: Rule, asked: Attributes) -> bool:
-    if not asked.resource:
+    if not asked.is_resource:
         return rule.permits_path(asked.verb, asked.path)
     return rule.permits(asked.verb, asked.group, asked.resource, asked.subresource)
 

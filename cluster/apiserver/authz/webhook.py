@@ -77,7 +77,7 @@ def review(asked: Attributes) -> dict[str, Any]:
     """Build the SubjectAccessReview for a request."""
     info = asked.user.to_info()
     spec: dict[str, Any] = {"user": info.pop("username"), **info}
-    if asked.resource:
+    if asked.is_resource:
         parts = ("verb", "group", "version", "resource", "subresource", "namespace", "name")
         found = {part: getattr(asked, part) for part in parts if getattr(asked, part)}
         selected = selecting.for_review(asked.fields, asked.labels)

@@ -57,7 +57,7 @@ async def _admit(call: Call, old: dict[str, Any]) -> None:
 def _gone(call: Call, written: Written) -> dict[str, Any]:
     metadata = written.obj["metadata"]
     details = {"name": metadata["name"], "group": call.resource.group}
-    details |= {"kind": call.resource.plural, "uid": metadata["uid"]}
+    details |= {"kind": call.resource.plural, "uid": metadata.get("uid", "")}
     return status.success({k: v for k, v in details.items() if v})
 
 

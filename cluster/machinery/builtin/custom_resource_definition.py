@@ -96,7 +96,9 @@ class DefinitionStrategy(Strategy):
             finalizers.append(definition.FINALIZER)
         if meta.condition(obj, definition.TERMINATING) is not None:
             return
-        obj.setdefault("status", {}).setdefault("conditions", []).append(
+        status = obj.setdefault("status", {})
+        status["conditions"] = status.get("conditions") or []  # kube-apiserver stores null.
+        status["conditions"].append(
             {
                 "type": definition.TERMINATING,
                 "status": "True",

@@ -110,7 +110,7 @@ def duplicate_fields(body: bytes) -> list[str]:
             waiting += [value for _, value in node.value]
         elif isinstance(node, yaml.SequenceNode):
             waiting += node.value
-    return found
+    return sorted(found, key=lambda text: int(text.removeprefix("line ").partition(":")[0]))
 
 
 def _repeated(keys: list[Any]) -> list[str]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from cluster.machinery import jwt
 from cluster.storage.encryption.config import document
@@ -381,6 +382,14 @@ def test_a_node_writes_its_own_objects_only(api: RunningApi) -> None:
         "create", "token", "robot", "--audience=other", *bound, ok=False, kubeconfig=kubeconfig
     )
     assert 'audience "other" not found in pod spec volume' in said
+    pod = yaml.safe_load(on_node("claiming", "n3", "mine"))
+    pod["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "absent"}}]
+    uid = api.json("POST", "/api/v1/namespaces/default/pods", pod)[1]["metadata"]["uid"]
+    bound = (bound[0], "--bound-object-name=claiming", f"--bound-object-uid={uid}")
+    said = api.kubectl(
+        "create", "token", "robot", "--audience=other", *bound, ok=False, kubeconfig=kubeconfig
+    )
+    assert 'persistentvolumeclaim "absent" not found' in said
 
 
 def test_a_node_creates_only_its_own_mirror_pods_without_references(api: RunningApi) -> None:

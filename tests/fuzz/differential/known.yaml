@@ -74,15 +74,6 @@
   ours: "False"
   peer: "True"
   continues: true
-- name: causes from admission
-  kind: (Validating|Mutating)(AdmissionPolicy|WebhookConfiguration)
-  aspect: cause
-  place: .*[eE]xpression FieldValueInvalid \(only peer\)
-  peer: .*(compilation failed|must evaluate to).*
-- name: causes from admission
-  kind: ResourceClaim(Template)?
-  aspect: cause
-  place: .*\.adminAccess FieldValueForbidden \(only peer\)
 - name: custom resource validation
   kind: Widget
   place: spec\.ratio .*

@@ -20,8 +20,9 @@ NAMESPACES = "/api/v1/namespaces"
         ),
         (
             "yaml",
-            "z: 1\nz: 2\nmetadata: {name: a, b: c}",
-            'yaml: unmarshal errors:\n  line 2: key "z" already set in map, '
+            "metadata: {b: a, b: c}\nz: 1\nz: 2",
+            'yaml: unmarshal errors:\n  line 1: key "b" already set in map\n'
+            '  line 3: key "z" already set in map, '
             'unknown field "metadata.b", unknown field "z"',
         ),
         (
@@ -54,3 +55,14 @@ def test_a_pod_that_only_raykube_accepts_gets_a_warning(
     )
     assert code == 201
     assert f"{path}: Kubernetes rejects an empty value" in headers["warning"]
+
+
+def test_compile_errors_are_listed_with_the_other_causes(api: RunningApi) -> None:
+    path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
+    policy = {"metadata": {"name": "a"}, "spec": {"validations": [{"expression": "1 +"}, {}]}}
+    causes = api.json("POST", path, policy)[1]["details"]["causes"]
+    assert sorted((cause["field"], cause["reason"]) for cause in causes) == [
+        ("spec.matchConstraints", "FieldValueRequired"),
+        ("spec.validations[0].expression", "FieldValueInvalid"),
+        ("spec.validations[1].expression", "FieldValueRequired"),
+    ]

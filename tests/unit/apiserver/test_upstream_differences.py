@@ -160,3 +160,34 @@ def test_the_path_of_a_webhook_is_cleaned(api: RunningApi) -> None:
         eventually(lambda: "denied the request" in api.json("POST", secrets, secret)[1]["message"])
     finally:
         server.close()
+
+
+@pytest.mark.parametrize("method", ["HEAD", "LIST", "DELETECOLLECTION"])
+def test_other_methods_are_authorized_and_then_refused(api: RunningApi, method: str) -> None:
+    assert api.raw(method, CONFIG_MAPS, anonymous=True)[0] == 403
+    assert api.raw(method, CONFIG_MAPS)[0] == 405
+    assert api.raw("GET", CONFIG_MAPS)[0] == 200
+
+
+@pytest.mark.parametrize("accept", [TABLE.replace("json", "yaml"), TABLE.replace("as=Table;", "")])
+def test_an_unavailable_watch_format_gets_a_json_error(api: RunningApi, accept: str) -> None:
+    assert api.json("GET", f"{CONFIG_MAPS}?watch=1", Accept=accept)[0] == 406
+
+
+def test_pod_security_and_flow_control_count_their_decisions(api: RunningApi) -> None:
+    pod = {"metadata": {"name": "a"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
+    assert api.json("POST", "/api/v1/namespaces/default/pods?dryRun=All", pod)[0] == 201
+    metrics = api.raw("GET", "/metrics")[2].decode()
+    assert 'pod_security_evaluations_total{decision="allow",mode="enforce"' in metrics
+    assert 'flowcontrol_dispatched_requests_total{flow_schema="exempt"' in metrics
+
+
+def test_a_restart_keeps_public_information_as_restricted_as_discovery(api: RunningApi) -> None:
+    path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:"
+    binding = api.json("GET", f"{path}discovery")[1]
+    binding["metadata"]["annotations"]["rbac.authorization.kubernetes.io/autoupdate"] = "false"
+    assert api.json("PUT", f"{path}discovery", binding)[0] == 200
+    assert api.json("DELETE", f"{path}public-info-viewer")[0] == 200
+    api.stop()
+    api.start()
+    assert api.json("GET", f"{path}public-info-viewer")[1]["subjects"] == binding["subjects"]
