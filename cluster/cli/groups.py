@@ -35,7 +35,6 @@ _FORMER_COMMANDS = {
     "chaos report": "list-runs",
     "store members": "list-members",
 }
-FORMER_OPTIONS = {"machine-grace-period": "host-grace-period"}
 
 
 class RootGroup(click.Group):
@@ -66,5 +65,10 @@ def add_former_names(root: click.Group) -> None:
         group.add_command(alias, former)
 
 
-def current_option(name: str) -> str:
-    return FORMER_OPTIONS.get(name, name)
+class RenamedOption(click.Option):
+    """An option whose second name is a former one, which the help omits."""
+
+    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
+        current = copy.copy(self)
+        current.opts = self.opts[:1]
+        return click.Option.get_help_record(current, ctx)

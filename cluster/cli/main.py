@@ -67,10 +67,7 @@ def _run(module: str, **options: Any) -> None:
 @click.group(
     cls=groups.RootGroup,
     epilog=EXIT_CODES,
-    context_settings={
-        "help_option_names": ["-h", "--help"],
-        "token_normalize_func": groups.current_option,
-    },
+    context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(VERSION)
 def cli() -> None:
@@ -108,7 +105,8 @@ def cli() -> None:
               "NodePort.")  # fmt: skip
 @click.option("--local-registry", type=click.IntRange(0, 65535), default=0, metavar="PORT",
               help="Run an image registry at localhost:PORT, from which nodes pull.")  # fmt: skip
-@click.option("--host-grace-period", type=Seconds(), default="10m", show_default=True,
+@click.option("--host-grace-period", "--machine-grace-period", cls=groups.RenamedOption,
+              type=Seconds(), default="10m", show_default=True,
               help="How long a Ray host may be unavailable before its components move to other "
               "hosts; 0s never moves them.")  # fmt: skip
 @click.option("--max-nodes", type=click.IntRange(0, 200), default=0,
@@ -376,9 +374,9 @@ def kill(name: str, component: str, hold_s: float, release: bool, power_off: boo
 
 @cli.command("replace-host", epilog=EXIT_CODES)
 @of_cluster
-@click.argument("host")
+@click.argument("machine", metavar="HOST")
 @WAIT
-def replace_host(name: str, host: str, wait: float) -> None:
+def replace_host(name: str, machine: str, wait: float) -> None:
     """Move a permanently lost host's components to other hosts.
 
     Store members copy their data from the other members. Nodes are not replaced, but their pods
@@ -386,7 +384,7 @@ def replace_host(name: str, host: str, wait: float) -> None:
     """
     from cluster.lifecycle.hosts.replace_machine import replace_host
 
-    replace_host(name, host, wait, Progress())
+    replace_host(name, machine, wait, Progress())
 
 
 @cli.command()

@@ -18,7 +18,7 @@ import click
 
 from cluster.cli.creation import kind_file
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.groups import FORMER_OPTIONS
+from cluster.cli.groups import RenamedOption
 from cluster.lifecycle import component_settings
 from cluster.machinery import config_files
 from cluster.machinery.config_files import FieldError
@@ -30,20 +30,15 @@ _PIPED = "RAYKUBE_PIPED_CONFIG"
 """Passes the content of a pipe on to the same command in an ordinary user's namespaces."""
 
 
-def field_name(option: click.Parameter) -> str:
-    return _camel_case(max(option.opts, key=len).removeprefix("--"))
-
-
-def _camel_case(name: str) -> str:
-    first, *others = name.split("-")
-    return first + "".join(word.capitalize() for word in others)
+def _field_names(option: click.Parameter) -> Iterable[str]:
+    for flag in option.opts if isinstance(option, RenamedOption) else [max(option.opts, key=len)]:
+        first, *others = flag.removeprefix("--").split("-")
+        yield first + "".join(word.capitalize() for word in others)
 
 
 def fields(command: click.Command) -> dict[str, click.Parameter]:
-    options = {field_name(option): option for option in command.params if option.expose_value}
-    return options | {
-        _camel_case(old): options[_camel_case(new)] for old, new in FORMER_OPTIONS.items()
-    }
+    options = [option for option in command.params if option.expose_value]
+    return {name: option for option in options for name in _field_names(option)}
 
 
 def load(path: str, context: click.Context) -> dict[str, Any]:
