@@ -44,10 +44,15 @@ class Catalogue:
         self._changed()
 
     def put(self, source: str, served: Sequence[ServedResource]) -> None:
-        """Set the resources that one source, such as a CRD, serves. The list may be empty."""
+        """Set the resources that one source, such as a CRD, serves. The list may be empty.
+
+        A CRD cannot replace a built-in resource.
+        """
         for key in self._sources.pop(source, ()):
             self._served.pop(key, None)
-        keys = {_key(each.resource): each for each in served}
+        keys = {
+            _key(each.resource): each for each in served if _key(each.resource) not in self._served
+        }
         self._served.update(keys)
         if keys:
             self._sources[source] = tuple(keys)

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 from actors.seams import Seams
 from actors.tasks import wait_for
-from actors.tls import client_context
+from actors.tls import client_context, unverified_context
 from cluster.http.client import connect, encode_request
 from cluster.http.client_connection import Connection, ConnectionLost
 from cluster.machinery.ip_families import host_port
@@ -52,16 +52,21 @@ class KubeletClient:
 
     def reload(self) -> None:
         """Read the files at `paths` for new connections. Raises OSError."""
-        self.tls = client_context(self._files) if self._files else None
+        self.tls = self._context(verify=True) if self._files else None
+
+    def _context(self, *, verify: bool) -> ssl.SSLContext:
+        if verify and self._files["ca"]:
+            return client_context(self._files)
+        context = unverified_context()
+        if self._files.get("cert"):
+            context.load_cert_chain(self._files["cert"], self._files["key"])
+        return context
 
     async def get(
         self, host: str, port: int, path: str, query: Mapping[str, str], *, verify: bool = True
     ) -> KubeletResponse:
         """Send a GET request and wait for the response headers."""
-        tls = self.tls
-        if tls is not None and not verify:
-            tls = client_context(self._files)
-            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        tls = self.tls if verify or not self._files else self._context(verify=False)
         target = f"{path}?{urlencode(query)}" if query else path
         try:
             head = encode_request("GET", target, host_port(host, port), [("Connection", "close")])

@@ -181,7 +181,6 @@ IGNORED = frozenset(_IGNORED.split())
 _SWITCHED_BY = {
     "audit": "policy",
     "authorization_webhook": "kubeconfig",
-    "kubelet_tls": "ca",
     "oidc": "issuer_url",
     "request_header": "ca",
     "token_webhook": "kubeconfig",
@@ -242,6 +241,8 @@ def translate(words: Sequence[str], *, whole_cluster: bool) -> Translation:
     )
     _complete_sections(settings)
     _complete_admission(settings)
+    if not settings.setdefault("kubelet_tls", {}).setdefault("ca", "") and whole_cluster:
+        del settings["kubelet_tls"]  # Simulated nodes serve HTTP. Others get unverified HTTPS.
     _complete_authorization(settings)
     cert_dir = os.path.abspath(last.get("cert-dir", "."))
     verbose = last.get("v", "0") != "0"

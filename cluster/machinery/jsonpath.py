@@ -130,12 +130,10 @@ def _element(part: str) -> Step:
     if len(part) > 1 and part[0] in "'\"" and part[-1] == part[0]:
         return _child(part[1:-1].replace("\\.", "."))
     numbers = part.split(":")
-    if not 1 <= len(numbers) <= 3 or not all(re.fullmatch(r"-?\d*", n) for n in numbers):
+    if not 1 <= len(numbers) <= 3 or not all(re.fullmatch(r"(-?\d+)?", n) for n in numbers):
         raise PathError(f"invalid array index {part!r}")
     if len(numbers) == 1:
-        if not numbers[0].lstrip("-"):
-            raise PathError(f"invalid array index {part!r}")
-        return _index(int(numbers[0]))
+        return _index(int(numbers[0] or 0))  # As in client-go, `[]` is the first item.
     return _slice(slice(*(int(n) if n else None for n in numbers)))
 
 

@@ -21,7 +21,7 @@ from cluster.apiserver.aggregation import messages
 from cluster.apiserver.aggregation.peers import Peers
 from cluster.apiserver.aggregation.service_index import ApiServiceIndex
 from cluster.apiserver.aggregation.services import Unresolved
-from cluster.apiserver.discovery import converted
+from cluster.apiserver.discovery import aggregated, converted
 from cluster.apiserver.proxying.answers import BackendError
 from cluster.apiserver.served_resource import ServedResource
 from cluster.client.timeouts import timeout
@@ -189,7 +189,8 @@ class AvailabilityChecker:
         assert reference is not None
         address = self._peers.services.pick(reference)
         url = f"https://{address[0]}:{address[1]}{service.root}"
-        message = messages.own_request(service.root, self._peers.host(service))
+        accept = f"application/json, {aggregated.MEDIA_TYPE}"
+        message = messages.own_request(service.root, self._peers.host(service), accept)
         try:
             status, _, body = await self._peers.ask(service, message, CHECK_TIMEOUT_S, address)
         except BackendError as error:
@@ -200,6 +201,12 @@ class AvailabilityChecker:
         if not 200 <= status < 300:
             text = f"failing or missing response from {url}: bad status from {url}: {status}"
             raise Unresolved("FailedDiscoveryCheck", text)
+        if not body:  # The server may publish only aggregated discovery.
+            message = messages.own_request(
+                "/apis", self._peers.host(service), aggregated.MEDIA_TYPE
+            )
+            with contextlib.suppress(BackendError, TimeoutError):
+                _, _, body = await self._peers.ask(service, message, CHECK_TIMEOUT_S, address)
         return _entry(service, body)
 
     async def _write(self, service: ApiService, condition: Object) -> None:

@@ -14,9 +14,9 @@ AGGREGATOR = User("system:kube-aggregator", ("system:masters",))
 """The identity for this server's own requests."""
 
 
-def own_request(path: str, host: str) -> bytes:
+def own_request(path: str, host: str, accept: str = "application/json") -> bytes:
     """Build a GET request that the aggregator sends under its own identity."""
-    headers = [("Accept", "application/json"), *identity(AGGREGATOR)]
+    headers = [("Accept", accept), *identity(AGGREGATOR)]
     return encode_request("GET", path, host, headers)
 
 

@@ -63,6 +63,8 @@ class BearerAuthenticator:
         if found is None:
             raise status.unauthorized()
         request.headers.pop("authorization", None)  # Nothing downstream needs it.
+        if found.warning:
+            request.warnings.append(found.warning)
         return found.user
 
 

@@ -38,7 +38,7 @@ class SignerError(Exception):
 
 
 class ExternalSigner:
-    """A gRPC client for an external JWT signer. `endpoint` is the path of its Unix socket."""
+    """A gRPC client for an external JWT signer. `endpoint` is a Unix socket: a path or @NAME."""
 
     def __init__(self, endpoint: str, seams: Seams) -> None:
         self._endpoint, self._clock = endpoint, seams.clock
@@ -121,7 +121,9 @@ class ExternalSigner:
 
     async def _call(self, name: str, asked: Any, kind: Any) -> Any:
         if self._channel is None:
-            self._channel = grpc.aio.insecure_channel(f"unix:{self._endpoint}")
+            scheme = "unix-abstract" if self._endpoint.startswith("@") else "unix"
+            address = f"{scheme}:{self._endpoint.removeprefix('@')}"
+            self._channel = grpc.aio.insecure_channel(address)
         call = self._channel.unary_unary(
             SERVICE + name,
             request_serializer=type(asked).SerializeToString,

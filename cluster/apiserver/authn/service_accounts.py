@@ -32,6 +32,10 @@ INJECTED_S = 3607
 YEAR_S = 365 * 24 * 3600
 LEEWAY_S = 60.0
 """How long a token stays valid after its pod's deletion timestamp, as in Kubernetes."""
+GENERATED_TOKEN_WARNING = (
+    "this auto-generated token is invalidated once it is unused for long; "
+    "use the TokenRequest API, or a token Secret that the service account does not list"
+)
 REMEMBERED = 4096
 EXTRA = "authentication.kubernetes.io/"
 
@@ -167,9 +171,14 @@ class ServiceAccountTokens:
         self._issuer, self._lookup, self._clock = issuer, lookup, seams.clock
         self._verified: dict[str, Claims] = {}
         self._holders: dict[str, Holder] = {}
+        self._keys = issuer.signer.keys
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Verify a token. Returns None if it has another issuer; raises InvalidToken if invalid."""
+        if self._keys is not self._issuer.signer.keys:  # The signer may have withdrawn a key.
+            self._keys = self._issuer.signer.keys
+            self._verified.clear()
+            self._holders.clear()
         claims = self._verified.get(token) or await self._claims(token)
         if claims is None:
             return None
@@ -257,7 +266,10 @@ class ServiceAccountTokens:
             raise InvalidToken(f"the token in secret {namespace}/{secret_name} is invalid")
         await self._refuse_gone(BoundObject("v1/serviceaccounts", namespace, name, uid))
         self._used(secret)
-        return TokenIdentity(User(username(namespace, name), groups(namespace), uid), suited)
+        account = await self._lookup.find("v1/serviceaccounts", namespace, name) or {}
+        is_generated = any(each.get("name") == secret_name for each in account.get("secrets") or ())
+        user = User(username(namespace, name), groups(namespace), uid)
+        return TokenIdentity(user, suited, GENERATED_TOKEN_WARNING if is_generated else "")
 
 
 def _holder(claims: Claims) -> Holder:

@@ -70,6 +70,7 @@ class TokenIdentity(NamedTuple):
 
     user: User
     audiences: tuple[str, ...] = ()
+    warning: str = ""
 
 
 class TokenAuthenticator(Protocol):

@@ -12,6 +12,7 @@ Document = dict[str, Any]
 GROUP = "apidiscovery.k8s.io"
 VERSIONS = ("v2", "v2beta1")
 LIST_KIND = "APIGroupDiscoveryList"
+MEDIA_TYPE = f"application/json;g={GROUP};v=v2;as={LIST_KIND}"
 
 
 def document(version: str, groups: Sequence[Document]) -> Document:

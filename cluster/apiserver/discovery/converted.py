@@ -1,4 +1,4 @@
-"""Converts legacy discovery, which every API server supports, to the aggregated format."""
+"""Converts the discovery documents of extension servers to entries of the aggregated format."""
 
 from __future__ import annotations
 
@@ -10,10 +10,15 @@ Document = dict[str, Any]
 
 
 def version(document: Document, group: str, name: str) -> Document:
-    """Convert an APIResourceList to an aggregated discovery entry without a `freshness` field.
+    """Return a version's entry, without `freshness`, from a document in either format.
 
     Malformed input raises KeyError, TypeError or a similar exception.
     """
+    if document.get("kind") == aggregated.LIST_KIND:
+        groups = {each["metadata"].get("name"): each for each in document["items"]}
+        entry = {each["version"]: each for each in groups[group]["versions"]}[name]
+        unknown = {"responseKind": aggregated.kind("", "", "")}  # Old clients require the field.
+        return {"version": name, "resources": [unknown | r for r in entry.get("resources") or ()]}
     listed = document.get("resources") or []
     found = {r["name"]: _resource(r, group, name) for r in listed if "/" not in r["name"]}
     for each in listed:

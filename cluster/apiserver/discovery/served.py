@@ -167,4 +167,5 @@ class Discovery:
 
 
 def _entry(remote: RemoteVersion) -> Document:
-    return {**remote.entry, "freshness": "Current" if remote.fresh else "Stale"}
+    entry = {name: value for name, value in remote.entry.items() if value}
+    return {**entry, "freshness": "Current" if remote.fresh else "Stale"}

@@ -234,6 +234,7 @@ def test_tables_are_not_in_protobuf(api: Any) -> None:
 
 def test_custom_resources_have_no_protobuf_but_their_metadata_and_scale_have(api: Any) -> None:
     api.json("POST", DEFINITIONS, DEFINITION)
+    eventually(lambda: api.raw("GET", THINGS)[0] == 200)
     made = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "one"},
             "spec": {"replicas": 2}}  # fmt: skip
     code, _, data = ask(api, "POST", THINGS, made)

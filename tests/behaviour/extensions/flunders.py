@@ -96,7 +96,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return self.refuse(401, "Unauthorized", "Unauthorized")
         if parts.path == "/seen":
             return self.answer(SEEN)
-        SEEN["headers"] = dict(self.headers.items())
+        if self.headers.get("X-Remote-User") != "system:kube-aggregator":  # Skip periodic probes.
+            SEEN["headers"] = dict(self.headers.items())
         if self.headers.get("Upgrade") == "echo":
             return self.echo()
         document = DOCUMENTS[self.openapi].get(parts.path)

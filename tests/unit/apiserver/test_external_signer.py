@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Iterator
 from concurrent import futures
@@ -44,6 +45,7 @@ class Program:
         service = grpc.method_handlers_generic_handler("v1.ExternalJWTSigner", handlers)
         self.server.add_generic_rpc_handlers((service,))
         self.server.add_insecure_port(f"unix:{socket}")
+        self.server.add_insecure_port(f"unix-abstract:{socket}")
         self.server.start()
 
     def sign(self, request: Any, context: Any) -> Any:
@@ -132,3 +134,14 @@ def test_an_unverifiable_token_is_not_issued(api: Any, program: Program) -> None
         return code == 500 and "key two is not among the published keys" in answer["message"]
 
     eventually(refused)
+
+
+def test_withdrawing_a_key_invalidates_its_tokens(tmp_path: Path, program: Program) -> None:
+    settings = {"signing_endpoint": f"@{tmp_path}/signer.sock"}
+    with contextlib.closing(RunningApi(tmp_path, service_account=settings)) as api:
+        api.json("POST", ACCOUNTS, {"metadata": {"name": "robot"}})
+        token = eventually(lambda: ask(api)[2]["status"]["token"])
+        assert who(api, token) == "system:serviceaccount:default:robot"
+        program.known, program.key_id = ["two"], "two"
+        eventually(lambda: ask(api)[0] == 201)
+        assert who(api, token) == 401

@@ -10,6 +10,8 @@ from api_fixture import RunningApi
 from patience import eventually
 from webhook_fixture import WebhookServer
 
+from cluster.apiserver.discovery import aggregated, converted
+
 Object = dict[str, Any]
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 LAMPS = "/apis/ex.test/v1/namespaces/default/lamps"
@@ -191,3 +193,33 @@ def test_a_restart_keeps_public_information_as_restricted_as_discovery(api: Runn
     api.stop()
     api.start()
     assert api.json("GET", f"{path}public-info-viewer")[1]["subjects"] == binding["subjects"]
+
+
+def test_a_definition_neither_replaces_nor_removes_a_built_in_resource(api: RunningApi) -> None:
+    crd, name = definition("ingresses", {}), "ingresses.networking.k8s.io"
+    crd["metadata"] = {"name": name, "annotations": {"api-approved.kubernetes.io": "unapproved"}}
+    crd["spec"]["group"] = "networking.k8s.io"
+    crd["spec"]["versions"].append(crd["spec"]["versions"][0] | {"name": "v9", "storage": False})
+    path = "/apis/networking.k8s.io/{}/ingresses"
+    assert api.json("POST", DEFINITIONS, crd)[0] == 201
+    eventually(lambda: api.raw("GET", path.format("v9"))[0] == 200)
+    assert api.json("GET", path.format("v1"))[1]["kind"] == "IngressList"
+    assert api.json("DELETE", f"{DEFINITIONS}/{name}")[0] == 200
+    eventually(lambda: api.raw("GET", path.format("v9"))[0] == 404)
+    assert api.json("GET", path.format("v1"))[1]["kind"] == "IngressList"
+
+
+def test_both_discovery_formats_of_an_extension_server_are_understood(api: RunningApi) -> None:
+    whole = api.json("GET", "/apis", Accept=aggregated.MEDIA_TYPE)[1]
+    legacy = api.json("GET", "/apis/batch/v1")[1]
+    assert converted.version(whole, "batch", "v1") == converted.version(legacy, "batch", "v1")
+
+
+def test_empty_brackets_in_a_printer_column_select_the_first_item(api: RunningApi) -> None:
+    column = {"name": "Host", "type": "string", "jsonPath": ".hosts[]"}
+    hosts = {"hosts": {"type": "array", "items": {"type": "string"}}}
+    crd = definition("routes", hosts, additionalPrinterColumns=[column])
+    assert api.json("POST", DEFINITIONS, crd)[0] == 201
+    path, route = LAMPS.replace("lamps", "routes"), {"metadata": {"name": "a"}, "hosts": ["x", "y"]}
+    eventually(lambda: api.json("POST", path, route)[0] == 201)
+    assert api.json("GET", path, Accept=TABLE)[1]["rows"][0]["cells"] == ["a", "x"]
