@@ -33,8 +33,10 @@ def next_load(trials: Trials, maximum: float, *, whole: bool = False) -> float |
         assert low is not None, "the caller chooses the first load"
         return min(rounded(2 * low), maximum) if low < maximum else None
     if low is None:
+        if len(trials) == 1:  # The first trial is the most likely to suffer from a cold start.
+            return high
         lower = rounded(high / 2)
-        return lower if len(trials) <= HALVINGS and lower < high else None
+        return lower if len(set(trials)) <= HALVINGS and lower < high else None
     if high / low > PRECISION and low < (middle := rounded(math.sqrt(low * high))) < high:
         return middle
     return high if trials.count((high, False)) < 2 else None

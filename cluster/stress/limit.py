@@ -115,6 +115,9 @@ class LimitSearch(SteadyLoad):
             "fillSeconds": self._results[0]["atSeconds"],
             "timeline": timeline(seen),
         }
+        if outliers := sum(not passed and load <= (low or 0) for load, passed in self._trials()):
+            text = f"{outliers} of the steps below the limit did not pass, so the result is noisy"
+            result["warnings"].append(f"{text}; raise --duration, or use a less busy host")
         result["figures"]["seconds"] = round(seen.ended_s - seen.begun_s, 1)
         result["figures"]["highestPassingLoad"] = low
         return self._complete(result, seen, session)

@@ -39,7 +39,8 @@ _LANES = (
 )
 _LEGEND = (
     "Orange is the p99 latency and blue the median, on a logarithmic scale. Each dot is a step: "
-    "green if it passed, red if it failed, and brown if it was undecided."
+    "green if it passed, red if it failed, and brown if it was undecided. A step below the "
+    "objective fails if its latency keeps growing."
 )
 
 
@@ -82,7 +83,7 @@ def body(result: Row) -> str:
 
 def _findings(result: Row) -> Iterator[tuple[str, str]]:
     if judged := result.get("judged"):
-        yield "judged", "only " * (judged == [RAYKUBE]) + " and ".join(_SUBJECTS[s] for s in judged)
+        yield "judged", "only " * (judged == [RAYKUBE]) + ", ".join(_SUBJECTS[s] for s in judged)
     if limit := result.get("limit"):
         low, high, unit = limit["passed"], limit["failed"], limit["unit"]
         last = {step["load"]: step["verdict"] for step in result["steps"]}

@@ -51,13 +51,16 @@ class Step:
             found.objectives += growing
         else:
             found.warnings += (f"a longer run may fail: {verdict.describe(r)}" for r in growing)
+        if usage["operatorRequests"] == 0:
+            found.warnings.append("the operator sent no API request; check spec.operator")
         excuses = self._excuse(found.objectives)
         found.doubts += (f"the load generator was saturated: {text}" for text in excuses)
         result = verdict.judge(seen, found, failed_percent)
         result |= {"subjects": subjects, "usage": usage}
         result["figures"] |= _operator_costs(usage, subjects)
         if missed := [row for row in result["objectives"] if row["met"] is False]:
-            result["bottleneck"] = bottleneck.find(missed, usage, _api_wait(seen, found, usage))
+            api = _api_wait(seen, found, usage), result["figures"]["writeP99Seconds"] or 0.0
+            result["bottleneck"] = bottleneck.find(missed, usage, *api)
         elif excuses:
             name = "the load generator"
             result["bottleneck"] = bottleneck.finding(bottleneck.GENERATOR, name, excuses[0])

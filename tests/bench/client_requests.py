@@ -1,4 +1,4 @@
-"""One request for each common group that `scripts/bench recorded` finds.
+"""Requests of the common groups that `scripts/bench recorded` finds, except for watches.
 
 `scripts/bench api` sends them to raykube and to its peer, and `scripts/bench requests` measures
 their CPU time in one process. As in requests.lua, "@" is the number of an object, "#" the number of
@@ -107,6 +107,7 @@ CONDITION = {"status": {"conditions": [{"type": "Bench", "status": "True", "mess
 LABEL = [{"op": "add", "path": "/metadata/labels/round", "value": "r#"}]
 NOW = {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0}
 DRY_APPLY = "/apis/apps/v1/namespaces/{namespace}/deployments/d-@?fieldManager=bench&dryRun=All"
+SELECTED = f"{PODS}?labelSelector=app%3Dbench"
 EVENTS = "/api/v1/namespaces/default/events"
 
 SETUP = {
@@ -133,10 +134,12 @@ SHAPES = {
     "secret-100kb": Shape("POST", f"{CORE}/secrets", json.dumps(_secret(100_000)).encode()),
     "list": Shape("GET", PODS),
     "gzip-list": Shape("GET", PODS, gzip=True),
-    "label-list": Shape("GET", f"{PODS}?labelSelector=app%3Dbench"),
+    "label-list": Shape("GET", SELECTED),
     "field-list": Shape("GET", f"{PODS}?fieldSelector=metadata.name%3Dpod-1"),
     "table-list": Shape("GET", PODS, accept=TABLE),
     "protobuf-list": Shape("GET", PODS, accept=PROTOBUF),
+    "protobuf-label-list": Shape("GET", SELECTED, accept=PROTOBUF),
+    "metadata-label-list": Shape("GET", SELECTED, accept=JSON + METADATA),
     "metadata-list": Shape("GET", PODS, accept=JSON + METADATA),
     "protobuf-metadata-list": Shape("GET", PODS, accept=PROTOBUF + METADATA),
 }

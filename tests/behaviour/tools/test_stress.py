@@ -214,6 +214,19 @@ def test_a_wrong_readiness_condition_does_not_pass(
     assert reason in " ".join(result["reasons"])
 
 
+def test_an_interrupted_search_is_undecided_and_keeps_its_steps(
+    runs: Runs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def interrupt(*_: object) -> None:
+        raise asyncio.CancelledError
+
+    monkeypatch.setattr(LimitSearch, "_change_load", interrupt)
+    maps = {"name": "maps", "template": "{apiVersion: v1, kind: ConfigMap}", "churnPerSecond": 0}
+    result = runs.play(LimitSearch(Plan(0, 0, 0, 0.5), limits(objects=[maps]), "maps.count"))
+    assert (result["verdict"], len(result["steps"])) == ("Undecided", 1)
+    assert result["reasons"][0] == "the run was stopped before its end"
+
+
 def test_the_example_jobs_create_churn_patch_read_and_delete(runs: Runs) -> None:
     overrides = ["jobs.0.jobIterations=2", "global.measurements.0.thresholds.0.threshold=2m"]
     jobs = Jobs(config.read(EXAMPLES / "jobs.yaml", overrides), limits())

@@ -42,6 +42,12 @@ def test_the_saturated_part_is_named(
     assert bottleneck.find([{"subject": subject, "of": "web"}], usage, api_wait)["name"] == expected
 
 
+def test_an_operator_is_not_blamed_while_the_api_stalls() -> None:
+    usage = {"subjects": [], "components": [], "hosts": []}
+    assert bottleneck.find([{"subject": "operator"}], usage, 0, 0.1)["kind"] == "subject"
+    assert bottleneck.find([{"subject": "operator"}], usage, 0, 5)["kind"] == "unknown"
+
+
 def run(mean_s: float, seed: int, samples: int = 500, name: str = "p99 latency") -> Row:
     draw = random.Random(seed).expovariate
     row = sampled_objective(name, "operator", 60, [(n, draw(1 / mean_s)) for n in range(samples)])
