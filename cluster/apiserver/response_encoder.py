@@ -210,7 +210,7 @@ class ResponseEncoder:
             "kind": PARTIAL_LIST,
             "apiVersion": self._meta_version,
             "metadata": list_meta,
-            "items": [encoding.decode(self._partial_json(entry.data)) for entry in entries],
+            "items": [self._partial(entry.decode()) for entry in entries],
         }
 
     def _encoded(self, code: int, obj: dict[str, Any]) -> Response:
@@ -236,9 +236,8 @@ class ResponseEncoder:
 
     def frame(self, type_: str, data: bytes) -> bytes:
         """Encode one event as a chunk. Only a table's first event describes the columns."""
-        if self.wanted.shape not in ("", TABLE):
-            data = self._partial_json(data)
         if self.wanted.shape != TABLE and self.wanted.encoding != PROTOBUF:
+            data = self._partial_json(data) if self.wanted.shape else data
             return chunk(b'{"type":"%b","object":%b}\n' % (type_.encode(), data))
         return self._event(type_, self._shown(json_codec.decode(data)))
 
@@ -255,7 +254,7 @@ class ResponseEncoder:
 
     def _shown(self, obj: dict[str, Any]) -> dict[str, Any]:
         if self.wanted.shape != TABLE:
-            return obj
+            return self._partial(obj) if self.wanted.shape else obj
         return printing.table(
             self.resource,
             [obj],
