@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import secrets
 import shutil
+import signal
 import subprocess
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -21,6 +24,9 @@ RECORD = "namespaces.json"
 INSIDE = "RAYKUBE_NAMESPACES"
 """Environment variable set in a whole cluster's namespaces, with the content of `RECORD`."""
 _KINDS = ("--net", "--mount", "--pid", "--ipc")
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_GROUP_SIGNAL_S = 0.5
+"""The time for nsenter to die of the same signal. A second signal could interrupt the cleanup."""
 HINT = "on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
 
 
@@ -54,6 +60,30 @@ class Namespaces:
     def command(self, words: Sequence[str]) -> list[str]:
         """Wrap a command so that it runs in the namespaces, in the current working directory."""
         return [*self.enter, "sh", "-c", 'cd "$1"; shift; exec "$@"', "sh", os.getcwd(), *words]
+
+    def run(self, words: Sequence[str], environment: Mapping[str, str]) -> int:
+        """Run a command in the namespaces, pass stop signals on to it, and return its exit code.
+
+        nsenter forks, and forwards no signals. A signal for the whole process group, such as
+        Ctrl-C, reaches the command directly and kills nsenter. This raises KeyboardInterrupt.
+        """
+        nsenter = subprocess.Popen(self.command(words), env=environment, close_fds=False)
+
+        def forward(number: int, _frame: object) -> None:
+            time.sleep(_GROUP_SIGNAL_S)
+            with contextlib.suppress(OSError):
+                for pid in linux.children(nsenter.pid):
+                    os.kill(pid, number)
+
+        handlers = {number: signal.signal(number, forward) for number in _STOP_SIGNALS}
+        try:
+            code = nsenter.wait()
+        finally:
+            for number, handler in handlers.items():
+                signal.signal(number, handler)
+        if -code in _STOP_SIGNALS:
+            raise KeyboardInterrupt
+        return code if code >= 0 else 128 - code
 
     def environment(self) -> dict[str, str]:
         return {**os.environ, INSIDE: json.dumps(asdict(self))}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import subprocess
 import sys
 import time
 from pathlib import Path
@@ -48,8 +47,7 @@ def enter(name: str, program: str) -> None:
             with contextlib.suppress(OSError, LifecycleError):
                 Uplink(found).start()
                 connect_to_host(clusters.load(name))
-        command = found.command(_same_command(program))
-        os.execvpe(command[0], command, found.environment())
+        sys.exit(found.run(_same_command(program), found.environment()))
 
 
 def begin(required: NamespacesRequired, program: str) -> int:
@@ -58,8 +56,7 @@ def begin(required: NamespacesRequired, program: str) -> int:
     uplink = Uplink(made)
     uplink.start()
     environment = {**made.environment(), clusters.ADDRESSES: "{} {}".format(*addresses)}
-    command = made.command(_same_command(program))
-    code = subprocess.run(command, env=environment, check=False).returncode
+    code = made.run(_same_command(program), environment)
     if namespaces.recorded(clusters.folder(name)) != made:
         uplink.stop()
     return code
