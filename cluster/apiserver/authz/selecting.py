@@ -25,8 +25,9 @@ _BY_REVIEWS = {theirs: ours for ours, theirs in _OPERATORS.items()}
 
 @lru_cache(1024)
 def fields(text: str) -> Fields:
-    """Parse a field selector into requirements."""
-    return _or_nothing(lambda: selectors.parse_fields(text).requirements)
+    """Parse a field selector into requirements, in the order in which webhooks get them."""
+    parsed = _or_nothing(lambda: selectors.parse_fields(text).requirements)
+    return tuple(sorted(parsed, key=lambda each: (each.path, each.equal, each.value)))
 
 
 @lru_cache(1024)

@@ -31,15 +31,15 @@ async def request(call: Call) -> Response:
     if (given := asked["metadata"].setdefault("name", name)) != name:
         text = "must match the service account name if specified"
         _refuse(name, "metadata.name", f'"{given}"', text)
+    issuer = call.context.issuer
+    spec: Object = asked.setdefault("spec", {})
+    spec["expirationSeconds"] = spec.get("expirationSeconds") or DEFAULT_S
+    await call.admit("create", asked, None)
     account = await call.context.lookup.newest("v1/serviceaccounts", call.namespace, name)
     if account is None:
         raise status.not_found("serviceaccounts", name)
     _check_uid(asked["metadata"], account)
-    issuer = call.context.issuer
-    spec: Object = asked.setdefault("spec", {})
-    spec["expirationSeconds"] = spec.get("expirationSeconds") or DEFAULT_S
     _refuse_invalid(name, spec)
-    await call.admit("create", asked, None)
     await call.validate("create", asked, None)
     spec["audiences"] = spec.get("audiences") or list(issuer.audiences)
     binding, node = await _binding(call, account, spec.get("boundObjectRef"))
