@@ -11,7 +11,7 @@ import logging
 import os
 import platform
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import ray
@@ -53,6 +53,13 @@ def options(pin: str) -> dict[str, Any]:
     importing = {"runtime_env": runtime_env()} if installation == _SHIPPED else {}
     _send_helpers(host, importing)
     return importing
+
+
+def options_for_any(hosts: Iterable[Machine]) -> dict[str, Any]:
+    """Return the options with which a task can import raykube on whichever host Ray chooses."""
+    if ray_head.MARKER in os.environ or _SHIPPED not in [*map(_installation, hosts)]:
+        return {}
+    return {"runtime_env": runtime_env()}
 
 
 def _send_helpers(host: Machine, importing: dict[str, Any]) -> None:

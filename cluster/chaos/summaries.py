@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from xml.etree import ElementTree
 
 from cluster.chaos import evidence
@@ -117,22 +117,35 @@ def junit(results: Sequence[Row]) -> bytes:
 
     Failed maps to a failure, Undecided to an error.
     """
-    root = ElementTree.Element("testsuites", name="raykube")
+    suites = []
     for result in results:
-        name = _text(result["experiment"])
-        suite = ElementTree.SubElement(root, "testsuite", name=name)
-        suite.set("time", str(result["figures"].get("seconds") or 0))
+        seconds, warnings = result["figures"].get("seconds") or 0, result.get("warnings", ())
+        suites.append(suite := junit_suite(result["experiment"], seconds, _cases(result), warnings))
         suite.set("timestamp", result["started"].replace(" ", "T"))
-        properties = ElementTree.SubElement(suite, "properties")
+        suite.insert(0, properties := ElementTree.Element("properties"))
         ElementTree.SubElement(
             properties, "property", name="command", value=_text(result["command"])
         )
-        for title, outcome, message in _cases(result):
-            case = ElementTree.SubElement(suite, "testcase", classname=name, name=_text(title))
-            if outcome:
-                ElementTree.SubElement(case, outcome, message=_text(message)).text = _text(message)
-        if warnings := result.get("warnings"):
-            ElementTree.SubElement(suite, "system-err").text = _text("\n".join(warnings))
+    return junit_document(suites)
+
+
+def junit_suite(
+    name: str, seconds: float, cases: Iterable[tuple[str, str, str]], warnings: Sequence[str]
+) -> ElementTree.Element:
+    """Return a test suite, from the title, outcome tag and message of each test case."""
+    suite = ElementTree.Element("testsuite", name=_text(name), time=str(seconds))
+    for title, outcome, message in cases:
+        case = ElementTree.SubElement(suite, "testcase", classname=_text(name), name=_text(title))
+        if outcome:
+            ElementTree.SubElement(case, outcome, message=_text(message)).text = _text(message)
+    if warnings:
+        ElementTree.SubElement(suite, "system-err").text = _text("\n".join(warnings))
+    return suite
+
+
+def junit_document(suites: Sequence[ElementTree.Element]) -> bytes:
+    root = ElementTree.Element("testsuites", name="raykube")
+    root.extend(suites)
     for element in [root, *root]:
         for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
             element.set(count, str(len(element.findall(f".//{tag}"))))

@@ -29,6 +29,7 @@ from cluster.harness.commands import CommandFailed, Commands
 from cluster.machinery import config_files, meta, readiness
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
+from cluster.machinery.patch import merge_patch
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
 from cluster.rootless import access
@@ -140,7 +141,7 @@ class Cluster:
 
         Waits until any applied CustomResourceDefinition is served.
         """
-        return [self._apply(obj, namespace) for obj in _objects(manifest)]
+        return [self._apply(obj, namespace) for obj in read_objects(manifest)]
 
     def _apply(self, obj: Object, namespace: str) -> Object:
         resource = self._resource(obj["kind"], obj["apiVersion"])
@@ -153,6 +154,36 @@ class Cluster:
             self.wait("crd", name, lambda found: meta.condition_is(found, "Established"))
             self._await_served(f"{obj['spec']['names']['plural']}.{obj['spec']['group']}")
         return answer
+
+    def replace(self, obj: Object) -> Object:
+        """Create an object, or replace its content. Its status and other metadata are kept.
+
+        Raises `ApiError` with `code` 409 if another client writes the object at the same time.
+        """
+        resource = self._resource(obj["kind"], obj["apiVersion"])
+        place = self._place(resource, meta.namespace(obj))
+        try:
+            live = self._do(lambda: self._client.get(resource, meta.name(obj), place))
+        except ApiError as error:
+            if error.code != 404:
+                raise
+            return self._do(lambda: self._client.create(resource, obj, place))
+        metadata = merge_patch.apply(live["metadata"], obj["metadata"])
+        metadata["finalizers"] = [*dict.fromkeys(meta.finalizers(live) + meta.finalizers(obj))]
+        status = {"status": live["status"]} if "status" in live else {}
+        return self._do(
+            lambda: self._client.update(resource, obj | status | {"metadata": metadata})
+        )
+
+    def token(self, service_account: str, namespace: str = "", lifetime_s: int = 3600) -> str:
+        """Return a new token for a service account. Raises ApiError."""
+        request = {
+            "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
+            "spec": {"expirationSeconds": lifetime_s},
+        }  # fmt: skip
+        create = partial(self._client.create, subresource="token", name=service_account)
+        response = self._do(lambda: create("serviceaccounts", request, namespace or "default"))
+        return str(response["status"]["token"])
 
     def get(self, kind: str, name: str, namespace: str = "") -> Object:
         """Get an object. Raises `ApiError` with `code` 404 if it does not exist."""
@@ -411,7 +442,7 @@ class Cluster:
         """Look up a kind's resource, repeating discovery if the kind is not known yet."""
         found = _find(self._known, kind, api_version)
         if found is None:
-            self._known = self._do(lambda: discovery.served(self._client)).preferred
+            self._known = [*self._do(lambda: discovery.served(self._client)).resources]
             found = _find(self._known, kind, api_version)
         if found is None:
             raise LookupError(f"the cluster serves no {kind} {api_version}".rstrip())
@@ -458,12 +489,12 @@ def _find(known: list[Resource], kind: str, api_version: str) -> Resource | None
     return None
 
 
-def _objects(manifest: str | Path | Mapping[str, Any]) -> list[Object]:
+def read_objects(manifest: str | Path | Mapping[str, Any]) -> list[Object]:
     if isinstance(manifest, Mapping):
         return [dict(manifest)]
     if isinstance(manifest, Path) and manifest.is_dir():
         files = sorted(file for file in manifest.iterdir() if file.suffix in MANIFESTS)
-        return [obj for file in files for obj in _objects(file)]
+        return [obj for file in files for obj in read_objects(file)]
     if isinstance(manifest, Path):
         return config_files.parse_all(manifest.read_bytes(), str(manifest))
     return yaml_codec.decode_all(manifest.encode())

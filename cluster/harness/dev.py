@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import abc
 import contextlib
 import json
 import subprocess
@@ -28,7 +29,7 @@ def dev_cluster(nodes: int = 1, audit_policy: str = "") -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory(prefix="raykube-dev-") as folder:
         if audit_policy:
             Path(folder, AUDIT_POLICY).write_text(audit_policy, encoding="utf-8")
-        process = _DevProcess(Path(folder), nodes)
+        process = _SpawnedProcess(Path(folder), nodes)
         try:
             cluster = Cluster(Path(folder, "kubeconfig"), process)
             yield cluster
@@ -37,7 +38,25 @@ def dev_cluster(nodes: int = 1, audit_policy: str = "") -> Iterator[Cluster]:
             process.down()
 
 
-class _DevProcess:
+class DevProcess(abc.ABC):
+    """Controls a `DevServer` in another process."""
+
+    def take(self, component: str) -> None:
+        self._ask("stop", component)
+
+    def give_back(self, component: str) -> None:
+        self._ask("start", component)
+
+    def inject(self, injection: Injection) -> list[Evidence]:
+        fields = injection.fault, dict(injection.settings), injection.for_s, injection.id
+        return [*self._ask("inject", "api-server", *fields).values()]
+
+    @abc.abstractmethod
+    def _ask(self, *request: Any) -> Any:
+        """Return the response to a request. Raises ValueError if the response is an error."""
+
+
+class _SpawnedProcess(DevProcess):
     """The cluster's process. It reads commands from standard input and exits when that closes."""
 
     def __init__(self, folder: Path, nodes: int) -> None:
@@ -49,16 +68,6 @@ class _DevProcess:
                 command, stdin=pipe, stdout=pipe, stderr=log, text=True
             )
         self._read()
-
-    def take(self, component: str) -> None:
-        self._ask("stop", component)
-
-    def give_back(self, component: str) -> None:
-        self._ask("start", component)
-
-    def inject(self, injection: Injection) -> list[Evidence]:
-        fields = injection.fault, dict(injection.settings), injection.for_s, injection.id
-        return [*self._ask("inject", "api-server", *fields).values()]
 
     def _ask(self, *request: Any) -> Any:
         assert self._process.stdin is not None

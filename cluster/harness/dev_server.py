@@ -5,8 +5,7 @@ Requests are `["stop" or "start", COMPONENT]` and `["inject", COMPONENT, FAULT, 
 ID]`. A response is an error message, `""`, or the evidence of faults by ID. The process exits when
 its input is closed.
 
-If the directory has an `audit-policy.yaml`, requests are logged to `audit.log`, and
-`operator.kubeconfig` gives the program under test its own user.
+If the directory has an `audit-policy.yaml`, requests are logged to `audit.log`.
 """
 
 from __future__ import annotations
@@ -44,6 +43,8 @@ ELECTION = {"lease_s": 3600.0, "renew_s": 3000.0, "retry_s": 0.1}
 
 
 class DevServer:
+    api_names: Sequence[str] = (HOST, "localhost")
+
     def __init__(self, folder: Path) -> None:
         self._folder, self._seams = folder, system_seams()
         self._authority = Authority.create("raykube-dev-ca")
@@ -51,15 +52,13 @@ class DevServer:
         self._running: dict[str, Component] = {}
         self._address = f"{HOST}:0"
 
-    async def start(self, nodes: int) -> None:
+    async def start(self, nodes: int, model: Model | None = None) -> None:
         await self.start_one("api-server")
         self._write_kubeconfig("kubeconfig", self._client())
-        if self._audit():
-            self._write_kubeconfig("operator.kubeconfig", self._client("operator"))
         for name in ("controller-manager", "scheduler", FLEET):
             await self.start_one(name)
         client = Client(ClientConfig.from_dict(self._client()), self._seams, "raykube-dev")
-        await register(client, nodes, Model(), fleets=[FLEET], prefix="node")
+        await register(client, nodes, model or Model(), fleets=[FLEET], prefix="node")
         await client.close()
 
     async def obey(self, verb: str, name: str, *more: Any) -> str | dict[str, Evidence]:
@@ -98,7 +97,7 @@ class DevServer:
         return {
             "name": "api-server", "address": self._address, "advertise_address": HOST,
             "store": [], "store_tls": None, "service_cidr": "10.96.0.0/16",
-            "tls": self._files("kube-apiserver", names=(HOST, "localhost")),
+            "tls": self._files("kube-apiserver", names=self.api_names),
             "kubelet_tls": self._files("kubelet-client", ("system:masters",)),
             "service_account": {"key": self._file("service-account.key", jwt.new_signing_key)},
             "audit": self._audit(), "request_header": self._front_proxies(),
@@ -126,8 +125,8 @@ class DevServer:
         more = key if name == "controller-manager" else {}
         return {**common, "election": ELECTION, **more}
 
-    def _client(self, user: str = "admin") -> dict[str, Any]:
-        files = self._files(user, ("system:masters",))
+    def _client(self) -> dict[str, Any]:
+        files = self._files("admin", ("system:masters",))
         return {"servers": [f"https://{self._address}"], **files}
 
     # ---- files

@@ -1,7 +1,6 @@
-"""`raykube test operator`, which tests an operator under crashes, stale state and missed events.
+"""`raykube test operator`, which finds bugs in an unmodified operator.
 
-The modules without I/O are `definition_file` (reads the test file), `record` (records a run),
-`plans` (chooses disturbances), and `comparison` and `verdict` (compare final states). `trial`
-performs one run on its own cluster, and `search` drives all runs. API faults are in
-`cluster.apiserver.injection`.
+`search` tries fault plans on handwritten steps, and `generated` derives steps from an example
+object. Both send requests for runs to `running`, and collect what they find in `results`. API
+faults are in `cluster.apiserver.injection`.
 """

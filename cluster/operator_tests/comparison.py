@@ -30,6 +30,7 @@ OWN_LIFE = frozenset({
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _TOKEN_VOLUME = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+TIME = "TIME"
 MISSING = None
 WHOLE = ""
 """The field path that denotes a whole object."""
@@ -51,12 +52,12 @@ class Difference:
     def told(self) -> str:
         if self.field == WHOLE:
             return f"{self.object} {'is missing' if self.found is MISSING else 'is there'}"
-        return f"{self.object}: {self.field} is {_shown(self.found)}, not {_shown(self.expected)}"
+        return f"{self.object}: {self.field} is {shown(self.found)}, not {shown(self.expected)}"
 
 
-def _shown(value: Any) -> str:
+def shown(value: Any, width: int = 80) -> str:
     text = "missing" if value is MISSING else json.dumps(value)
-    return text if len(text) <= 80 else f"{text[:77]}..."
+    return text if len(text) <= width else f"{text[: width - 3]}..."
 
 
 def state(objects: Sequence[Object]) -> State:
@@ -108,7 +109,7 @@ def _fields(value: Any, generated: Mapping[str, str], path: str = "") -> Iterato
         for number, below in enumerate(value):
             yield from _fields(below, generated, f"{path}[{number}]")
     else:
-        yield path, _steady(value, generated) if isinstance(value, str) else value
+        yield path, mask(value, generated) if isinstance(value, str) else value
 
 
 def _entries(value: Object, generated: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
@@ -123,10 +124,11 @@ def _entries(value: Object, generated: Mapping[str, str]) -> Iterator[tuple[str,
     yield from ((f"UID{number}", below) for number, below in enumerate(by_uid, 1))
 
 
-def _steady(text: str, generated: Mapping[str, str]) -> str:
-    for name, shown in generated.items():
-        text = text.replace(name, shown)
-    return RANDOM.sub("*", _TOKEN_VOLUME.sub("*", _TIME.sub("TIME", text)))
+def mask(text: str, generated: Mapping[str, str]) -> str:
+    """Replace the times, UIDs and generated names in a text with placeholders."""
+    for name, placeholder in generated.items():
+        text = text.replace(name, placeholder)
+    return RANDOM.sub("*", _TOKEN_VOLUME.sub("*", _TIME.sub(TIME, _UID.sub("*", text))))
 
 
 def differences(expected: State, found: State) -> list[Difference]:
@@ -163,14 +165,17 @@ class ExpectedState:
         ]
 
     def _kept(self, found: Iterable[Difference]) -> list[Difference]:
-        return [each for each in found if not any(_fits(rule, each) for rule in self._ignore)]
+        return [each for each in found if not is_ignored(self._ignore, each.object, each.field)]
 
 
-def _fits(rule: IgnoreRule, found: Difference) -> bool:
-    kind, _, place = found.object.partition(" ")
-    name = place.rpartition("/")[2].partition(" #")[0]
-    return (
-        fnmatchcase(kind, rule.kind)
-        and fnmatchcase(name, rule.name)
-        and any(fnmatchcase(found.field, rule.field + below) for below in ("", ".*", "[[]*"))
+def kind_of(place: str) -> str:
+    return place.partition(" ")[0]
+
+
+def is_ignored(rules: Sequence[IgnoreRule], place: str, field: str) -> bool:
+    return any(
+        fnmatchcase(kind_of(place), rule.kind)
+        and fnmatchcase(place.rpartition("/")[2].partition(" #")[0], rule.name)
+        and any(fnmatchcase(field, rule.field + below) for below in ("", ".*", "[[]*"))
+        for rule in rules
     )

@@ -18,18 +18,43 @@ spec:
         properties:
           spec:
             type: object
-            required: [operator, steps]
+            required: [operator]
+            x-kubernetes-validations:
+            - rule: has(self.example) || has(self.steps)
+              message: give an example, steps, or both
             properties:
+              directory:
+                description: The base of all paths, relative to this file.
+                type: string
+                default: .
+              example:
+                description: A file with one custom resource, or the YAML itself. Steps are generated from it.
+                type: string
+                minLength: 1
+              plans:
+                description: The fault plans to run on the steps, as for --plan.
+                type: array
+                default: []
+                items: {type: string}
               operator:
                 description: A program beside the cluster, or a Deployment that `install` has.
                 type: object
                 properties:
                   command:
-                    description: It runs in the folder of the file, with KUBECONFIG set.
+                    description: It runs in `directory`, with KUBECONFIG set.
                     type: array
                     minItems: 1
                     items: {type: string}
                   environment: {type: object, default: {}, additionalProperties: {type: string}}
+                  files:
+                    description: The files and directories that other hosts need for a run.
+                    type: array
+                    default: [.]
+                    items: {type: string, minLength: 1}
+                  network: {type: string, enum: [private, host], default: private}
+                  namespace: {type: string, minLength: 1, description: "The namespace of the program's Pod."}
+                  serviceAccount: {type: string, minLength: 1, description: An account from `install` that limits the program.}
+                  webhookPort: {type: integer, minimum: 1, maximum: 65535, default: 9443}
                   deployment:
                     type: object
                     required: [name]
@@ -53,6 +78,10 @@ spec:
                   type: object
                   properties:
                     apply: {type: string, minLength: 1, description: "A file of manifests, or the YAML itself."}
+                    set:
+                      description: Create or replace the example, changed by this merge patch.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     patch:
                       description: A merge patch.
                       type: object
@@ -88,8 +117,8 @@ spec:
                         until: {type: string, default: "true", description: "In CEL: object.status.ready"}
                         gone: {type: boolean, default: false}
                   x-kubernetes-validations:
-                  - rule: "[has(self.apply), has(self.patch), has(self.scale), has(self.delete), has(self.wait)].filter(x, x).size() == 1"
-                    message: give exactly one of apply, patch, scale, delete and wait
+                  - rule: "[has(self.apply), has(self.patch), has(self.scale), has(self.set), has(self.delete), has(self.wait)].filter(x, x).size() == 1"
+                    message: give exactly one of apply, patch, scale, set, delete and wait
               ignore:
                 description: What may differ from the good run. Texts are patterns.
                 type: array

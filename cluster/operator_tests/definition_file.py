@@ -5,6 +5,7 @@ This module does no I/O.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -14,17 +15,18 @@ from typing import Any
 from cluster.machinery import meta
 from cluster.machinery.cel import CelError, Environment, Program
 from cluster.machinery.cel.types import DYN
+from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
 
-WAIT = "wait"
+WAIT, SET, DELETE = "wait", "set", "delete"
+NOT_INPUTS = ("apiVersion", "kind", "metadata", "status")
+"""The parts of the example that no step changes."""
 
 
 @dataclass(frozen=True)
 class Step:
-    """A scenario step. `verb` is apply, patch, scale, delete or wait; `source` is a manifest or
-    file.
-    """
+    """A scenario step. `source` is a manifest or a file, and `until` is a CEL expression."""
 
     verb: str
     kind: str = ""
@@ -32,21 +34,35 @@ class Step:
     namespace: str = ""
     source: str = ""
     merge: Mapping[str, Any] = field(default_factory=dict)
-    until: Program | None = None
+    until: str = ""
     gone: bool = False
 
     @property
     def inline(self) -> bool:
-        return "\n" in self.source.strip() or self.source.lstrip().startswith("{")
+        return is_inline(self.source)
 
     @property
     def told(self) -> str:
         if self.verb == "apply":
             return f"apply {'manifests' if self.inline else self.source}"
+        if self.verb == SET:
+            change = json.dumps(self.merge, sort_keys=True, ensure_ascii=False)
+            return f"set the example with {change}" if self.merge else "set the example"
         what = f"{self.verb} {self.kind}/{self.name}"
         if self.verb != WAIT:
             return what
-        return f"{what} {'gone' if self.gone else self.until.source if self.until else ''}"
+        return f"{what} {'gone' if self.gone else self.until}"
+
+
+def is_inline(source: str) -> bool:
+    """Return whether the text is a manifest, and not the name of a file."""
+    return "\n" in source.strip() or source.lstrip().startswith("{")
+
+
+@cache
+def condition(source: str) -> Program:
+    """Compile the condition of a `wait` step. Raises CelError."""
+    return Environment({"object": DYN}).compile(source)
 
 
 @dataclass(frozen=True)
@@ -70,7 +86,10 @@ class Deployment:
 
 @dataclass(frozen=True)
 class OperatorTest:
-    """A parsed test. The operator is a `command` or, if that is empty, a `deployment`."""
+    """A parsed test. The operator is a `command` or, if that is empty, a `deployment`.
+
+    `inputs.load` resolves `directory`, and reads `manifests` and `example` from their files.
+    """
 
     name: str
     command: Sequence[str]
@@ -80,25 +99,60 @@ class OperatorTest:
     steps: Sequence[Step]
     ignore: Sequence[IgnoreRule]
     checks: Sequence[Check]
+    plans: Sequence[str]
+    directory: str
+    files: Sequence[str]
+    has_host_network: bool
+    namespace: str
+    service_account: str
+    webhook_port: int
+    document: Object
+    """The test as its author wrote it, without defaults."""
+    manifests: Sequence[Object] = ()
+    example: Object = field(default_factory=dict)
+    definition: Object = field(default_factory=dict)
+    """The example's CustomResourceDefinition, with only the example's version."""
 
 
 def read(given: Object) -> OperatorTest:
     """Parse a test document. Raises ValueError listing all problems."""
     found = _documents().read(given)
     spec, operator = found["spec"], found["spec"]["operator"]
+    steps = [_step(number, step) for number, step in enumerate(spec.get("steps", ()))]
+    _validate_verbs(steps, has_example="example" in spec)
     return OperatorTest(
         name=meta.name(found),
         command=operator.get("command", ()),
         deployment=Deployment(**operator.get("deployment", {"name": "", "namespace": ""})),
         environment=operator["environment"],
         install=spec["install"],
-        steps=[_step(number, step) for number, step in enumerate(spec["steps"])],
+        steps=steps,
         ignore=[
             *(IgnoreRule(**each) for each in spec["ignore"]),
             *_own(operator.get("deployment")),
         ],
         checks=[Check(**each) for each in spec["checks"]],
+        plans=spec["plans"],
+        directory=spec["directory"],
+        files=operator["files"],
+        has_host_network=operator["network"] == "host",
+        namespace=operator.get("namespace", ""),
+        service_account=operator.get("serviceAccount", ""),
+        webhook_port=operator["webhookPort"],
+        document=given,
     )
+
+
+def _validate_verbs(steps: Sequence[Step], *, has_example: bool) -> None:
+    for number, step in enumerate(steps):
+        path = f"spec.steps[{number}]"
+        if step.verb == SET and not has_example:
+            raise FieldError(path, f"{path}: set needs spec.example")
+        if step.verb == SET and step.merge.keys() & NOT_INPUTS:
+            raise FieldError(path, f"{path}: set cannot change {', '.join(NOT_INPUTS)}")
+        if has_example and step.verb not in ((SET, DELETE) if number else (SET,)):
+            text = "with spec.example, the first step must be set, and the others set or delete"
+            raise FieldError(path, f"{path}: {text}")
 
 
 def _own(deployment: Object | None) -> list[IgnoreRule]:
@@ -122,12 +176,14 @@ def _step(number: int, found: Object) -> Step:
     [(verb, what)] = found.items()
     if verb == "apply":
         return Step(verb, source=what)
+    if verb == SET:
+        return Step(verb, merge=what)
     if verb == "scale":
         what = {**what, "merge": {"spec": {"replicas": what["replicas"]}}}
         del what["replicas"]
     if verb == WAIT:
         try:
-            what = {**what, "until": Environment({"object": DYN}).compile(what["until"])}
+            condition(what["until"])
         except CelError as error:
             raise ValueError(f"spec.steps[{number}].wait.until: {error}") from None
     return Step(verb, **what)

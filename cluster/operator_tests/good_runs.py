@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from cluster.operator_tests.comparison import ExpectedState, State
 from cluster.operator_tests.definition_file import IgnoreRule
 from cluster.operator_tests.record import Record
+from cluster.operator_tests.snapshots import Snapshot
 
 
 @dataclass(frozen=True)
@@ -18,7 +19,8 @@ class Outcome:
     """The outcome of one run.
 
     `problems` lists the expectations that were not met. `doubt` explains why the disturbance may
-    have had no effect. `said` is the operator's last output if there are problems.
+    have had no effect. `said` is the operator's last output. A test with an example has one
+    snapshot for each step that was performed, instead of `state`.
     """
 
     record: Record
@@ -26,6 +28,10 @@ class Outcome:
     problems: Sequence[str] = ()
     doubt: str = ""
     said: str = ""
+    snapshots: Sequence[Snapshot] = ()
+    longest_pause_s: float = 0.0
+    """The longest time for which the operator was idle before it changed an object."""
+    warnings: Sequence[str] = ()
 
 
 class GoodRuns:
@@ -65,6 +71,13 @@ class GoodRuns:
             usual = max(good.record.created[place] for good in self._runs)
             if place in run.state and times > usual > 0:
                 yield f"{place} was created {times} times, not {usual}"
+
+    def skipped_objects(self, run: Outcome) -> list[str]:
+        """Return the missing objects that fault-free runs created, and this run did not."""
+        missing = (each.object for each in self._expected.compare(run.state) if not each.field)
+        return [
+            name for name in missing if self.record.created[name] and not run.record.created[name]
+        ]
 
     def never_created(self, run: Outcome) -> list[str]:
         """Return a message for each temporary object that this run never created.

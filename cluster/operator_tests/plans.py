@@ -96,7 +96,7 @@ def parse(text: str, steps: Sequence[Step]) -> Plan:
         return Old(old[1], int(old[2]), int(old[3]))
     if miss and int(miss[1]) <= int(miss[2]) <= len(steps):
         return Miss(int(miss[1]), int(miss[2]))
-    raise ValueError(f"no plan {text!r} for this file")
+    raise ValueError(f"no plan {text!r} for this file; a run without --plan prints the names")
 
 
 def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:

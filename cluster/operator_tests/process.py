@@ -12,6 +12,7 @@ from pathlib import Path
 from cluster.kubelet.runtimes.helpers import linux
 
 LAST_LINES = 15
+OUTPUT_BYTES_MAX = 1 << 20
 
 
 def _end_with_parent() -> None:
@@ -21,14 +22,13 @@ def _end_with_parent() -> None:
 class OperatorProcess:
     """An operator process in its own session, so that its children are killed with it."""
 
-    user = "operator"
-
     def __init__(
         self, command: Sequence[str], environment: Mapping[str, str], folder: str, log: Path
     ) -> None:
         self._command, self._folder, self._log = command, folder, log
         self._environment = {**os.environ, **environment}
         self._process: subprocess.Popen[bytes] | None = None
+        self._read_bytes = 0
         self.ended: list[int] = []
         """The exit codes from each time that the operator exited by itself."""
 
@@ -57,6 +57,13 @@ class OperatorProcess:
     @property
     def pid(self) -> int | None:
         return None if self._process is None else self._process.pid
+
+    def read_output(self) -> str:
+        """Return the output since the last call, or its end if there is too much."""
+        with self._log.open("rb") as log:
+            log.seek(max(self._read_bytes, self._log.stat().st_size - OUTPUT_BYTES_MAX))
+            output, self._read_bytes = log.read(OUTPUT_BYTES_MAX), log.tell()
+        return output.decode(errors="replace")
 
     @property
     def last_output(self) -> str:

@@ -29,11 +29,12 @@ rules:
   - {group: authorization.k8s.io}
   - {group: events.k8s.io}
   - {group: coordination.k8s.io}
+- {level: None, users: [admin], resources: [{group: apiextensions.k8s.io}]}
 - {level: RequestResponse, verbs: [create, update, patch, delete, deletecollection]}
-- {level: Metadata, users: [operator]}
 - {level: Metadata, userGroups: ["system:serviceaccounts:NAMESPACE"]}
 """
-"""The audit policy for an operator that is the user `operator` or a service account."""
+"""The audit policy for an operator whose service account is in NAMESPACE."""
+READS = ("get", "list", "watch")
 
 
 @dataclass(frozen=True)
@@ -56,8 +57,7 @@ class Record:
     """The API activity during one run.
 
     `requests` counts the operator's requests, `old_lists` counts its lists that accept cached data,
-    and `watches` counts the starts and ends of its watches. `changes` counts object changes by any
-    user.
+    and `watches` counts the starts and ends of its watches.
     """
 
     def __init__(self, operator: str) -> None:
@@ -66,26 +66,42 @@ class Record:
         self.writes: list[Write] = []
         self.created: Counter[str] = Counter()
         """How often each object was created, keyed as in `comparison.State`."""
-        self.requests = self.changes = self.old_lists = self.watches = 0
+        self.owned: set[tuple[str, str, str]] = set()
+        """The kind, namespace and name (or else name prefix) of what the operator created."""
+        self.owned_resources: set[str] = set()
+        self.reads: Counter[str] = Counter()
+        """The operator's successful reads, by resource."""
+        self.refusals: dict[str, str] = {}
+        """The error of each object whose last write by the operator was invalid or forbidden."""
+        self.requests = self.old_lists = self.watches = 0
         self._numbers: Counter[tuple[str, str]] = Counter()
         self._versions: dict[tuple[str, str, str], str] = {}
 
-    def add(self, event: Object) -> None:
+    def add(self, event: Object) -> bool:
+        """Record an audit event, and return whether its request changed an object."""
         is_operator = event["user"]["username"] == self._operator
         self.requests += is_operator
-        if event["verb"] in ("get", "list", "watch"):
+        if "objectRef" not in event:
+            return False
+        about, status = event["objectRef"], event["responseStatus"]
+        if event["verb"] in READS:
             self.old_lists += is_operator and _takes_old(event)
             self.watches += is_operator and event["verb"] == "watch"
-        elif event["responseStatus"]["code"] < 400 and "objectRef" in event:
-            self._written(event, is_operator)
+            is_end = event["verb"] == "watch" and event["stage"] == "ResponseComplete"
+            self.reads[_resource(about)] += is_operator and status["code"] < 400 and not is_end
+            return False
+        if is_operator and status["code"] in (400, 403, 422):
+            self.refusals[target(event)] = status.get("message", "")
+        elif is_operator and status["code"] < 400:
+            self.refusals.pop(target(event), None)
+        return status["code"] < 400 and self._written(event, is_operator)
 
-    def _written(self, event: Object, is_operator: bool) -> None:
+    def _written(self, event: Object, is_operator: bool) -> bool:
         about, verb = event["objectRef"], event["verb"]
         answer = event.get("responseObject") or {}
         asked = event.get("requestObject") or {}
         name = about.get("name") or _name(answer) or _name(asked)
-        changes = verb.startswith("delete") or self._is_new(about, name, answer)
-        self.changes += changes
+        changes: bool = verb.startswith("delete") or self._is_new(about, name, answer)
         is_made = event["responseStatus"]["code"] == 201 or (verb == "create" and not answer)
         kind, space = answer.get("kind") or asked.get("kind", ""), about.get("namespace", "")
         is_made = is_made and "subresource" not in about and not is_of_cluster(kind, space, name)
@@ -96,6 +112,12 @@ class Record:
             self._numbers[verb, resource] += 1
             number, at_s = self._numbers[verb, resource], meta.parse_time(event["stageTimestamp"])
             self.writes.append(Write(verb, resource, name, number, at_s, changes))
+            # A stopped operator gets no response, which hides whether an apply created the object.
+            if is_made or (verb == "patch" and kind and not answer and "subresource" not in about):
+                prefix = (asked.get("metadata") or {}).get("generateName", "")
+                self.owned.add((kind, "" if kind == "Namespace" else space, name or prefix))
+                self.owned_resources.add(resource)
+        return changes
 
     def _is_new(self, about: Object, name: str, answer: Object) -> bool:
         place = about["resource"], about.get("namespace", ""), name
@@ -106,6 +128,13 @@ class Record:
     def count(self, verb: str, resource: str) -> int:
         """Return the number of the operator's successful writes with this verb and resource."""
         return self._numbers[verb, resource]
+
+
+def target(event: Object) -> str:
+    """Return the resource, namespace and name that a write addresses."""
+    about = event["objectRef"]
+    name = about.get("name") or _name(event.get("requestObject") or {})
+    return f"{_resource(about)} {about.get('namespace', '')}/{name}"
 
 
 def is_of_cluster(kind: str, namespace: str, name: str) -> bool:

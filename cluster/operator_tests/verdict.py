@@ -6,15 +6,15 @@ This module does no I/O.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from cluster.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.operator_tests.plans import PATTERNS, Miss, Plan
 
 PASSED, FOUND, UNDECIDED = "Passed", "Found", "Undecided"
-NO_PLANS = "no disturbance was tried: add steps that change objects which the operator watches"
 RUNS = 3
+_LEAK = "exists only if the operator sees every step: it is a leak, unless the final spec needs it"
 
 
 @dataclass(frozen=True)
@@ -32,36 +32,6 @@ class Result:
         }  # fmt: skip
 
 
-@dataclass(frozen=True)
-class Report:
-    """The results of a test.
-
-    `possible` is the number of available plans. `unsteady` lists the fields that differed between
-    undisturbed runs and were not compared. `problem` explains why the scenario could not run.
-    """
-
-    results: Sequence[Result]
-    possible: int
-    unsteady: Sequence[str] = field(default_factory=list)
-    problem: str = ""
-
-    @property
-    def reasons(self) -> list[str]:
-        """Return a list with the reason why no fault was tested, or an empty list if any was."""
-        return [] if self.results else [self.problem or NO_PLANS]
-
-    @property
-    def verdict(self) -> str:
-        found = {result.verdict for result in self.results} or {UNDECIDED}
-        return next((each for each in (FOUND, UNDECIDED) if each in found), PASSED)
-
-    def row(self) -> dict[str, Any]:
-        return {
-            "verdict": self.verdict, "reasons": self.reasons, "possiblePlans": self.possible,
-            "unsteady": [*self.unsteady], "plans": [result.row() for result in self.results],
-        }  # fmt: skip
-
-
 def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
     """Return the verdict on one run with an injected fault, by comparing it with fault-free
     runs.
@@ -72,6 +42,8 @@ def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
     told = [*outcome.problems, *good.differences(outcome)]
     if not isinstance(plan, Miss):
         told += good.never_created(outcome)
+    elif plan.first < plan.last and not outcome.problems:
+        told += [f"{name} {_LEAK}" for name in good.skipped_objects(outcome)]
     return Result(plan, FOUND if told else PASSED, told)
 
 

@@ -20,7 +20,7 @@ _SET_FLAGS, _UP = 0x8914, 1
 
 
 def main() -> None:
-    _set_up_loopback()
+    set_up_loopback()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # Reap orphans automatically.
     print("ready", flush=True)
     os.dup2(os.open(os.devnull, os.O_RDWR), 1)
@@ -31,7 +31,7 @@ def main() -> None:
             last_s = time.monotonic()
 
 
-def _set_up_loopback() -> None:
+def set_up_loopback() -> None:
     with socket.socket() as any_socket:
         fcntl.ioctl(any_socket, _SET_FLAGS, struct.pack("16sh", b"lo", _UP))
 

@@ -58,9 +58,12 @@ class Search(Generic[T]):
         self._trial, self._budget = trial, budget
 
     def run(self, cases: Iterable[Sequence[T]], repeats: int) -> Finding[T] | None:
-        """Find, shrink and confirm a failure. If the shrunk case never fails again, undo that."""
-        if (original := self.find(cases)) is None:
-            return None
+        """Find, shrink and confirm a failure."""
+        original = self.find(cases)
+        return None if original is None else self.examine(original, repeats)
+
+    def examine(self, original: Finding[T], repeats: int) -> Finding[T]:
+        """Shrink and confirm a failure. If the shrunk case never fails again, undo that."""
         shrunk = self.confirm(self.shrink(original), repeats)
         if shrunk.reproduced or not shrunk.repeats or len(shrunk.steps) == len(original.steps):
             return shrunk

@@ -14,4 +14,19 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        x-kubernetes-preserve-unknown-fields: true
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            required: [text]
+            properties:
+              text: {type: string}
+              pages: {type: object, additionalProperties: {type: string}}
+              service:
+                type: object
+                default: {}
+                properties:
+                  enabled: {type: boolean, default: true}
+                  port: {type: integer, minimum: 1, maximum: 65535, default: 80}
+                  type: {type: string, enum: [ClusterIP, NodePort], default: ClusterIP}
+          status: {type: object, x-kubernetes-preserve-unknown-fields: true}

@@ -1,83 +1,109 @@
-"""Implementation of `raykube test operator`: reads the test file, runs the plans and reports."""
+"""Implementation of `raykube test operator`: reads the test file, runs the trials and reports."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+import math
+import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
-from cluster.cli.errors import FAILED, USAGE, CommandError
-from cluster.machinery import config_files
-from cluster.operator_tests import definition_file
+from cluster.cli.errors import FAILED, INTERRUPTED, USAGE, CommandError
+from cluster.cli.operators import operator_reports
+from cluster.cli.progress import Progress
+from cluster.operator_tests import inputs
 from cluster.operator_tests import plans as planning
 from cluster.operator_tests.definition_file import OperatorTest
+from cluster.operator_tests.generated import campaign
+from cluster.operator_tests.generated.changes import Generator
 from cluster.operator_tests.plans import Plan
-from cluster.operator_tests.search import Search
-from cluster.operator_tests.trial import Impossible, Trial
-from cluster.operator_tests.verdict import PASSED, Report, Result
+from cluster.operator_tests.request import QUIET_S, Impossible, Request
+from cluster.operator_tests.results import Results, Row
+from cluster.operator_tests.running import runners
+from cluster.operator_tests.search import PLANS, Search
+from cluster.operator_tests.verdict import PASSED
+from cluster.search.trials import Budget
 
-SHOWN = 8
-"""Number of differences printed per plan. `-o json` includes all of them."""
+BUDGET_S = 600.0
 
 
 def run(
-    file: str, plans: Sequence[str], limit: int, quiet_s: float, patience_s: float, output: str
-) -> None:
-    """Run the test. Raises CommandError unless the operator passed every plan."""
-    path = Path(file).resolve()
-    test = _read(path)
-    trial = Trial(test, str(path.parent), quiet_s, patience_s)
-    search = Search(test, trial, lambda line: click.echo(line, err=True))
-    only = [_plan(text, test) for text in plans]
+    file: str, plans: Sequence[str], fields: Sequence[str], limit: int | None,
+    budget_s: float | None, quiet_s: float | None, patience_s: float, jobs: int | None,
+    ray_address: str, directory: str | None, resume: bool, report: str | None, junit: str | None,
+    output: str,
+) -> None:  # fmt: skip
+    """Run the test. Raises CommandError unless trials passed and none failed."""
+    progress, code = Progress(), FAILED
     try:
-        report = search.run(limit, only)
+        test = inputs.load(Path(file))
+        generator, only = _generator(test, fields), _plans(test, plans)
+        if generator or resume:
+            directory = directory or f"{Path(file).stem}-results"
+        results = Results(test, Path(directory) if directory else None, progress)
+        results.open(resume=resume)
+    except ValueError as error:
+        raise CommandError(str(error), hint="see docs/operator-tests.md", code=USAGE) from None
+    if quiet_s is None:
+        quiet_s = campaign.QUIET_S if test.example and test.command else QUIET_S
+    if budget_s is None:
+        budget_s = BUDGET_S if generator and not limit else math.inf
+    trials = len(only) or limit or (math.inf if generator else 1 if test.example else PLANS)
+    jobs = jobs or (0 if ray_address else int(min(trials, runners.local_jobs(test))))
+    request = Request(test, quiet_s, patience_s)
+    try:
+        with (
+            runners.start(test, jobs, ray_address, results.warn) as runner,
+            progress.step("Running trials"),
+        ):
+            progress.say(f"Testing {test.name}, up to {runner.jobs} runs at a time")
+            progress.detail("observing the operator without changes or faults")
+            arguments = request, runner, results, Budget(time.monotonic, budget_s, trials)
+            if generator:
+                results.fields = generator.fields
+                campaign.Campaign(*arguments).explore(generator, limit or 0)
+            elif test.example:
+                campaign.Campaign(*arguments).replay(only)
+            else:
+                Search(*arguments).run(only)
     except Impossible as error:
-        if output == "json":
-            click.echo(json.dumps(Report([], 0, problem=str(error)).row(), indent=2))
-        hint = "the scenario has to work without disturbances first"
-        raise CommandError(f"{test.name}: undecided: {error}", hint=hint, code=FAILED) from None
-    click.echo(json.dumps(report.row(), indent=2) if output == "json" else _told(report, file))
-    if report.verdict != PASSED:
-        raise CommandError(f"{test.name}: {report.verdict.lower()}", code=FAILED)
+        results.problem = str(error)
+    except KeyboardInterrupt:
+        results.problem, code = "the test was interrupted", INTERRUPTED
+    result = results.row() | {"file": file, "directory": directory or ""}
+    _write(result, report, junit)
+    click.echo(json.dumps(result, indent=2) if output == "json" else operator_reports.text(result))
+    if result["verdict"] != PASSED:
+        parts = (
+            test.name,
+            result["verdict"].lower(),
+            results.problem.partition("\n")[0].partition(". ")[0],
+        )
+        raise CommandError(": ".join(filter(None, parts)), code=code)
 
 
-def _read(path: Path) -> OperatorTest:
-    try:
-        return config_files.read(path.read_bytes(), str(path), definition_file.read)
-    except ValueError as error:
-        hint = "docs/test-your-program.md has an example"
-        raise CommandError(str(error), hint=hint, code=USAGE) from None
+def _generator(test: OperatorTest, fields: Sequence[str]) -> Generator | None:
+    if not test.steps:
+        return Generator(test.definition, test.example, fields)
+    if fields:
+        raise ValueError("--field selects generated steps, but this test has its own steps")
+    return None
 
 
-def _plan(text: str, test: OperatorTest) -> Plan:
-    try:
-        return planning.parse(text, test.steps)
-    except ValueError as error:
-        hint = "a run without --plan prints the plan names"
-        raise CommandError(str(error), hint=hint, code=USAGE) from None
+def _plans(test: OperatorTest, names: Sequence[str]) -> list[Plan]:
+    if (names := names or test.plans) and not test.steps:
+        raise ValueError("a plan needs steps: run the file in which the finding was saved")
+    return [planning.parse(name, test.steps) for name in names]
 
 
-def _told(report: Report, file: str) -> str:
-    return "\n".join(_lines(report, file))
-
-
-def _lines(report: Report, file: str) -> Iterator[str]:
-    for result in report.results:
-        if result.verdict != PASSED:
-            yield from _finding(result, file)
-    yield from report.reasons
-    counted = len(report.results)
-    if report.unsteady:
-        yield f"not compared, as it differs between good runs: {', '.join(report.unsteady[:SHOWN])}"
-    yield f"{report.verdict}: {counted} of {report.possible} possible plans were tried"
-
-
-def _finding(result: Result, file: str) -> Iterator[str]:
-    yield f"{result.verdict}: {result.plan.told}"
-    yield from (f"  {each}" for each in result.told[:SHOWN])
-    if len(result.told) > SHOWN:
-        yield f"  and {len(result.told) - SHOWN} more"
-    yield f"  again: raykube test operator {file} --plan {result.plan}"
-    yield ""
+def _write(result: Row, report: str | None, junit: str | None) -> None:
+    pages = [Path(report)] if report else []
+    if directory := result["directory"]:
+        Path(directory, "result.json").write_text(json.dumps(result, indent=2), encoding="utf-8")
+        pages.append(Path(directory, operator_reports.PAGE))
+    for page in pages:
+        page.write_text(operator_reports.page(result), encoding="utf-8")
+    if junit:
+        Path(junit).write_bytes(operator_reports.junit(result))

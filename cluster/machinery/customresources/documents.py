@@ -20,8 +20,10 @@ _FIELD = re.compile(r'(?:unknown field ")?([^":]*)')
 class Documents:
     """Validates input documents against a CRD that has a single version."""
 
-    def __init__(self, definition: bytes) -> None:
-        spec = yaml_codec.decode(definition)["spec"]
+    def __init__(self, definition: bytes | Object) -> None:
+        spec = (yaml_codec.decode(definition) if isinstance(definition, bytes) else definition)[
+            "spec"
+        ]
         [version] = spec["versions"]
         self._head = f"{spec['group']}/{version['name']}", spec["names"]["kind"]
         structural = parse(version["schema"]["openAPIV3Schema"])

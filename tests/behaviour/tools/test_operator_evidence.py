@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import json
+import pickle
+import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from patience import seconds
 
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
-from cluster.harness.cluster import Cluster
 from cluster.operator_tests import definition_file, plans, verdict
 from cluster.operator_tests.good_runs import GoodRuns
-from cluster.operator_tests.trial import Trial
+from cluster.operator_tests.request import Request
 
 OPERATOR = Path(__file__).parents[1] / "operators" / "watcher.py"
 STEPS = [
@@ -24,6 +25,18 @@ STEPS = [
     {"wait": {"kind": "secret", "name": "x-b"}},
     {"apply": "{apiVersion: v1, kind: ServiceAccount, metadata: {name: unwatched}}"},
 ]
+RUN = """
+import pathlib, pickle, sys, tempfile
+from cluster.harness.cluster import Cluster
+from cluster.operator_tests.running import trial
+
+request, is_disabled = pickle.load(sys.stdin.buffer)
+if is_disabled:
+    Cluster.begin_api_fault = lambda _self, _settings: None
+with tempfile.TemporaryDirectory() as home:
+    pickle.dump(trial.run(request, pathlib.Path(home), is_isolated=False), sys.stdout.buffer)
+"""
+"""A run forks, so it needs a process without pytest's threads."""
 SLOW = [
     pytest.param(plan, marks=pytest.mark.more)
     for plan in ("stop:create:secrets:1", "old:before-1:1")
@@ -37,11 +50,12 @@ def document(*command: str) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def judged(name: str) -> verdict.Result:
+def judged(name: str, *, is_disabled: bool = False) -> verdict.Result:
     """Compare a run with itself, so that only the evidence decides."""
     test = definition_file.read(document(sys.executable, str(OPERATOR)))
     plan = plans.parse(name, test.steps)
-    outcome = Trial(test, ".", seconds(0.3), seconds(10)).run(plan)
+    task = pickle.dumps((Request(replace(test, namespace="default"), 0.4, 10, plan), is_disabled))
+    outcome = pickle.loads(subprocess.check_output([sys.executable, "-c", RUN], input=task))
     assert not outcome.problems, outcome.said
     return verdict.judge(plan, GoodRuns([outcome], ()), outcome)
 
@@ -54,11 +68,8 @@ def test_a_disturbance_with_an_effect_passes(plan: str) -> None:
 
 
 @pytest.mark.parametrize("plan", [*SLOW, "miss:1-1"])
-def test_a_silently_disabled_disturbance_is_undecided(
-    plan: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(Cluster, "begin_api_fault", lambda _self, _settings: None)
-    result = judged(plan)
+def test_a_silently_disabled_disturbance_is_undecided(plan: str) -> None:
+    result = judged(plan, is_disabled=True)
     assert result.verdict == verdict.UNDECIDED
     assert "no observed effect" in result.told[0]
 
@@ -72,7 +83,7 @@ def test_a_disturbance_that_never_triggers_is_undecided(plan: str) -> None:
 @pytest.mark.more
 def test_an_operator_that_never_connects_is_undecided(tmp_path: Path) -> None:
     (file := tmp_path / "test.json").write_text(json.dumps(document("false")))
-    done = CliRunner().invoke(cli, ["test", "operator", str(file), "-o", "json"])
+    done = CliRunner().invoke(cli, ["test", "operator", str(file), "-j1", "-o", "json"])
     assert isinstance(done.exception, CommandError)
     result = json.loads(done.stdout)
     assert (result["verdict"], done.exception.code) == (verdict.UNDECIDED, 1)

@@ -6,14 +6,18 @@ from typing import Any, cast
 
 import pytest
 
+from cluster.lifecycle.progress import Progress
 from cluster.operator_tests import comparison, plans
 from cluster.operator_tests.comparison import ExpectedState
 from cluster.operator_tests.definition_file import IgnoreRule, OperatorTest, read
 from cluster.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.operator_tests.plans import Miss, Old, Stop
 from cluster.operator_tests.record import Record
+from cluster.operator_tests.request import Request
+from cluster.operator_tests.results import Results, Trial
 from cluster.operator_tests.search import Search
-from cluster.operator_tests.verdict import FOUND, PASSED, UNDECIDED, Report, agreed, judge
+from cluster.operator_tests.verdict import FOUND, PASSED, UNDECIDED, agreed, judge
+from cluster.search.trials import Budget
 
 WAIT = {"wait": {"kind": "shop", "name": "a", "until": "object.status.ready"}}
 STEPS: list[dict[str, Any]] = [
@@ -147,25 +151,37 @@ def test_a_finding_that_does_not_reproduce_is_undecided() -> None:
     assert agreed([found, passed, found]) == found
     undecided = (agreed([found, passed, passed]), agreed([missed, missed]))
     assert {result and result.verdict for result in undecided} == {UNDECIDED}
-    assert Report([passed, missed], 2).verdict == UNDECIDED
-    assert (Report([passed], 1).verdict, Report([], 0).verdict) == (PASSED, UNDECIDED)
+    for outcomes, expected in (([passed, missed], UNDECIDED), ([passed], PASSED), ([], UNDECIDED)):
+        results = Results(written(), None, Progress())
+        for number, each in enumerate(outcomes, 1):
+            results.add(Trial(f"miss:1-{number}", each.verdict))
+        assert results.row()["verdict"] == expected
+
+
+def test_an_object_that_only_a_skipped_step_creates_is_called_a_leak() -> None:
+    good = Outcome(record(), comparison.state([a_map("a", "x")]))
+    good.record.created["ConfigMap default/a"] = 1
+    assert "leak" in judge(Miss(1, 3), GoodRuns([good], ()), Outcome(record(), {})).told[-1]
 
 
 class Runs:
     """Fake runs whose final ConfigMap contains these texts."""
 
+    jobs, abort = 1, None
+
     def __init__(self, good: str, disturbed: str) -> None:
         self._texts = {False: iter(good), True: iter(disturbed)}
 
-    def run(self, plan: object = None, *_: object) -> Outcome:
-        text = next(self._texts[plan is not None])
+    def run(self, request: Request) -> Outcome:
+        text = next(self._texts[request.plan is not None])
         return Outcome(record(), comparison.state([a_map("a", text)]))
 
 
 @pytest.mark.parametrize(("good", "verdict"), [("xxxyxx", PASSED), ("xxxxxx", FOUND)])
 def test_a_finding_is_dropped_if_it_occurs_without_a_disturbance(good: str, verdict: str) -> None:
-    search = Search(written(), cast(Any, Runs(good, "yy")), lambda _: None)
-    assert search.run(1).verdict == verdict
+    results, budget = Results(written(), None, Progress()), Budget(lambda: 0, trials=1)
+    Search(Request(written(), 1, 1), cast(Any, Runs(good, "yy")), results, budget).run()
+    assert results.row()["verdict"] == verdict
 
 
 def test_cluster_generated_objects_are_not_reported_missing() -> None:

@@ -1,0 +1,75 @@
+"""Runs functions as Ray tasks on any host, and repeats a task whose worker is lost."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar, cast
+
+import ray
+from ray.exceptions import RayError, RayTaskError
+
+from actors.errors import HostUnavailable
+from actors.hosts import ray_connection, ray_shipping
+from actors.placement import Machine
+
+T = TypeVar("T")
+ATTEMPTS = 5
+_POLL_S = 1.0
+
+
+class HostLost(Exception):
+    """A host left the cluster during a task, which may have run there.
+
+    Ray fails a task on a host without power only when the connection times out, after minutes.
+    """
+
+
+class TaskPool:
+    """Submits tasks to the connected Ray cluster, from any thread. Each task reserves `cpus`."""
+
+    def __init__(self, cpus: float, warn: Callable[[str], None]) -> None:
+        self._cpus, self._warn, self._cancelled = cpus, warn, threading.Event()
+
+    @property
+    def total_cpus(self) -> float:
+        return float(ray.cluster_resources().get("CPU", 0))
+
+    def share(self, value: object) -> object:
+        """Return a replacement for a large argument, which Ray sends to each host only once."""
+        return ray.put(value)
+
+    def call(self, function: Callable[..., T], *arguments: object, timeout_s: float) -> T:
+        """Return the function's result, or raise its exception or HostUnavailable."""
+        for _ in range(ATTEMPTS):
+            hosts = ray_connection.machines()
+            task = ray.remote(function).options(
+                num_cpus=self._cpus, max_retries=0, scheduling_strategy="SPREAD",
+                **ray_shipping.options_for_any(hosts),
+            )  # fmt: skip
+            try:
+                return cast(T, self._result(task.remote(*arguments), hosts, timeout_s))
+            except RayTaskError as error:
+                raise error.cause from None
+            except (RayError, HostLost) as error:
+                cause = ray_connection.summary(error)
+                self._warn(f"a Ray worker was lost ({type(error).__name__}); repeating a task")
+        raise HostUnavailable(f"a task lost its Ray worker {ATTEMPTS} times: {cause}")
+
+    def _result(self, call: Any, hosts: list[Machine], timeout_s: float) -> Any:
+        deadline_s = time.monotonic() + timeout_s
+        while not self._cancelled.is_set() and time.monotonic() < deadline_s:
+            if ray.wait([call], timeout=_POLL_S)[0]:
+                return ray.get(call)
+            alive = {host.node_id for host in ray_connection.machines()}
+            if lost := [host.address for host in hosts if host.node_id not in alive]:
+                raise HostLost(", ".join(lost))
+        ray.cancel(call)
+        if self._cancelled.is_set():
+            raise HostUnavailable("the task was cancelled")
+        raise HostUnavailable(f"a task did not finish in {timeout_s:.0f} s: check `ray status`")
+
+    def cancel(self) -> None:
+        """Make all running and future calls raise HostUnavailable."""
+        self._cancelled.set()

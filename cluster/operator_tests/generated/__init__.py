@@ -1,0 +1,1 @@
+"""Generates trials from a CRD and an example object, and judges them without a specification."""
