@@ -1,4 +1,4 @@
-"""The asynchronous client of the Kubernetes API: see docs/api-reference.md."""
+"""The asynchronous client of the Kubernetes API: see docs/reference/api-reference.md."""
 
 from raykube import _shadowing
 

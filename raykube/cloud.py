@@ -1,4 +1,4 @@
-"""The interfaces of a cloud provider: see docs/api-reference.md."""
+"""The interfaces of a cloud provider: see docs/reference/api-reference.md."""
 
 from raykube import _shadowing
 

@@ -1,4 +1,4 @@
-"""The framework for your own controllers: see docs/api-reference.md."""
+"""The framework for your own controllers: see docs/reference/api-reference.md."""
 
 from raykube import _shadowing
 

@@ -1,4 +1,4 @@
-"""The base classes and types for scheduler plugins: see docs/api-reference.md."""
+"""The base classes and types for scheduler plugins: see docs/reference/api-reference.md."""
 
 from raykube import _shadowing
 

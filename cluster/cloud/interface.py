@@ -1,7 +1,7 @@
 """The cloud provider interface, an asynchronous version of upstream's.
 
-A provider is a module with a function `provider(context) -> Provider` (see `docs/cloud.md`). It
-must not modify the Node and Service objects that it receives.
+A provider is a module with a function `provider(context) -> Provider`. It must not modify the Node
+and Service objects that it receives. See docs/reference/cloud.md.
 """
 
 from __future__ import annotations

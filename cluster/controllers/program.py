@@ -1,7 +1,7 @@
 """Runs your own controllers as a program with leader election.
 
 The public import path is `raykube.controllers`, but importing this module directly still works. See
-docs/controllers.md.
+docs/reference/controllers.md.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ _OPEN_PORTS = {
             6443, 2379, 2380, 23379, 21250, "21257:21259", 4443, "4800:4809", 20250),
     "udp": (4789, 21250),
 }  # fmt: skip
-"""Ray's ports, and the ports that docs/ray-cluster.md lists."""
+"""Ray's ports, and the ports that docs/guides/ray-cluster.md lists."""
 _CGROUPS = "/sys/fs/cgroup"
 _STUB_RESOLVER = "127.0.0.53"
 _IDLE = "echo ready; exec >/dev/null 2>&1; while :; do sleep 3600; done"

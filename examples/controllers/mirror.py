@@ -1,6 +1,6 @@
 """A controller: every Mirror keeps a ConfigMap with its data in the namespaces that it names.
 
-kubectl apply -f mirrors.yaml, then KUBECONFIG=... python mirror.py; see docs/controllers.md.
+kubectl apply -f mirrors.yaml, then KUBECONFIG=... python mirror.py.
 """
 
 from __future__ import annotations

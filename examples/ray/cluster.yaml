@@ -8,7 +8,7 @@ provider:
   head_ip: 192.168.0.10
   worker_ips: [192.168.0.11, 192.168.0.12]
 auth:
-  ssh_user: root                       # for other users, see docs/without-root.md
+  ssh_user: root                       # for other users, see docs/guides/without-root.md
   ssh_private_key: ~/.ssh/id_ed25519
 
 file_mounts:

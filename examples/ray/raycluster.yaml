@@ -17,7 +17,7 @@ spec:
         containers:
         - name: ray-head
           image: REGISTRY/raykube
-          securityContext: {privileged: true, runAsUser: 0}   # optional: see docs/without-root.md
+          securityContext: {privileged: true, runAsUser: 0}   # optional: see docs/guides/without-root.md
           resources: {requests: {cpu: "2", memory: 4Gi}, limits: {cpu: "2", memory: 4Gi}}
   workerGroupSpecs:
   - groupName: workers

@@ -1,4 +1,4 @@
-# A shop with two weaknesses, for docs/first-experiment.md. The web server shows recommendations from
+# A shop with two weaknesses, for docs/tutorials/first-experiment.md. The web server shows recommendations from
 # a second service, and can show its page without them.
 apiVersion: v1
 kind: Namespace

@@ -1,5 +1,5 @@
 # The page of web.yaml by the Gateway API, at http://gateway.example/. Its kinds have to be installed
-# first: see docs/ingress.md.
+# first: see docs/reference/ingress.md.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata:

@@ -13,7 +13,7 @@ from fuzz.differential.runner import Runner, Server
 from fuzz.differential.scenarios import Request
 from unit.apiserver.api_fixture import RunningApi
 
-DOCS = Path(__file__).parents[2] / "docs/differences.md"
+DOCS = Path(__file__).parents[2] / "docs/reference/differences.md"
 
 
 def unexplained(ours: Response, peer: Response) -> list[str]:

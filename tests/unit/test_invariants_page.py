@@ -11,7 +11,7 @@ from pathlib import Path
 import syntax
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/invariants.md").read_text()
+PAGE = (ROOT / "docs/internals/invariants.md").read_text()
 MORE = "mark.more"
 
 

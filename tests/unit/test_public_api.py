@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-REFERENCE = (Path(__file__).parents[2] / "docs/api-reference.md").read_text()
+REFERENCE = (Path(__file__).parents[2] / "docs/reference/api-reference.md").read_text()
 SECTIONS = dict(section.split("\n", 1) for section in REFERENCE.split("\n## ")[1:])
 EARLIER = {
     "raykube.client": "cluster.client",

@@ -1,4 +1,4 @@
-"""Runs Chaos Mesh objects as Experiments (see docs/chaos-mesh.md).
+"""Runs Chaos Mesh objects as Experiments (see docs/guides/chaos-mesh.md).
 
 `translation` converts the objects, and `controller` runs those that are applied to the cluster.
 """

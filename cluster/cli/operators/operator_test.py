@@ -45,7 +45,9 @@ def run(
         results = Results(test, Path(directory) if directory else None, progress)
         results.open(resume=resume)
     except ValueError as error:
-        raise CommandError(str(error), hint="see docs/operator-tests.md", code=USAGE) from None
+        raise CommandError(
+            str(error), hint="see docs/guides/operator-tests.md", code=USAGE
+        ) from None
     if quiet_s is None:
         quiet_s = campaign.QUIET_S if test.example and test.command else QUIET_S
     if budget_s is None:

@@ -1,4 +1,4 @@
-"""Reserves the resource requests of a node's pods in Ray. See docs/ray-resources.md.
+"""Reserves the resource requests of a node's pods in Ray. See docs/guides/ray-resources.md.
 
 A claim records the resources that one pod may use, and is saved before the pod's containers start.
 In Ray, the claims are backed by placement groups. CPU, memory and custom resources are pooled, so

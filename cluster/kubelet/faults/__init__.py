@@ -1,4 +1,4 @@
-"""Fault injection into users' pods (see docs/pod-faults.md).
+"""Fault injection into users' pods (see docs/guides/pod-faults.md).
 
 `catalogue` lists the available faults for `actors.injection`.
 """

@@ -364,7 +364,7 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
 
 @pytest.mark.more
 def test_the_tutorial_finds_two_weaknesses_and_passes_once_they_are_fixed(shop: Cluster) -> None:
-    example, page = ROOT / "examples/shop", ROOT / "docs/first-experiment.md"
+    example, page = ROOT / "examples/shop", ROOT / "docs/tutorials/first-experiment.md"
 
     def outages(*options: str) -> tuple[str, list[int]]:
         """Return the verdict, and for each run the number of outages that exceed the limit."""

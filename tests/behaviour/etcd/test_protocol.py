@@ -1,6 +1,6 @@
 """Cases that etcdctl cannot express: a real etcd and our store respond alike to raw messages.
 
-Intentional differences (docs/store.md) are not compared.
+Intentional differences (docs/reference/store.md) are not compared.
 """
 
 from __future__ import annotations
@@ -273,7 +273,7 @@ def test_alarms_block_requests(both: tuple[Client, Client]) -> None:
 def shown(stream: Any, quiet_s: float = QUIET_S) -> list[str]:
     """Collect events until the stream is quiet, in order for each watch.
 
-    Batching and response headers are not compared (docs/store.md).
+    Batching and response headers are not compared (docs/reference/store.md).
     """
     lines = []
     for answer in stream.until_quiet(quiet_s):

@@ -167,7 +167,7 @@ def test_the_auxiliary_store_recovers_after_a_host_is_lost() -> None:
 
 
 def start_new_ray(hosts: Hosts, head: int, other: int) -> None:
-    """Follow the steps of docs/ray-cluster.md."""
+    """Follow the steps of docs/guides/ray-cluster.md."""
     for number in (head, other):
         at(hosts, number).run(*RAY, "stop", "--force")
     for number, place in (

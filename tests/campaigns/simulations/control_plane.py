@@ -1,4 +1,4 @@
-"""The commands of `scripts/simulate` that simulate control planes: see docs/simulation.md."""
+"""The commands of `scripts/simulate` that simulate control planes."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The commands of `scripts/simulate` that simulate the store.
 
-The commands are `store --seeds A..B` and `planted`. See docs/simulation.md.
+The commands are `store --seeds A..B` and `planted`. See docs/internals/simulation.md.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 # The documented differences from kube-apiserver 1.36. Each name is a row of a table in
-# docs/differences.md. The other values are regular expressions that must match the whole text of a
+# docs/reference/differences.md. The other values are regular expressions that must match the whole text of a
 # difference. `change` is the body, or for an update the merge patch that has the same effect.
 # `sent` lists the values in `change` of the last field in `place`.
 # A scenario stops after a difference in state, unless the entry has `continues`.
