@@ -51,7 +51,7 @@ spec:
                     type: array
                     default: [.]
                     items: {type: string, minLength: 1}
-                  network: {type: string, enum: [private, host], default: private}
+                  network: {type: string, enum: [private, host]}
                   namespace: {type: string, minLength: 1, description: "The namespace of the program's Pod."}
                   serviceAccount: {type: string, minLength: 1, description: An account from `install` that limits the program.}
                   webhookPort: {type: integer, minimum: 1, maximum: 65535, default: 9443}

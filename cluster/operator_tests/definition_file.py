@@ -120,6 +120,8 @@ def read(given: Object) -> OperatorTest:
     spec, operator = found["spec"], found["spec"]["operator"]
     steps = [_step(number, step) for number, step in enumerate(spec.get("steps", ()))]
     _validate_verbs(steps, has_example="example" in spec)
+    # Tests without an example predate private networks, and may use servers on the host.
+    network = operator.get("network", "private" if "example" in spec else "host")
     return OperatorTest(
         name=meta.name(found),
         command=operator.get("command", ()),
@@ -135,7 +137,7 @@ def read(given: Object) -> OperatorTest:
         plans=spec["plans"],
         directory=spec["directory"],
         files=operator["files"],
-        has_host_network=operator["network"] == "host",
+        has_host_network=network == "host",
         namespace=operator.get("namespace", ""),
         service_account=operator.get("serviceAccount", ""),
         webhook_port=operator["webhookPort"],

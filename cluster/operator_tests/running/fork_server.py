@@ -117,6 +117,7 @@ def _fork(function: Callable[[], None]) -> int:
     try:
         linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
         signal.signal(signal.SIGINT, signal.default_int_handler)
+        signal.pthread_sigmask(signal.SIG_SETMASK, ())  # The mask is inherited from a Ray worker.
         function()
     finally:
         os._exit(0)
