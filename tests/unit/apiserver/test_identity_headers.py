@@ -49,7 +49,7 @@ def received(*lines: str) -> Request:
 def vouched_for(folder: Path, *lines: str) -> User | None:
     front = FrontProxyAuthenticator({"ca": Authority(folder).ca})
     request = received(*lines)
-    request.peer_certificate = {"issuer": front.issuer}
+    request.peer_certificate = {"issuer": min(front.issuers)}
     user = asyncio.run(front.identify(request))
     assert not [name for name in request.headers if name.startswith("x-remote")]
     return user

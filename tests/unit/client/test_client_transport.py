@@ -276,7 +276,7 @@ def test_a_starting_server_is_skipped(http_server, http_answer):
 
     async def run():
         async with http_server(starting) as first, http_server(sound) as second:
-            for _ in range(8):
+            for _ in range(40):  # Each client starts at a random server.
                 client = Client(ClientConfig((first.url, second.url)), system_seams())
                 made = await client.create("pods", {"metadata": {"name": "a"}}, "ns")
                 assert made == {"made": True}
