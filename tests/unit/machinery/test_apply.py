@@ -488,10 +488,10 @@ def test_unknown_fields_are_reported_with_their_list_keys() -> None:
     assert kind is not None
     assert undeclared(found, config, kind).splitlines() == [
         "errors:",
-        "  .spec.nodeselector: field not declared in schema",
         '  .spec.containers[name="c"].imagine: field not declared in schema',
         '  .spec.containers[name="c"].ports[containerPort=80,protocol="TCP"].colour: '
         "field not declared in schema",
+        "  .spec.nodeselector: field not declared in schema",
     ]
     one = 'unknown field "spec.nodeselector"'
     assert undeclared([one], config, kind) == ".spec.nodeselector: field not declared in schema"
