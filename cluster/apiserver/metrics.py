@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from actors import prometheus
 from actors.prometheus import Histogram
 from cluster.apiserver.request_labels import Labels
+from cluster.machinery.resources import Resource
 
 SLOW_S = (0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
 BUCKETS_S = (0.005, 0.025, *SLOW_S)
@@ -23,6 +24,7 @@ class Metrics:
     def __init__(self) -> None:
         self.watchers = 0
         self._requests: Counter[tuple[Labels, int]] = Counter()
+        self._served: set[tuple[str, str]] = set()
         self._users: dict[str, int] = {}
         self._terminations: Counter[tuple[Labels, int]] = Counter()
         self._durations = defaultdict[str, Histogram](lambda: Histogram(BUCKETS_S))
@@ -42,6 +44,18 @@ class Metrics:
         self._durations[labels.verb].observe(duration_s)
         if not labels.dry_run:
             self._own[labels].observe(duration_s - outside_s)
+
+    def set_served(self, resources: Iterable[Resource]) -> None:
+        """Drop the series of resources that are no longer served, such as deleted CRDs."""
+        served = {(each.group, each.plural) for each in resources}
+        removed, self._served = self._served - served, served
+        if not removed:
+            return
+        for counts in (self._requests, self._terminations):
+            for labels, code in [*counts]:
+                if (labels.group, labels.resource) in removed:
+                    del counts[labels, code]
+                    self._own.pop(labels, None)
 
     def count_user(self, name: str) -> None:
         """Count a request. Only the most recently active users are kept, and no nodes."""

@@ -319,6 +319,8 @@ class ApiServer:
             self._draining,
             secured.authorizer,
         )
+        catalogue, metrics = self._catalogue, self._context.metrics
+        catalogue.on_change(lambda: metrics.set_served(catalogue.resources))
         self._aggregation = Aggregation(
             self._egress.cluster,
             settings.proxy_client or {},
