@@ -11,6 +11,7 @@ import os
 import socket
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import islice
 
 from cluster.translation.addresses import Address, Scope
 from cluster.translation.notifications import Call, Result
@@ -120,7 +121,9 @@ def _free_descriptor(call: Call, *, is_unix: bool) -> int | None:
         return not os.access(call.path(number), os.F_OK)
 
     for unix, udp in zip(UNIX_DESCRIPTORS, UDP_DESCRIPTORS, strict=True):
-        if all(map(is_free, range(unix.start - _FREE_BELOW_WINDOW, unix.start))):
+        # A few inherited descriptors below a window do not mean that the process has reached it.
+        free_below = filter(is_free, range(unix.start - 2 * _FREE_BELOW_WINDOW, unix.start))
+        if len(list(islice(free_below, _FREE_BELOW_WINDOW))) == _FREE_BELOW_WINDOW:
             number = next(filter(is_free, reversed(unix) if is_unix else udp), None)
             if number is not None or is_unix:
                 return number

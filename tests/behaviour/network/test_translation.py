@@ -249,6 +249,17 @@ async def test_a_process_with_many_sockets_is_still_translated(nodes: list[Node]
 
 
 @on_two_nodes
+async def test_select_works_next_to_any_inherited_descriptor(nodes: list[Node]) -> None:
+    await nodes[0].run("""
+        for inherited in range(768, 1024):
+            os.dup2(0, inherited)
+            with socket(type=SOCK_DGRAM) as udp:
+                assert select.select([], [udp], [])[1] == [udp]
+            os.close(inherited)
+    """)
+
+
+@on_two_nodes
 async def test_pods_and_aliases_survive_a_restart_of_the_nodes(nodes: list[Node]) -> None:
     await nodes[1].spawn(FAR, SERVER)
     alias = await nodes[0].network.real_address((FAR, 80))
