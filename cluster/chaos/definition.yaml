@@ -66,7 +66,7 @@ spec:
                   clients: {type: integer, minimum: 0, maximum: 200, default: 6, description: 0 turns the requests and watchers off.}
                   requestsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 60}
                   writesPerSecond:
-                    description: The rate of acknowledged writes. It replaces requestsPerSecond.
+                    description: "The rate of acknowledged writes, instead of requestsPerSecond. After an outage, the clients write faster until they have caught up."
                     type: number
                     minimum: 0.1
                     maximum: 100000
@@ -122,7 +122,7 @@ spec:
                         body: {type: string}
                         status: {type: integer, default: 200, description: Redirects are followed unless a 3xx status is expected.}
                         maxStatus: {type: integer, description: Accept every status from `status` to this one.}
-                        contains: {type: string}
+                        contains: {type: string, description: "Text that the response must contain."}
                         followRedirects: {type: boolean}
                     prometheus:
                       description: "Holds while a Prometheus server has a result for the query, as an alert fires: sum(up) >= 3"
@@ -132,7 +132,7 @@ spec:
                         url: {type: string, format: uri, pattern: '^(?i:https?)://', description: "The server's base URL: http://127.0.0.1:9090"}
                         query: {type: string, minLength: 1}
                     command:
-                      description: Holds if the command exits with 0. It runs in the directory of the experiment's file.
+                      description: "Holds if the command exits with 0. It runs in the directory of the experiment's file, or in the working directory if it exists only there."
                       type: array
                       minItems: 1
                       items: {type: string}
@@ -156,7 +156,7 @@ spec:
                         p95: *time
                         p99: *time
                         p999: *time
-                    every: {type: string, format: duration, default: 1s, description: The probe interval. It is lowered to a quarter of longestOutage if necessary.}
+                    every: {type: string, format: duration, default: 1s, description: "The probe interval. Without a failureThreshold, it is lowered to a quarter of longestOutage if necessary."}
                     timeout: {type: string, format: duration, default: 5s}
                     longestOutage:
                       description: The longest allowed time in which probes fail or hang. Without this and successPercent, no probe may fail.
@@ -197,15 +197,15 @@ spec:
                         python: {type: string, pattern: '^.+\.py:\w+$', description: "FILE:CLASS, relative to the experiment's file."}
                         command: {type: array, minItems: 1, items: {type: string}, description: A program that speaks JSON lines.}
                         options: {type: object, x-kubernetes-preserve-unknown-fields: true, description: Keyword arguments of the client.}
-                        files: {type: array, items: {type: string, minLength: 1}, description: Files to copy into the clients' working directory.}
-                        image: {type: string, minLength: 1, description: "An image with python3 and the client's libraries. By default, the host's files."}
-                        env: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}, description: As in a container.}
+                        files: {type: array, items: {type: string, minLength: 1}, description: "Files to copy into the clients' working directory, up to about 1 MB."}
+                        image: {type: string, minLength: 1, description: "An image with Python 3.9 or later and the client's libraries. By default, the host's files."}
+                        env: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}, description: "As in a container. Use secretKeyRef for passwords."}
                         labels: *texts
                         nodeSelector: *texts
                       x-kubernetes-validations:
                       - rule: "[has(self.driver), has(self.python), has(self.command)].filter(x, x).size() == 1"
                         message: give exactly one of driver, python and command
-                    endpoints: {type: array, minItems: 1, maxItems: 200, items: {type: string, minLength: 1}, description: Clients are assigned to the endpoints in turn.}
+                    endpoints: {type: array, minItems: 1, maxItems: 200, items: {type: string, minLength: 1}, description: "Addresses as the client pods see them. Clients are assigned to the endpoints in turn."}
                     clients: {type: integer, minimum: 1, maximum: 200, default: 6}
                     pods: {type: integer, minimum: 1, maximum: 20, default: 1, description: Clients are assigned to the pods in turn.}
                     operationsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 30, description: The highest mean rate of all clients together.}
@@ -213,7 +213,7 @@ spec:
                     successPercent: {type: number, minimum: 0, maximum: 100, description: "The share of operations that must succeed. By default, errors are tolerated."}
                     keys: {type: integer, minimum: 1, maximum: 10000, description: "For register and list-append: the keys in use at a time. The default is 3."}
                     hold: {type: string, format: duration, description: "For lock: how long a client holds the lock. The default is 500ms."}
-                    settle: {type: string, format: duration, description: "For set: how long an element must stay missing to count as lost. The default is 5s."}
+                    settle: {type: string, format: duration, description: "For set: how long all endpoints must lack an element before it counts as lost. The default is 5s. Raise it if all endpoints may lag."}
                     consistency:
                       description: "For list-append: the guarantee to check. The default is serializable."
                       type: string
@@ -303,15 +303,15 @@ spec:
                                     path: {type: string, pattern: '^/\S*$', default: /}
                                 contains: {type: string, description: Text that the output or the response must contain.}
                                 matches: {type: boolean, default: true, description: False selects the pods that fail the probe.}
-                                timeout: {type: string, format: duration, default: 3s}
+                                timeout: {type: string, format: duration, default: 3s, description: "A pod that does not respond in time is never selected."}
                               x-kubernetes-validations:
                               - rule: "has(self.exec) != has(self.http)"
                                 message: give exactly one of exec and http
                           x-kubernetes-validations:
                           - rule: "[self.__namespace__ != 'default', has(self.namespaces), has(self.allNamespaces), has(self.load)].filter(x, x).size() <= 1"
                             message: give only one of namespace, namespaces, allNamespaces and load
-                        count: {type: integer, minimum: 1}
-                        percent: {type: integer, minimum: 1, maximum: 100}
+                        count: {type: integer, minimum: 1, description: "How many of the matches to select. The default is one."}
+                        percent: {type: integer, minimum: 1, maximum: 100, description: "The share of the matches to select."}
                         rounding:
                           description: "For percent. Up is the default. Random draws a percentage up to `percent` and rounds up, to at least one target."
                           type: string
@@ -327,7 +327,7 @@ spec:
                         message: give either count or percent
                     name: {type: string, description: A label for reports.}
                     after: {type: string, format: duration, default: 5s, description: When the fault first starts.}
-                    every: {type: string, format: duration, description: Repeat the fault until the duration is over.}
+                    every: {type: string, format: duration, description: "Repeat the fault until the duration is over, at most 100,000 times."}
                     times: {type: integer, minimum: 1, description: "With every: start at most this often."}
                     group: {type: string, description: Faults of one group choose the same targets if their target and start time are equal.}
                     for: {type: string, format: duration, default: 5s, description: How long the fault lasts. A killed component stays down for this long.}
@@ -354,7 +354,7 @@ spec:
                       - rule: "!has(self.count) || !has(self.percent)"
                         message: give either count or percent
                     direction: {type: string, enum: [Both, Out, In], description: "For links of pods: the packets that the target sends (Out) or receives (In)."}
-                    ports: {type: array, minItems: 1, maxItems: 100, items: {type: integer, minimum: 1, maximum: 65535}, description: "For links of pods: source or destination ports."}
+                    ports: {type: array, minItems: 1, maxItems: 100, items: {type: integer, minimum: 1, maximum: 65535}, description: "For links of pods: source or destination ports. For a Service, use its targetPort."}
                     protocol: {type: string, enum: [TCP, UDP, ICMP], description: For links of pods.}
                     shape:
                       description: "For Partition: cuts among all that fit the target. Halves: a minority and the rest. Bridge: two halves, and one that reaches both. Ring: each reaches a different majority."
@@ -365,17 +365,18 @@ spec:
                       type: boolean
                       default: false
                     network:
+                      description: "The impairments of the action Network, in each direction."
                       type: object
                       properties:
                         delay: {type: string, format: duration, default: 0s}
-                        jitter: {type: string, format: duration, default: 0s}
+                        jitter: {type: string, format: duration, default: 0s, description: "The upper limit of an additional random delay. Packets keep their order."}
                         lossPercent: {type: number, minimum: 0, maximum: 100, default: 0}
                         reorderPercent: {type: number, minimum: 0, maximum: 100, description: "For pods: these packets skip the delay, and overtake others."}
-                        reorderGap: {type: integer, minimum: 1, description: "For pods: the gap of `tc netem reorder`."}
-                        duplicatePercent: {type: number, minimum: 0, maximum: 100, description: For pods.}
-                        corruptPercent: {type: number, minimum: 0, maximum: 100, description: For pods.}
+                        reorderGap: {type: integer, minimum: 1, description: "For pods: at most one in this many packets skips the delay."}
+                        duplicatePercent: {type: number, minimum: 0, maximum: 100, description: "For pods: these packets arrive twice."}
+                        corruptPercent: {type: number, minimum: 0, maximum: 100, description: "For pods: one bit after the IP header is flipped, so that the receiver's checksum test fails."}
                         correlationPercent:
-                          description: "For pods: how much each random decision depends on the previous one."
+                          description: "For pods: how often a packet repeats the outcome of the previous one, which causes bursts. Unlike in netem, the average percentage stays the same."
                           type: object
                           properties:
                             delay: &share {type: number, minimum: 0, maximum: 100}
@@ -384,29 +385,30 @@ spec:
                             corrupt: *share
                             reorder: *share
                         oncePerPacket: {type: boolean, description: "For pods: a packet between two targets is impaired only by its sender."}
-                        bandwidth: {type: string, description: "Bytes per second, as a quantity: 100Ki"}
+                        bandwidth: {type: string, description: "Bytes per second, such as 100Ki, for each pod or for all connections that a component opens. A pod's packets that would wait for over 1 s are dropped."}
                       x-kubernetes-validations:
                       - rule: "self.delay > duration('0s') || self.jitter > duration('0s') || self.lossPercent > 0.0 || has(self.bandwidth) || (has(self.duplicatePercent) && self.duplicatePercent > 0.0) || (has(self.corruptPercent) && self.corruptPercent > 0.0)"
                         message: give an effect, such as delay, lossPercent or bandwidth
                       - rule: "self.delay >= duration('0s') && self.jitter >= duration('0s')"
                         message: delay and jitter must not be negative
                     disk:
+                      description: "Faults of a component's disk."
                       type: object
                       properties:
                         delay: {type: string, format: duration, default: 0s}
                         full: {type: boolean, default: false}
                         failing: {type: boolean, default: false}
-                        torn: {type: boolean, default: false, description: "The next write is only half done when the component ends, as in a power cut."}
-                        flippedBits: {type: boolean, default: false, description: "What is written has wrong bits. The component ends at the end of the fault, and finds them."}
+                        torn: {type: boolean, default: false, description: "The component is killed in the middle of its next write, as in a power cut."}
+                        flippedBits: {type: boolean, default: false, description: "Written data has wrong bits. The component restarts after the fault, and reads that data."}
                       x-kubernetes-validations:
                       - rule: "self.delay > duration('0s') || self.full || self.failing || self.torn || self.flippedBits"
                         message: give an effect, such as delay, full or failing
                     clock:
                       type: object
                       properties:
-                        ahead: {type: string, format: duration, default: 0s, description: The offset. It may be negative.}
+                        ahead: {type: string, format: duration, default: 0s, description: "The offset, which may be negative. The offsets of overlapping faults in a pod add up."}
                         driftPercent: {type: number, minimum: -50, maximum: 50, default: 0, description: "For components: how much too fast the clock runs."}
-                        clockIds: {type: array, minItems: 1, items: {type: string, pattern: '^CLOCK_[A-Z_]+$'}, description: "For pods. The default is CLOCK_REALTIME."}
+                        clockIds: {type: array, minItems: 1, items: {type: string, pattern: '^CLOCK_[A-Z_]+$'}, description: "For pods: clocks such as CLOCK_MONOTONIC and CLOCK_BOOTTIME. The default, CLOCK_REALTIME, covers time and gettimeofday, but not CLOCK_REALTIME_COARSE."}
                       x-kubernetes-validations:
                       - rule: "self.ahead != duration('0s') || self.driftPercent != 0.0"
                         message: give ahead or driftPercent
@@ -432,8 +434,8 @@ spec:
                             resources: {type: array, default: [], items: {type: string}, description: "pods, deployments.apps, pods/status"}
                             namespace: {type: string, default: "*"}
                             name: {type: string, default: "*"}
-                        percent: {type: number, minimum: 0, maximum: 100, default: 100, description: Of these requests.}
-                        code: {type: integer, enum: [401, 409, 429, 500, 503], default: 500, description: For Error.}
+                        percent: {type: number, minimum: 0, maximum: 100, default: 100, description: "The share of the matching requests that is affected."}
+                        code: {type: integer, enum: [401, 409, 429, 500, 503], default: 500, description: "For Error. Only updates, patches and deletions get 409."}
                         retryAfterSeconds: {type: integer, minimum: 0, default: 0, description: For Error.}
                         delay: {type: string, format: duration, default: 0s, description: For Delay.}
                       x-kubernetes-validations: &effective
@@ -446,14 +448,14 @@ spec:
                       type: object
                       required: [effect]
                       properties:
-                        effect: {type: string, enum: [SERVFAIL, NXDOMAIN, NoAnswer, Delay, Random]}
+                        effect: {type: string, enum: [SERVFAIL, NXDOMAIN, NoAnswer, Delay, Random], description: "Random responds to A and AAAA queries with an address in 198.18.0.0/15 or 2001:db8::/32."}
                         names:
-                          description: "Patterns of names, such as *.svc.cluster.local."
+                          description: "Patterns with * and ? that must match the whole name, including the search domain."
                           type: array
                           minItems: 1
                           default: ["*"]
                           items: {type: string, minLength: 1}
-                        percent: {type: number, minimum: 0, maximum: 100, default: 100, description: Of the queries.}
+                        percent: {type: number, minimum: 0, maximum: 100, default: 100, description: "The share of the matching queries that is affected."}
                         delay: {type: string, format: duration, default: 0s, description: For Delay.}
                       x-kubernetes-validations: *effective
                     powerOff:
@@ -466,16 +468,16 @@ spec:
                       type: object
                       required: [volumePath]
                       properties:
-                        volumePath: {type: string, pattern: '^/', description: The volume's mount path in the container.}
-                        path: {type: string, default: "", description: A pattern for paths in the container.}
-                        methods: {type: array, default: [], items: {type: string}, description: "Operations such as read, write and fsync. The default is all."}
+                        volumePath: {type: string, pattern: '^/', description: "The mountPath of a directory volume. On a prepared volume, the fault affects all containers of the pod."}
+                        path: {type: string, default: "", description: "A glob of full paths, in which * stays within a directory and ** does not. The default is all files."}
+                        methods: {type: array, default: [], items: {type: string}, description: "The default is all of lookup, getattr, setattr, readlink, mknod, mkdir, unlink, rmdir, symlink, rename, link, open, create, read, write, flush, fsync, opendir, readdir, fsyncdir, statfs, setxattr, getxattr, listxattr, removexattr, getlk and setlk. lookup and getattr select the same operations, read includes a seek to the end, and unlink includes a rename that replaces an open file."}
                         percent: &positive {type: number, minimum: 0, exclusiveMinimum: true, maximum: 100, default: 100}
-                        delay: {type: string, format: duration, default: 0s}
-                        errno: {type: integer, minimum: 0, maximum: 133, default: 0}
-                        freeSpace: {x-kubernetes-int-or-string: true, description: "The volume is full after its files have grown by this quantity, such as 0 or 10Mi."}
-                        attributes: {type: object, minProperties: 1, x-kubernetes-preserve-unknown-fields: true, description: "File attributes to report instead, such as perm or size."}
+                        delay: {type: string, format: duration, default: 0s, description: "Added to each operation. One system call can be several operations: open also looks up each directory of its path."}
+                        errno: {type: integer, minimum: 0, maximum: 133, default: 0, description: "The operation fails with this error number and is not executed."}
+                        freeSpace: {x-kubernetes-int-or-string: true, description: "Growth beyond this quantity, such as 0 or 10Mi, fails with ENOSPC. Overwriting still works, deleting frees space, and df shows the rest."}
+                        attributes: {type: object, minProperties: 1, x-kubernetes-preserve-unknown-fields: true, description: "What stat reports and permission checks use: numbers for perm, size, blocks, ino, nlink, uid, gid and rdev, {sec, nsec} for atime, mtime and ctime, and a kind such as regularFile."}
                         mistake:
-                          description: Wrong bytes in the data that is read or written.
+                          description: "Overwrites up to maxOccurrences ranges of up to maxLength bytes in each read or write. Corrupted writes are permanent."
                           type: object
                           properties:
                             filling: {type: string, enum: [zero, random], default: zero}
@@ -487,21 +489,22 @@ spec:
                       - rule: "!has(self.freeSpace) || (self.methods.size() == 0 && self.percent == 100.0)"
                         message: freeSpace takes no methods or percent
                     http:
-                      description: Faults of plain HTTP traffic to and from a pod.
+                      description: "Faults of plain HTTP traffic to and from a pod. The values of requestHeaders and responseHeaders must match exactly."
                       type: object
                       required: [port]
                       properties:
-                        port: {type: integer, minimum: 1, maximum: 65535}
-                        phase: {type: string, enum: [Request, Response], default: Request}
+                        port: {type: integer, minimum: 1, maximum: 65535, description: "The destination port. For requests that the target sends to a Service, the Service's port."}
+                        phase: {type: string, enum: [Request, Response], default: Request, description: "Request acts before the server gets the request, and Response before the client gets the response."}
                         method: {type: string, default: ""}
-                        path: {type: string, default: "*"}
+                        path: {type: string, default: "*", description: "A pattern with * and ?, without the query."}
                         code: {type: integer, minimum: 100, maximum: 599, description: Only responses with this status.}
                         requestHeaders: *texts
                         responseHeaders: *texts
                         percent: *positive
-                        abort: {type: boolean, default: false}
-                        delay: {type: string, format: duration, default: 0s}
+                        abort: {type: boolean, default: false, description: "Reset the connection. The other effects then do not apply."}
+                        delay: {type: string, format: duration, default: 0s, description: "Hold the message, at most until the fault is over. It is discarded if the client closes its connection."}
                         replace:
+                          description: "Sets parts of the message, except Content-Length and Transfer-Encoding."
                           type: object
                           minProperties: 1
                           properties:
@@ -513,10 +516,11 @@ spec:
                             queries: *texts
                             headers: *texts
                         patch:
+                          description: "Patches the body, and appends headers and queries, which are lists of [name, value]."
                           type: object
                           minProperties: 1
                           properties:
-                            body: {type: string, description: A JSON merge patch.}
+                            body: {type: string, description: "A JSON merge patch, for uncompressed JSON of up to 1 MiB. To patch responses, the proxy removes Accept-Encoding from the requests."}
                             queries: &pairs {type: array, items: {type: array, minItems: 2, maxItems: 2, items: {type: string}}}
                             headers: *pairs
                       x-kubernetes-validations:
@@ -524,8 +528,8 @@ spec:
                         message: give an effect, one of abort, delay, replace and patch
                     processes: {type: integer, minimum: 1, maximum: 1000, description: "For CPU (default 2), and for Memory in pods (default 1)."}
                     loadPercent: {type: integer, minimum: 1, maximum: 100, description: "For CPU in pods: the load of each process."}
-                    memory: {type: string, default: 256Mi, description: "For Memory: a quantity, or in pods a percentage of the limit."}
-                    oomScoreAdj: {type: integer, minimum: -1000, maximum: 1000, description: For Memory in pods.}
+                    memory: {type: string, default: 256Mi, description: "For Memory: a quantity, or in pods a percentage of the container's limit. Without a limit, the percentage refers to the node's allocatable memory."}
+                    oomScoreAdj: {type: integer, minimum: -1000, maximum: 1000, description: "For Memory in pods: with 1000 the stress processes are killed first, and with -1000 last."}
                   x-kubernetes-validations:
                   - rule: "(self.action == 'KillRayHead') != has(self.target)"
                     message: every action needs a target, except KillRayHead, which has none

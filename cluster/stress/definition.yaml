@@ -42,17 +42,17 @@ spec:
                   type: object
                   required: [name, template]
                   properties:
-                    name: {type: string, maxLength: 50, pattern: &name "^[a-z]([-a-z0-9]*[a-z0-9])?$"}
+                    name: {type: string, maxLength: 50, pattern: &name "^[a-z]([-a-z0-9]*[a-z0-9])?$", description: "Names the objectives, and the objects if the template has no name."}
                     template:
-                      description: A Go template of one object, or the path of a file that contains one.
+                      description: "A Go template of one object, or its path from the profile. .Replica counts from 1."
                       type: string
                       minLength: 1
                     count: {type: integer, minimum: 1, maximum: 200000, default: 1}
-                    churnPerSecond: {type: number, minimum: 0, maximum: 10000, default: 1}
+                    churnPerSecond: {type: number, minimum: 0, maximum: 10000, default: 1, description: "How many of the oldest objects are replaced each second."}
                     ready:
-                      description: A CEL expression of `object` that holds once the operator has reconciled it. "" turns the default off.
+                      description: "A CEL expression that holds for a reconciled `object`. The default tests the Ready condition and observedGeneration, if the CRD's status schema has them, and \"\" turns it off."
                       type: string
-                    inputVars: {type: object, default: {}, x-kubernetes-preserve-unknown-fields: true}
+                    inputVars: {type: object, default: {}, x-kubernetes-preserve-unknown-fields: true, description: "The template's values."}
                     p99:
                       description: Limits that replace those of spec.p99 for this set.
                       type: object
@@ -68,9 +68,10 @@ spec:
                 description: The operator whose CPU usage, memory and API requests are measured.
                 type: object
                 properties:
-                  command: {type: array, minItems: 1, items: {type: string}}
+                  command: {type: array, minItems: 1, items: {type: string}, description: "Runs in the profile's directory with an administrator's KUBECONFIG, and is restarted if it exits. Its output is in logs/stress-operator.log in the cluster's directory."}
                   environment: {type: object, default: {}, additionalProperties: {type: string}}
                   deployment:
+                    description: "The operator's Deployment, whose service account's requests are counted."
                     type: object
                     required: [name]
                     properties:
@@ -80,7 +81,7 @@ spec:
                 - rule: has(self.command) != has(self.deployment)
                   message: give either command or deployment
               traffic:
-                description: Requests to the user's application, at a fixed arrival rate.
+                description: "Requests to the application, at a fixed arrival rate. An entry also has either the http of an experiment's check, with insecureSkipTLSVerify instead of followRedirects, or the kind, endpoints and keys of a workload. Both take a workload's client."
                 type: array
                 default: []
                 maxItems: 10
@@ -92,10 +93,10 @@ spec:
                     name: {type: string, maxLength: 40, pattern: *name}
                     requestsPerSecond: {type: number, minimum: 0.1, maximum: 1000000}
                     p99: {type: string, format: duration, default: 1s}
-                    failedRequestsPercent: {type: number, minimum: 0, maximum: 100}
-                    timeout: {type: string, format: duration, default: 10s}
-                    generators: {type: integer, minimum: 1, maximum: 200}
-                    connections: {type: integer, minimum: 1, maximum: 2000}
+                    failedRequestsPercent: {type: number, minimum: 0, maximum: 100, description: "The default is spec.failedRequestsPercent."}
+                    timeout: {type: string, format: duration, default: 10s, description: "A request that takes longer has failed."}
+                    generators: {type: integer, minimum: 1, maximum: 200, description: "The number of pods, each of which uses at most one CPU. The default is one on each host with an untainted node."}
+                    connections: {type: integer, minimum: 1, maximum: 2000, description: "The limit of each pod, by default 256. If it is set, waiting for a connection counts against the application."}
                   x-kubernetes-validations:
                   - rule: has(self.http) != has(self.kind) && has(self.kind) == has(self.endpoints)
                     message: give either http, or kind and endpoints
