@@ -4,6 +4,8 @@ Each owner, usually a component, creates a `Tasks` object and stops it on shutdo
 restarted after an unexpected exception, while other tasks run only once. In both cases the failure
 is logged, counted, and reported in the component's health (see `actors.failures`). For tasks that a
 function starts and awaits itself, use `alongside`, `asyncio.gather` or `asyncio.TaskGroup` instead.
+
+Restarts back off from 0.1 s to 30 s. After three consecutive failures, the component is not ready.
 """
 
 from __future__ import annotations

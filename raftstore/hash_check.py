@@ -3,6 +3,9 @@
 The leader appends a checkpoint to the log. Each member hashes its state at that entry in the
 background, and sends the hash to its peers. A member that a majority contradicts stops itself, so
 the leader's state has no more weight than a follower's.
+
+The hash covers the keys, the history since the last compaction, leases, users, roles and alarms. It
+is computed in steps of 1,000 records or 1 MiB, with pauses of 20 ms.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A probe through Ray takes several times as much CPU time, and wakes six threads on each side. The
 socket is only an optimization: after any error the supervisor falls back to Ray calls, which report
 the cause.
+
+An open probe connection can delay Ray calls to the actor by up to a second, so the supervisor
+closes the connection before it makes a Ray call.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""`operations.json`: the operations that have begun on a cluster and have not finished."""
+"""`operations.json`: the operations that have begun on a cluster and have not finished.
+
+An intent includes each decision that a second run must not make again, such as the names of new
+nodes. All other steps are idempotent. A file lock shows whether the operation is still running.
+"""
 
 from __future__ import annotations
 

@@ -32,7 +32,24 @@ Rejected = dict[Frontend, str]
 
 
 class KernelRules(Protocol):
-    """The kernel rules of a proxy mode. They outlive the node's process."""
+    """The kernel rules of a proxy mode. They outlive the node's process.
+
+    Each node has its own rules, and handles its own clients (see `NodeRanges`):
+
+    - Apply all rules to connections from the node's pods, from the host and from outside. On a
+      shared host, the rules of the node with `is_first` must run first.
+    - Apply only the rules with `at_node` to connections from other nodes' pods.
+    - Use SNAT to the node's `address` from a pod to itself, from the host to a pod, and from an
+      external client to a pod on another host. Masquerade connections to endpoints that are not
+      pods. Otherwise the replies would not return through this node.
+    - Reject connections to a rule without backends if `is_refused(rule)` is true. Session affinity
+      applies across all addresses of a rule's `owner`.
+
+    Put `table` and `family.ip` into the name of each kernel object, because both IP families have
+    the same `table`. The proxy deletes the conntrack entries of changed UDP backends, but a mode
+    with its own NAT must delete its own entries. `change` is not called for new pods, so a mode
+    that attaches to their `rk...` interfaces must discover those interfaces itself.
+    """
 
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected | None:
         """Replace the rules in `old` with those in `new`. `wanted` is the complete resulting

@@ -2,6 +2,9 @@
 
 Only root can give the kernel's VXLAN link a socket on the host. The link therefore sends every
 packet to this relay, which finds the other node's host by the frame's destination MAC address.
+
+The relay accepts only the senders in the annotation `raykube.dev/tunnel-endpoint`. slirp4netns
+would need `/dev/net/tun`, and would accept any sender.
 """
 
 from __future__ import annotations

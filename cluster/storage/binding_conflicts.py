@@ -4,6 +4,9 @@ The store has one key per node, which records the last scheduler that bound a po
 the revision of that binding. A binding request identifies its scheduler and the revision up to
 which the scheduler has seen all pods. A binding without this information, such as one from
 kube-scheduler, is recorded but never rejected.
+
+After an unknown outcome, a scheduler changes its identity, so that its late request counts as
+another scheduler's.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The watch cache of one resource: its objects in key order, and a window of recent changes."""
+"""The watch cache of one resource: its objects in key order, and a window of recent changes.
+
+Changes stay in the window for two minutes. Later pages of a list are built by undoing the window's
+newer changes. A new server replays the latest revisions, so that another server's clients can
+resume, but custom resources start with an empty window.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 Every stored object is therefore counted, a deletion frees its usage immediately, and two writers
 cannot both use the same remaining quota, even on different servers. Usage is kept in the quota's
 status. It is recounted from the watch cache if it is missing or the quota appears exhausted.
+
+Limits come from `spec.hard`. A controller must make its write of a quota's status conditional on
+the revision of its calculation.
 """
 
 from __future__ import annotations

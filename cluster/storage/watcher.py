@@ -3,6 +3,11 @@
 A slow watcher uses no extra memory; it only falls behind. If the window moves past its cursor, the
 watch ends with 410 and the client lists again. Watchers with the same position and selection share
 a batch, which is filtered and encoded once.
+
+A write per event and watcher would cost ten times the CPU time. After each round of notifications,
+the server therefore pauses for ten times the round's duration, but for at most 10 ms or one round,
+whichever is longer. Batches have at most 64 changes and go to TLS in chunks of 32 KiB, because
+OpenSSL's buffers stay as large as the largest write.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 A founding member starts with a snapshot at index 1, which is identical on all founders. A member
 that joins later starts at index 0 with only its identity. Its log then matches no other, so the
 leader first sends it a snapshot, which contains the configuration.
+
+The `identity` file holds the store ID, the member ID and a random incarnation. Peers reject another
+incarnation, because an emptied member could contradict its votes. A joining member learns its ID
+from the first handshake, and has no peer list that could be outdated.
 """
 
 from __future__ import annotations

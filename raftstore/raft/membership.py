@@ -2,6 +2,11 @@
 
 A member's ID is permanently tied to one data directory. Names, addresses and URLs may change, but
 the ID of a removed member is never reused. This module does no I/O.
+
+A member's ID hashes its addresses with the cluster token or, for an added member, with the store's
+ID and a random number from the caller, which makes a retry idempotent. Addresses are stored without
+a URL scheme, and the leader replicates the metadata from handshakes. Unknown members may connect,
+because a member that was down may not know the leader.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Checks, while a simulation runs, that the store has a leader whenever it can have one."""
+"""Checks, while a simulation runs, that the store has a leader whenever it can have one.
+
+A check at the end would miss a lost quorum, because healing restarts every member. A running
+majority must elect a leader within 8 s without faults, and a membership change must keep a majority
+of voters that have reached the leader's term.
+"""
 
 from __future__ import annotations
 

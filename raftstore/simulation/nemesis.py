@@ -1,4 +1,18 @@
-"""Generates a random schedule of faults before a simulation starts, and executes it."""
+"""Generates a random schedule of faults before a simulation starts, and executes it.
+
+These faults aim at short windows that independent kills and partitions rarely hit:
+
+- `torn_power`, `last_words`: power fails before a sync, or just after a chosen message is sent.
+- `last_copies`: only the members that lost power just after acknowledging a write remain. With
+  `damaged_copy`, the end of their log is also corrupted.
+- `disputed`: leadership changes repeatedly while voters lose power.
+- `stale_leader`: after a transfer, the old leader hears no peers, so clients reach two leaders.
+- `lagging_quorum`: a new leader can commit nothing until a follower on a slow link catches up.
+- `overtake`: data from an old connection arrives after data from its successor.
+
+Clocks drift by up to 0.5 %, and wall clocks jump by days. At most a minority of disks is corrupted,
+and none in a run that changes the membership.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Runs one store simulation: injects faults under load, removes them, and checks the history."""
+"""Runs one store simulation: injects faults under load, removes them, and checks the history.
+
+Half of the runs change the membership. In 30 % of all runs, the store shrinks to one voter and
+grows again, while a voter restarts or just after an election. Every fourth seed compares state
+hashes twice per second, and a false alarm is a violation. Logs and snapshots are small, so that
+every run has rotations, compactions and snapshot transfers.
+"""
 
 from __future__ import annotations
 

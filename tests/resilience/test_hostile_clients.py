@@ -152,6 +152,11 @@ def _packed(message: Any) -> bytes:
 
 @pytest.mark.timeout(120)
 def test_invalid_requests_are_rejected_and_affect_no_other_client(target: Target) -> None:
+    """Invariant: A malformed request gets an error or closes its connection; other clients are not
+    affected.
+
+    Implemented in `service.Connection.received`, `requests.check`.
+    """
     seed = random.randrange(1 << 30)
     print(f"seed {seed}")
     randomness, (store, _) = random.Random(seed), target
@@ -199,6 +204,10 @@ def test_malformed_frames_close_the_connection(target: Target) -> None:
 
 @pytest.mark.timeout(60)
 def test_a_frame_that_is_too_long_ends_the_connection_before_it_is_read(target: Target) -> None:
+    """Invariant: A frame above the size limit is not read.
+
+    Implemented in `framing.FrameProtocol`.
+    """
     store, _ = target
     for size_bytes in (MAX_REQUEST_BYTES + 1, (1 << 32) - 1):
         with _connect(store.endpoints[0]) as connection:
@@ -209,7 +218,12 @@ def test_a_frame_that_is_too_long_ends_the_connection_before_it_is_read(target: 
 
 @pytest.mark.timeout(60)
 def test_a_client_that_reads_no_responses_uses_little_memory(target: Target) -> None:
-    """The client requests a mebibyte a thousand times and reads nothing."""
+    """The client requests a mebibyte a thousand times and reads nothing.
+
+    Invariant: A client that does not read its responses uses little memory.
+
+    Implemented in `backpressure.Backpressure`, `watch.Watcher`.
+    """
     store, _ = target
 
     async def scenario() -> int:
@@ -255,6 +269,10 @@ def test_a_watch_whose_client_reads_nothing_costs_little_memory(target: Target) 
 
 @pytest.mark.timeout(60)
 def test_a_thousand_idle_and_half_sent_connections_affect_no_other_client(target: Target) -> None:
+    """Invariant: Idle and half-open connections do not affect other clients.
+
+    Implemented in `service.Connection`.
+    """
     store, gateway = target
     before_bytes = _memory_bytes(store)
     with contextlib.ExitStack() as stack:
@@ -284,6 +302,10 @@ def test_a_thousand_idle_and_half_sent_connections_affect_no_other_client(target
 def test_the_gateway_explains_invalid_requests(
     target: Target, body: bytes, code: grpc.StatusCode
 ) -> None:
+    """Invariant: The gateway's error messages explain why a request is invalid.
+
+    Implemented in `gateway.calls`, `gateway.status`.
+    """
     store, gateway = target
     with grpc.insecure_channel(gateway) as channel:
         put = channel.unary_unary("/etcdserverpb.KV/Put")

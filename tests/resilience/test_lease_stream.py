@@ -84,6 +84,10 @@ async def _scenario(store: StoreProcesses, gateways: dict[str, str]) -> None:
 def test_a_keep_alive_stream_survives_a_leader_change_and_the_lease_expires_afterwards(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: A keep-alive stream survives the loss of the leader.
+
+    Implemented in `gateway.leases`, `client.StoreClient`.
+    """
     store = StoreProcesses(tmp_path)
     gateways = dict(zip(NAMES, free_addresses(3), strict=True))
     for name, endpoint in zip(NAMES, store.endpoints, strict=True):

@@ -40,6 +40,11 @@ def test_servers_restart_in_turn_and_no_client_notices(
 def test_two_of_three_servers_are_broken_and_no_request_fails(
     tmp_path: pathlib.Path, seed: str
 ) -> None:
+    """Invariant: Every server's responses include all writes that any server has already
+    acknowledged; a list is a consistent snapshot.
+
+    Implemented in `feed.Feed.fresh`.
+    """
     assert _play(campaigns.mixed, tmp_path, seed, 2) == []
 
 
@@ -49,6 +54,10 @@ def test_two_of_three_servers_are_broken_and_no_request_fails(
 def test_a_planted_bug_is_found(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, bug: str
 ) -> None:
+    """Invariant: The campaigns find planted bugs.
+
+    Implemented in `chaos.checker`.
+    """
     program = [sys.executable, str(pathlib.Path(__file__).with_name("planted_server.py")), bug]
     command = ServerProcesses._command
     monkeypatch.setattr(

@@ -31,10 +31,18 @@ def _play(campaign: Any, folder: pathlib.Path, seed: str, times: int) -> list[st
 
 
 def test_power_cuts_lose_no_acknowledged_write(tmp_path: pathlib.Path, seed: str) -> None:
+    """Invariant: Power cuts of all members lose no acknowledged write.
+
+    See also `test_killing_all_members_at_once_loses_no_acknowledged_write`.
+    """
     assert _play(campaigns.power_cuts, tmp_path, seed, 3) == []
 
 
 def test_a_paused_leader_serves_no_stale_read(tmp_path: pathlib.Path, seed: str) -> None:
+    """Invariant: A paused or partitioned leader never serves a stale linearizable read.
+
+    Implemented in `readindex.ReadIndex`.
+    """
     assert _play(campaigns.leader_pauses, tmp_path, seed, 1) == []
 
 
@@ -43,6 +51,11 @@ def test_a_partitioned_leader_serves_no_stale_read(tmp_path: pathlib.Path, seed:
 
 
 def test_leases_expire_neither_early_nor_too_late(tmp_path: pathlib.Path, seed: str) -> None:
+    """Invariant: Leases never expire early, and expire at most TTL + 2 s late across a change of
+    leader.
+
+    Implemented in `lease.Lessor`.
+    """
     assert _play(campaigns.leases, tmp_path, seed, 20) == []
 
 
@@ -58,6 +71,10 @@ def test_leases_expire_neither_early_nor_too_late(tmp_path: pathlib.Path, seed: 
 def test_a_planted_bug_is_found(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, bug: str, campaign: Any, times: int
 ) -> None:
+    """Invariant: The campaigns find planted bugs.
+
+    Implemented in `campaigns.store`.
+    """
     program = [sys.executable, str(pathlib.Path(__file__).with_name("planted_member.py")), bug]
     command = StoreProcesses._command
     monkeypatch.setattr(

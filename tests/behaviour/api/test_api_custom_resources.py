@@ -125,6 +125,7 @@ def test_columns_of_the_definition_are_printed_and_wide_ones_only_when_asked_for
 
 
 def test_describe_shows_the_definition_and_its_objects(api: Any) -> None:
+    """Covers kubectl describe of custom resources and their definitions."""
     api.kubectl("apply", "-f", "-", stdin=table("shown", replicas=3))
     shown = api.kubectl("describe", "crontab", "shown")
     assert re.search("(?m)^Name: +shown$", shown), shown

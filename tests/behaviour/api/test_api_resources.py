@@ -114,7 +114,10 @@ def _assert_described(api: Any, everything: str) -> None:
 
 
 def test_create_print_describe_change_apply_and_delete(api: Any) -> None:
-    """Each command handles all kinds at once, since kubectl's run time is mostly startup."""
+    """Each command handles all kinds at once, since kubectl's run time is mostly startup.
+
+    Covers kubectl get, describe, patch, apply, delete of every kind.
+    """
     everything = json.dumps({"apiVersion": "v1", "kind": "List", "items": [*_all().values()]})
     api.kubectl("create", "-f", "-", stdin=everything)
     for key in SAMPLES:

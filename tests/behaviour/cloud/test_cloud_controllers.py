@@ -39,6 +39,13 @@ ADDRESS = [{"ip": "192.0.2.1", "ipMode": "VIP"}]
 
 
 def test_a_load_balancer_is_created_and_released_with_its_service(control_plane, make, cloud):
+    """Invariant: A Service's deletion completes only after its load balancer and all related
+    resources are deleted.
+
+    Implemented in `controllers.service.ServiceLbController`. See also
+    `test_a_load_balancer_follows_its_service_and_leaves_nothing`.
+    """
+
     async def test(plane):
         await plane.client.create("nodes", make.node("n1"))
         await manager(plane)
@@ -177,6 +184,11 @@ def test_a_new_node_is_initialised_with_cloud_metadata(control_plane, make, clou
 
 
 def test_a_cloud_without_instances_does_not_block_nodes(control_plane, make):
+    """Invariant: Nodes do not wait for a provider that has no instance metadata.
+
+    Implemented in `controllers.node.CloudNodeController`.
+    """
+
     async def test(plane):
         node = make.node("n1")
         node["spec"] = {"taints": [{"key": instances.UNINITIALIZED, "effect": "NoSchedule"}]}
@@ -192,6 +204,12 @@ def test_a_cloud_without_instances_does_not_block_nodes(control_plane, make):
 
 
 def test_nodes_that_are_not_ready_follow_their_instances(control_plane, make, cloud):
+    """Invariant: A node is deleted only if it is not ready and its instance is gone.
+
+    Implemented in `controllers.node_lifecycle`. See also
+    `test_nodes_without_a_ray_host_are_ignored`.
+    """
+
     async def test(plane):
         for name in ("gone", "off"):
             await plane.client.create("nodes", make.node(name, ready="Unknown"))

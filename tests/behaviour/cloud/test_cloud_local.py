@@ -17,6 +17,11 @@ async def address_of(plane, name):
 
 
 def test_each_service_keeps_a_unique_address_until_deleted(control_plane):
+    """Invariant: An address belongs to one Service at a time, even across a change of leader.
+
+    Implemented in `local.Addresses`.
+    """
+
     async def test(plane):
         await manager(plane, **POOL)
         for name in ("a", "b", "c"):

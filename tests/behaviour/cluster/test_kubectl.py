@@ -177,6 +177,7 @@ def test_set_image_rolls_out(cluster, web):
 
 
 def test_logs_can_be_followed(cluster, web):
+    """Covers kubectl logs."""
     pods = cluster.get("pods", "-n", web)["items"]
     pod = next(pod for pod in pods if "deletionTimestamp" not in pod["metadata"])
     name, address = pod["metadata"]["name"], pod["status"]["podIP"]

@@ -62,6 +62,12 @@ def power_cut(cluster: Cluster) -> None:
 
 
 def test_a_cluster_directory_of_a_released_version_starts_with_its_data(released: Cluster) -> None:
+    """Invariant: Every later version opens the cluster directory of a released version, with all
+    its data; a directory in a newer format is rejected and left unchanged.
+
+    Implemented in `directory.spec_file`. See also
+    `test_a_newer_directory_format_is_rejected_with_the_required_version`.
+    """
     assert page(released) == "kept note\n"
     assert released.get("secret", "word")["data"] == {"word": "a2VwdC1zZWNyZXQ="}
     assert released.get("note", "kept")["spec"] == {"text": "kept custom resource"}
@@ -76,7 +82,12 @@ def test_a_cluster_directory_of_a_released_version_starts_with_its_data(released
 
 
 def test_a_cluster_recovers_after_a_stop_or_a_power_loss(released: Cluster) -> None:
-    """The cluster has already recovered from a power failure: see `released`."""
+    """The cluster has already recovered from a power failure: see `released`.
+
+    Invariant: A cluster recovers completely after a stop or a power cut.
+
+    Implemented in `start`, `directory.key_files`.
+    """
     kept = released.get("secret", "word")
     assert "running already" in released.raykube("start", WAIT).stderr
     released.raykube("stop")

@@ -151,6 +151,10 @@ def test_a_frozen_pod_that_a_probe_selected_fails_although_no_request_times_out(
 def test_an_exploration_never_takes_over_an_existing_namespace(
     shop: Cluster, tmp_path: Path
 ) -> None:
+    """Invariant: An exploration deletes only what it created.
+
+    Implemented in `chaos.explore.application`.
+    """
     (app := tmp_path / "app.yaml").write_text(manifests("web"))
     file = written(tmp_path, document(checks=[check("web")]))
     done = shop.raykube("chaos", "explore", file, "-f", str(app), "-n", SHOP, check=False)
@@ -211,6 +215,10 @@ IN_PODS = {
 def test_no_action_passes_if_its_injection_silently_does_nothing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: A fault without an observed effect never gives Passed.
+
+    Implemented in `evidence.Occurrence`.
+    """
     inject = RunningComponents.inject
 
     async def nothing(*_: Any, **__: Any) -> None:
@@ -330,6 +338,11 @@ def process_state(pid: int) -> str:
 def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     shop: Cluster, tmp_path: Path, number: int
 ) -> None:
+    """Invariant: A run removes its own faults and objects, also after its process was killed, and
+    no others.
+
+    Implemented in `chaos.cleanup`.
+    """
     before = shop.components()
     standby = next(n for n in ("scheduler-0", "scheduler-1") if n != shop.leader("scheduler"))
     managers = {"kind": "controller-manager", "leader": False}

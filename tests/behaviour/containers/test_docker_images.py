@@ -50,6 +50,11 @@ def pushed(registry: DockerRegistry, folder: Path, name: str, **config: Any) -> 
 
 
 def test_only_images_that_the_node_pulled_are_removed(dockerd: Dockerd, tmp_path: Path) -> None:
+    """Invariant: With Docker, only images that the node pulled are removed.
+
+    Implemented in `docker.images.DockerImages`.
+    """
+
     def docker(*arguments: str) -> None:
         subprocess.run(["docker", "--host", dockerd.endpoint, *arguments], check=True)
 

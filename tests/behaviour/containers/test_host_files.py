@@ -164,6 +164,11 @@ def outcome(person: Path, disks: list[tuple[int, int]], kind: str, **more: Any) 
 def test_a_pod_sees_system_files_but_not_the_users_files(
     person: Path, disk: list[tuple[int, int]], kind: str, more: dict[str, Any]
 ) -> None:
+    """Invariant: A container on the host's files cannot read its owner's keys, home directory or
+    cluster directories.
+
+    Implemented in `runtimes.host_system`, `helpers.rootfs`.
+    """
     seen = outcome(person, disk, kind, **more)
     assert seen["found"] == []
     assert seen["home"] == []

@@ -83,6 +83,12 @@ async def remove(plane, name):
 
 
 def test_a_volume_stays_attached_to_one_node_until_unused(control_plane, make):
+    """Invariant: A single-node volume is attached to one node at a time, and is detached when that
+    node no longer uses it.
+
+    Implemented in `attach_detach.AttachDetach`.
+    """
+
     async def test(plane):
         await prepare(plane, make)
         await pod_on(plane, make, "a", "n1")

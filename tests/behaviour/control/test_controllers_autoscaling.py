@@ -85,6 +85,12 @@ def test_replicas_follow_the_load_up_to_the_limit_and_down_again(control_plane, 
 
 
 def test_without_metrics_nothing_is_scaled_and_the_status_says_why(control_plane, make):
+    """Invariant: The autoscaler does not scale down while a metric is missing.
+
+    Implemented in `horizontal_pod_autoscaler` (`_advise`), `decision.by_target`. See also
+    `test_pods_without_metrics_dampen_the_change`.
+    """
+
     async def test(plane):
         await plane.manager(autoscaling_s=0.2)
         await start_pods(plane)

@@ -90,6 +90,12 @@ def test_each_node_has_one_pod_new_nodes_and_cordoned_ones_too(control_plane, ma
 
 @pytest.mark.parametrize("limits", [{"maxUnavailable": 1}, {"maxSurge": 1, "maxUnavailable": 0}])
 def test_an_update_replaces_pods_within_its_limits_and_can_be_undone(control_plane, make, limits):
+    """Invariant: A DaemonSet update never exceeds maxUnavailable or maxSurge.
+
+    Implemented in `daemonset_decision.update`. See also
+    `test_a_replacing_update_takes_broken_pods_and_healthy_ones_up_to_the_limit`.
+    """
+
     async def test(plane):
         strategy = {"type": "RollingUpdate", "rollingUpdate": limits}
         await start(plane, make, 3, updateStrategy=strategy)

@@ -49,6 +49,11 @@ async def start(plane, make, **spec):
 
 
 def test_no_more_pods_are_evicted_than_the_budget_allows(control_plane, make):
+    """Invariant: Concurrent evictions never exceed a disruption budget.
+
+    Implemented in `handlers.eviction._spend`.
+    """
+
     async def test(plane):
         await start(plane, make, minAvailable=2)
         found = await plane.until(allowing(plane, 1))

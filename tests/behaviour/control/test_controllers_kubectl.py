@@ -30,6 +30,7 @@ KINDS = {
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_kubectl_rolls_out_shows_the_history_and_undoes(control_plane, make, kind):
+    """Covers kubectl rollout history, undo of other kinds."""
     resource, spec, done = KINDS[kind]
     what = f"{kind.lower()}/x"
 

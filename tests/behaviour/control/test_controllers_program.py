@@ -71,6 +71,12 @@ async def text(plane, namespace):
 
 
 def test_a_users_own_controller_follows_its_objects_and_hands_over_cleanly(control_plane):
+    """Invariant: A leader that is stopped releases leadership immediately, and its successor needs
+    only the state in the API.
+
+    Implemented in `leader_election.LeaderElector`, `framework.Runner`.
+    """
+
     async def body(plane):
         await plane.manager(controllers=["garbage-collector", "namespace"])
         await plane.kubectl("apply", "-f", str(EXAMPLE / "mirrors.yaml"))

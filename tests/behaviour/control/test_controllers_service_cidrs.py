@@ -33,6 +33,11 @@ async def condition(plane, name, status):
 
 
 def test_a_service_cidr_is_kept_while_a_service_uses_it(control_plane, monkeypatch):
+    """Invariant: A ServiceCIDR is not deleted while Services need it; no pod CIDR is assigned to
+    two nodes.
+
+    Implemented in `service_cidrs`, `cidr_set.CidrSet`. See also `test_no_cidr_is_allocated_twice`.
+    """
     monkeypatch.setattr(service_cidrs, "GRACE_S", 0.2)
 
     async def test(plane):

@@ -35,6 +35,15 @@ def test_invariants_hold_when_store_members_also_fail(seed):
 
 
 def test_a_seed_passes_and_replays_identically_in_every_process():
+    """Invariant: Rollout limits, pod identities, Job counts and disruption budgets hold at every
+    revision, under any failure.
+
+    Implemented in `cluster/controllers/` as a whole, `expectations`, `informers.ask`.
+
+    Invariant: A seed produces the same run of the control plane.
+
+    Implemented in `cluster.simulation`, the seams.
+    """
     lines = [
         subprocess.run(
             [SIMULATE, "controllers", "2"],

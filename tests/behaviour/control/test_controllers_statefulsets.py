@@ -81,6 +81,12 @@ def first(seen, what):
 
 
 def test_pods_start_in_order_with_names_and_volumes_and_stop_in_reverse(control_plane):
+    """Invariant: A StatefulSet has one pod per identity, and handles its pods in order.
+
+    Implemented in `statefulset_decision.step`. See also
+    `test_an_update_is_one_at_a_time_from_the_top_to_the_partition`.
+    """
+
     async def test(plane):
         await plane.manager()
         await plane.run_pods()

@@ -82,6 +82,11 @@ def test_only_a_volume_that_names_the_claim_may_be_of_another_class(control_plan
 
 
 def test_a_claim_in_use_is_deleted_when_its_pod_is_gone(control_plane, make):
+    """Invariant: A deleted claim stays until no pod uses it.
+
+    Implemented in `volume_protection.ClaimProtection`.
+    """
+
     async def test(plane):
         await plane.manager()
         await plane.run_pods()

@@ -69,6 +69,13 @@ def test_a_client_certificate_is_renewed_and_connections_move_over(control_plane
 
 
 def test_a_serving_certificate_has_only_the_names_of_its_node(control_plane, make):
+    """Invariant: A node gets certificates only for its own names, and tokens only for its own pods'
+    volumes.
+
+    Implemented in `signing_rules`, `node_audiences.NodeAudiences`. See also
+    `test_a_node_writes_its_own_objects_only`.
+    """
+
     async def test(plane):
         await signing_manager(plane)
         node = make.node("n1")

@@ -113,6 +113,8 @@ CPU = {"type": "Resource", "resource": {"name": "cpu", "target": HALF}}
 
 
 def test_kubectl_top_reports_usage_and_the_autoscaler_reacts(control_plane, make):
+    """Covers kubectl top."""
+
     async def test(plane):
         await plane.manager(autoscaling_s=0.5)
         await plane.scheduler()

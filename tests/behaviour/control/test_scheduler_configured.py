@@ -175,6 +175,11 @@ def test_an_unresponsive_extender_blocks_pods_unless_ignorable(control_plane, ma
 
 @pytest.mark.parametrize("cached", [False, True], ids=["pods are sent", "only their names are"])
 def test_an_extender_excludes_preemption_candidates(control_plane, make, cached):
+    """Invariant: Preemption happens only on nodes that every extender allows.
+
+    Implemented in `scheduler.extender_scheduling.decide`.
+    """
+
     async def test(plane):
         for name, value in (("lowest", 1), ("low", 2), ("high", 1000)):
             await plane.client.create("priorityclasses.scheduling.k8s.io", make_class(name, value))
@@ -302,7 +307,13 @@ def test_user_plugins_run_and_a_broken_one_does_not_block_others(control_plane, 
 
 
 def test_a_group_continues_after_one_binding_fails(control_plane, make, plugins):
-    """Bound pods stay: a binding cannot be undone except by deleting the pod."""
+    """Bound pods stay: a binding cannot be undone except by deleting the pod.
+
+    Invariant: If binding one pod of a group fails, the other bindings stay and scheduling
+    continues.
+
+    Implemented in `scheduler.framework.gang.schedule_group`, `scheduler.binding.Binding`.
+    """
 
     async def test(plane):
         binds = {"disabled": [{"name": "*"}], "enabled": [{"name": "FailsOnce"}]}

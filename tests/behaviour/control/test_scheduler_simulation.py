@@ -12,6 +12,14 @@ SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.more) for seed in (3, 5))]
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_active_schedulers_never_overcommit_a_node_under_the_faults_of_a_seed(seed):
+    """Invariant: A node is never overcommitted, however many schedulers are active.
+
+    Implemented in `storage.binding_conflicts.BindingConflicts.charge`, `binder.Session`.
+
+    Invariant: A pod is bound once.
+
+    Implemented in `handlers.binding.bind`.
+    """
     report = run_seed(seed)
     assert report.violations == [], f"replay: {report.replay}"
     assert report.bindings > 20

@@ -21,7 +21,13 @@ async def pods(plane):
 
 
 def test_workloads_stored_in_non_canonical_form_keep_their_pods(control_plane, make):
-    """A Go client reads and writes them back, with canonical quantities."""
+    """A Go client reads and writes them back, with canonical quantities.
+
+    Invariant: Workloads stored by an earlier version keep their pods when a client reads them and
+    writes them back.
+
+    Implemented in `equality.normal_template`.
+    """
 
     async def test(plane):
         for key, obj in json.loads((STORED / "spellings.json").read_text()).items():

@@ -148,6 +148,18 @@ def test_an_etcd_backup_round_trips_through_our_store(tmp_path: Path, tls: dict[
 def test_a_backup_has_all_writes_and_restored_members_work(
     tmp_path: Path, tls: dict[str, str]
 ) -> None:
+    """Invariant: A backup contains every write that was acknowledged before it, and is published
+    atomically after verification.
+
+    Implemented in `cluster/lifecycle/store/store_backup._save`, `backup.saving.save`. See also
+    `test_a_failed_backup_keeps_the_previous_one`.
+
+    Invariant: A store restored from a backup, in raykube or in etcd, has the same keys, revisions,
+    versions, leases, users and roles.
+
+    Implemented in `backup.records`, `backup.restoring.restore`. See also
+    `test_a_restored_backup_is_the_same_state_without_sessions`.
+    """
     (tmp_path / "first").mkdir()
     with running(clusters.OwnCluster(tmp_path / "first", tls), tls) as ours:
         for number in range(30):

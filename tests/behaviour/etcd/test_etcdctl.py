@@ -91,6 +91,11 @@ def lines_of(ctl: Ctl, *arguments: str, number: int) -> list[str]:
 
 @pytest.mark.parametrize("name", CASES)
 def test_responses_equal_those_of_etcd(both: tuple[Ctl, Ctl], name: str) -> None:
+    """Invariant: etcdctl and raw requests get the same responses as from etcd.
+
+    Implemented in `gateway/`. See also `test_transactions_return_the_result_of_each_operation`,
+    `test_watches_catch_up_filter_and_return_previous_values`, `test_unknown_fields_are_ignored`.
+    """
     etcd, ours = clusters.on_both(script(*CASES[name]), both)
     differing = [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]]
     assert differing == []

@@ -294,13 +294,23 @@ CASES: list[Callable[[Caller], Any]] = [
 def test_locks_and_elections_are_those_of_etcd(
     both: tuple[Caller, Caller], case: Callable[[Caller], Any]
 ) -> None:
+    """Invariant: The Lock and Election services behave like etcd's.
+
+    Implemented in `gateway.coordination`.
+    """
     etcd, ours = clusters.on_both(case, both)
     print(etcd, ours, sep="\n")
     assert ours == etcd
 
 
 def test_a_lock_waiter_whose_lease_expires_gets_an_error(both: tuple[Caller, Caller]) -> None:
-    """Unlike etcd 3.4, which reports the lock as acquired, return the error of later versions."""
+    """Unlike etcd 3.4, which reports the lock as acquired, return the error of later versions.
+
+    Invariant: A client whose lease expires while it waits for a lock gets an error (etcd 3.4
+    reports that the client holds the lock).
+
+    Implemented in `coordination.acquire`.
+    """
     outcomes = []
     for caller in both:
         holder, waiter = caller.lease("holder"), caller.lease("waiter")

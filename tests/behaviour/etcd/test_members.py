@@ -177,6 +177,10 @@ def _remove_down_to_one(story: Any, address: str) -> None:
 
 
 def test_members_change_as_in_etcd(tmp_path: pathlib.Path) -> None:
+    """Invariant: etcdctl's member commands behave as they do with etcd.
+
+    Implemented in `gateway/cluster.py`.
+    """
     tls = clusters.make_certificates(tmp_path)
 
     def transcript(kind: Any) -> list[Any]:

@@ -62,6 +62,10 @@ def test_each_host_has_its_certificate_and_http_redirects_to_https(cluster: Site
 
 
 def test_connections_survive_endpoint_and_ingress_changes(cluster: Site) -> None:
+    """Invariant: Open connections survive changes to Ingresses and endpoints.
+
+    Implemented in `haproxy.Haproxy.load`.
+    """
     cluster.apply(INGRESSES, ingress("live", rule("live.example", {"/": "one"})))
     cluster.serves("http://live.example/", "1")
     with cluster.upgraded("live.example") as connection:

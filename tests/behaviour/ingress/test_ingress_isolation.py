@@ -275,6 +275,11 @@ def test_a_certificate_that_haproxy_rejects_appears_in_the_status(
 
 
 def test_random_valid_objects_never_disturb_another_namespace(site: Site) -> None:
+    """Invariant: One namespace's Ingresses, routes and Secrets never stop another namespace's
+    updates or take its certificate names.
+
+    Implemented in `rejections.RejectedObjects`, `certificates_in_order`.
+    """
     for random in cases(2):
         site.apply(INGRESSES, random_ingress(random, "a"), random_ingress(random, LONG))
         site.apply(ROUTES, random_route(random))

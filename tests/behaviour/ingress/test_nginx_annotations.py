@@ -95,6 +95,10 @@ def test_another_spelling_of_a_protected_path_does_not_reach_a_pod(site: Site, p
 def test_an_ingress_is_not_served_without_the_protection_that_it_asks_for(
     site: Site, name: str, reason: str, cause: str
 ) -> None:
+    """Invariant: An Ingress is not served if its access controls cannot be enforced.
+
+    Implemented in `nginx.read`.
+    """
     assert cause in site.events(name, reason)[0]
     assert site.ask(f"http://{name}.example/admin").status == 503
     assert site.ask(f"http://{name}.example/").pod == "1"

@@ -39,6 +39,7 @@ def edited(kubectl: Any, script: str, *args: str, ok: bool = True) -> str:
 
 
 def test_apply_merges_by_the_last_configuration(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl apply."""
     two = config("c").replace("\ndata: {", '\ndata: {b: "2", ')
     assert "configmap/c created" in kubectl("apply", "-f", "-", stdin=two)
     created = kubectl.request("POST")
@@ -54,6 +55,7 @@ def test_apply_merges_by_the_last_configuration(kubectl: Any, wire: Any) -> None
 
 
 def test_apply_in_dry_run(kubectl: Any) -> None:
+    """Covers kubectl apply --dry-run."""
     said = kubectl("apply", "--dry-run=server", "-f", "-", stdin=config("c"))
     assert "configmap/c created (server dry run)" in said
     assert kubectl.request("POST").query["dryRun"] == ["All"]
@@ -63,6 +65,7 @@ def test_apply_in_dry_run(kubectl: Any) -> None:
 
 
 def test_apply_prunes_by_label(kubectl: Any) -> None:
+    """Covers kubectl apply --prune -l."""
     kubectl("apply", "-f", "-", stdin=config("one") + "---" + config("two"))
     arguments = ("--prune", "-l", "set=x", "--prune-allowlist=core/v1/ConfigMap")
     said = kubectl("apply", "-f", "-", *arguments, stdin=config("one"))
@@ -71,6 +74,7 @@ def test_apply_prunes_by_label(kubectl: Any) -> None:
 
 
 def test_apply_prunes_by_apply_set(kubectl: Any, monkeypatch: Any) -> None:
+    """Covers kubectl apply --prune --applyset."""
     monkeypatch.setenv("KUBECTL_APPLYSET", "true")
     both = config("one") + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: two}\n"
     kubectl("apply", "-f", "-", "--prune", "--applyset=mine", stdin=both)
@@ -84,6 +88,7 @@ def test_apply_prunes_by_apply_set(kubectl: Any, monkeypatch: Any) -> None:
 
 
 def test_the_last_configuration_is_shown_set_and_edited(kubectl: Any, tmp_path: Path) -> None:
+    """Covers kubectl apply view-last-applied, set-last-applied, edit-last-applied."""
     kubectl("apply", "-f", "-", stdin=config("c"))
     assert 'a: "1"' in kubectl("apply", "view-last-applied", "configmap", "c")
     file = tmp_path / "c.yaml"
@@ -99,6 +104,7 @@ def test_the_last_configuration_is_shown_set_and_edited(kubectl: Any, tmp_path: 
 
 
 def test_apply_on_the_server(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl get --show-managed-fields, apply --server-side."""
     said = kubectl("apply", "--server-side", "-f", "-", stdin=config("c"))
     assert said == "configmap/c serverside-applied\n"
     patch = kubectl.request("PATCH")
@@ -126,6 +132,7 @@ def test_apply_on_the_server(kubectl: Any, wire: Any) -> None:
 
 
 def test_client_side_apply_moves_to_server_side_apply(kubectl: Any) -> None:
+    """Covers kubectl apply, then apply --server-side."""
     kubectl("apply", "-f", "-", stdin=config("c"))
     kubectl("apply", "--server-side", "-f", "-", stdin=config("c", "2"))
     found = json.loads(kubectl("get", "cm", "c", "-o", "json", "--show-managed-fields"))
@@ -142,6 +149,7 @@ def test_client_side_apply_moves_to_server_side_apply(kubectl: Any) -> None:
 
 
 def test_edit_sends_what_changed(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl edit."""
     kubectl("create", "configmap", "c", "--from-literal=a=one")
     assert edited(kubectl, "s/one/two/", "edit", "configmap", "c") == "configmap/c edited\n"
     patch = kubectl.request("PATCH")
@@ -162,6 +170,7 @@ def test_edit_sends_what_changed(kubectl: Any, wire: Any) -> None:
 
 
 def test_replace_puts_the_whole_object(kubectl: Any) -> None:
+    """Covers kubectl replace."""
     kubectl("create", "-f", "-", stdin=config("c"))
     assert kubectl("replace", "-f", "-", stdin=config("c", "2")) == "configmap/c replaced\n"
     put = kubectl.request("PUT")
@@ -180,6 +189,7 @@ def test_replace_puts_the_whole_object(kubectl: Any) -> None:
 
 
 def test_patches_of_three_types_and_of_subresources(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl patch."""
     kubectl("create", "deployment", "d", "--image=i:1")
     container = {"spec": {"template": {"spec": {"containers": [{"name": "i", "image": "i:2"}]}}}}
     for kind, patch, media in (
@@ -211,6 +221,7 @@ def test_patches_of_three_types_and_of_subresources(kubectl: Any, wire: Any) -> 
 
 
 def test_label_and_annotate(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl label, annotate."""
     kubectl("create", "configmap", "c")
     assert kubectl("label", "configmap", "c", "a=b") == "configmap/c labeled\n"
     assert kubectl.request("PATCH").content_type == wire.merge
@@ -231,6 +242,7 @@ def test_label_and_annotate(kubectl: Any, wire: Any) -> None:
 
 
 def test_diff_shows_what_apply_would_do(kubectl: Any) -> None:
+    """Covers kubectl diff."""
     kubectl("apply", "-f", "-", stdin=config("c"))
     command = kubectl.cluster.command("-n", kubectl.namespace, "diff", "-f", "-")
     before = len(kubectl.cluster.sent)
@@ -250,6 +262,7 @@ def test_diff_shows_what_apply_would_do(kubectl: Any) -> None:
 
 
 def test_kustomizations_are_applied_shown_and_deleted(kubectl: Any, tmp_path: Path) -> None:
+    """Covers kubectl kustomize, -k."""
     (tmp_path / "c.yaml").write_text(config("c"))
     (tmp_path / "kustomization.yaml").write_text(
         "resources: [c.yaml]\nnamePrefix: my-\nconfigMapGenerator: [{name: g, literals: [a=b]}]\n"
@@ -265,6 +278,7 @@ def test_kustomizations_are_applied_shown_and_deleted(kubectl: Any, tmp_path: Pa
 
 
 def test_delete_sends_options_and_waits(kubectl: Any) -> None:
+    """Covers kubectl delete."""
     for name in ("one", "two", "three"):
         kubectl("create", "configmap", name)
     dry = kubectl("delete", "configmap", "one", "--dry-run=server")
@@ -285,6 +299,7 @@ def test_delete_sends_options_and_waits(kubectl: Any) -> None:
 
 
 def test_delete_honours_the_cascade_option(kubectl: Any) -> None:
+    """Covers kubectl delete --cascade."""
     kubectl("create", "deployment", "d", "--image=i")
     kubectl("rollout", "status", "deployment/d", timeout())
     kubectl("delete", "deployment", "d", "--cascade=orphan")
@@ -297,6 +312,7 @@ def test_delete_honours_the_cascade_option(kubectl: Any) -> None:
 
 
 def test_pods_are_deleted_gracefully_now_or_by_force(kubectl: Any) -> None:
+    """Covers kubectl delete --now, --force."""
     for name in ("a", "b", "c"):
         kubectl("run", name, "--image=i")
     kubectl.until("pod", "--all", "--for=condition=Ready")

@@ -65,6 +65,10 @@ CREATED: dict[str, tuple[tuple[str, ...], str, str, Any]] = {
 
 @pytest.mark.parametrize("command", CREATED)
 def test_each_create_command_sends_protobuf(kubectl: Any, wire: Any, command: str) -> None:
+    """Covers kubectl create clusterrole, clusterrolebinding, configmap, cronjob, deployment,
+    ingress, job, poddisruptionbudget, priorityclass, quota, role, rolebinding, secret, service,
+    serviceaccount.
+    """
     flags, resource, path, expected = CREATED[command]
     said = kubectl("create", *command.split(), *flags)
     assert said.endswith(f"/{flags[0]} created\n")
@@ -82,6 +86,7 @@ def test_each_create_command_sends_protobuf(kubectl: Any, wire: Any, command: st
 
 @pytest.mark.parametrize("command", ["configmap", "secret generic", "role", "service nodeport"])
 def test_a_dry_run_of_create_stores_nothing(kubectl: Any, command: str) -> None:
+    """Covers kubectl create --dry-run=server."""
     flags, resource, _, _ = CREATED[command]
     name, *rest = flags
     said = kubectl("create", *command.split(), name, *rest, "--dry-run=server")
@@ -91,6 +96,7 @@ def test_a_dry_run_of_create_stores_nothing(kubectl: Any, command: str) -> None:
 
 
 def test_create_namespace_and_token(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl create namespace, token."""
     kubectl("create", "namespace", "made-by-flags")
     assert kubectl.request("POST").content_type == wire.protobuf
     kubectl("delete", "namespace", "made-by-flags")
@@ -114,6 +120,7 @@ def test_create_namespace_and_token(kubectl: Any, wire: Any) -> None:
 
 
 def test_create_tls_secrets_from_files(kubectl: Any, tmp_path: Path) -> None:
+    """Covers kubectl create secret tls."""
     key, cert = str(tmp_path / "k"), str(tmp_path / "c")
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
@@ -124,6 +131,7 @@ def test_create_tls_secrets_from_files(kubectl: Any, tmp_path: Path) -> None:
 
 
 def test_create_from_a_file_asks_for_strict_validation(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl create -f."""
     good = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "f"}})
     assert "configmap/f created" in kubectl("create", "-f", "-", stdin=good)
     posted = kubectl.request("POST")
@@ -142,6 +150,7 @@ def test_create_from_a_file_asks_for_strict_validation(kubectl: Any, wire: Any) 
 
 
 def test_run_makes_a_pod(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl run."""
     kubectl("run", "one", "--image=busybox", "--port=80", "--env=A=b", "--labels=a=b", "--", "x")
     posted = kubectl.request("POST")
     assert (posted.content_type, posted.query["fieldManager"]) == (wire.json, ["kubectl-run"])
@@ -152,6 +161,7 @@ def test_run_makes_a_pod(kubectl: Any, wire: Any) -> None:
 
 
 def test_expose_makes_a_service_of_what_it_finds(kubectl: Any) -> None:
+    """Covers kubectl expose."""
     kubectl(*DEPLOYMENT, "--port=8080")
     assert "service/web exposed" in kubectl("expose", "deployment", "web", "--port=80")
     spec = kubectl.get("service", "web")["spec"]
@@ -164,6 +174,7 @@ def test_expose_makes_a_service_of_what_it_finds(kubectl: Any) -> None:
 
 
 def test_autoscale_makes_an_autoscaler(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl autoscale."""
     kubectl(*DEPLOYMENT)
     said = kubectl("autoscale", "deployment", "web", "--min=2", "--max=5", "--cpu-percent=80")
     assert "horizontalpodautoscaler.autoscaling/web autoscaled" in said
@@ -186,6 +197,7 @@ def test_autoscale_makes_an_autoscaler(kubectl: Any, wire: Any) -> None:
 
 
 def test_set_changes_templates_by_strategic_patches(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl set env, image, resources, serviceaccount."""
     kubectl(*DEPLOYMENT)
     kubectl("create", "configmap", "settings", "--from-literal=key=1")
     kubectl("create", "serviceaccount", "robot")
@@ -211,6 +223,7 @@ def test_set_changes_templates_by_strategic_patches(kubectl: Any, wire: Any) -> 
 
 
 def test_set_changes_selectors_and_subjects(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl set selector, subject."""
     kubectl("create", "service", "clusterip", "s", "--tcp=80")
     kubectl("set", "selector", "service/s", "a=b")
     assert kubectl.get("service", "s")["spec"]["selector"] == {"a": "b"}

@@ -32,6 +32,7 @@ def node(kubectl: Any) -> Any:
 
 
 def test_cordon_and_taint_patch_the_node(kubectl: Any, node: str, wire: Any) -> None:
+    """Covers kubectl cordon, uncordon, taint."""
     assert kubectl("cordon", node) == f"node/{node} cordoned\n"
     patch = kubectl.request("PATCH")
     assert (patch.content_type, patch.json) == (wire.strategic, {"spec": {"unschedulable": True}})
@@ -51,6 +52,7 @@ def test_cordon_and_taint_patch_the_node(kubectl: Any, node: str, wire: Any) -> 
 
 
 def test_drain_evicts_and_waits_for_budgets(kubectl: Any, node: str, wire: Any) -> None:
+    """Covers kubectl drain."""
     budget = ("create", "poddisruptionbudget", "keep", "--selector=app=x", "--min-available=1")
     kubectl(*budget)
     for name in ("one", "two"):
@@ -76,6 +78,7 @@ def test_drain_evicts_and_waits_for_budgets(kubectl: Any, node: str, wire: Any) 
 
 
 def test_drain_leaves_daemons_alone(kubectl: Any, node: str) -> None:
+    """Covers kubectl drain --ignore-daemonsets."""
     template = {
         "metadata": {"labels": {"a": "ds"}},
         "spec": {
@@ -113,6 +116,7 @@ def signing_request(name: str) -> str:
 
 
 def test_certificates_are_approved_and_denied(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl certificate approve, deny."""
     for name in ("bob", "eve"):
         kubectl("create", "-f", "-", stdin=signing_request(name))
     row = kubectl("get", "csr", "bob").splitlines()
@@ -132,6 +136,7 @@ def test_certificates_are_approved_and_denied(kubectl: Any, wire: Any) -> None:
 
 
 def test_auth_can_i_and_whoami(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl auth can-i, whoami."""
     assert kubectl("auth", "can-i", "create", "pods") == "yes\n"
     asked = kubectl.request("POST", "/selfsubjectaccessreviews")
     assert asked.content_type == wire.protobuf
@@ -156,6 +161,8 @@ ROLE = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"}
 
 
 def test_reconcile_adds_permissions_and_removes_them_on_request(kubectl: Any) -> None:
+    """Covers kubectl auth reconcile."""
+
     def role(verb: str) -> str:
         metadata = {"name": "r", "namespace": kubectl.namespace}
         rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": [verb]}]
@@ -172,6 +179,7 @@ def test_reconcile_adds_permissions_and_removes_them_on_request(kubectl: Any) ->
 
 
 def test_debug_adds_a_container_copies_a_pod_or_enters_a_node(kubectl: Any, wire: Any) -> None:
+    """Covers kubectl debug."""
     kubectl("run", "p", "--image=i")
     common = ("--image=busybox", "--attach=false")
     kubectl("debug", "p", "-c", "dbg", "--target=p", *common)

@@ -26,6 +26,7 @@ def names(text: str) -> list[str]:
 
 
 def test_a_list_is_requested_as_a_table_in_chunks(three: Any) -> None:
+    """Covers kubectl get."""
     lines = three("get", "configmaps")
     assert names(lines) == ["NAME", "a", "b", "c", "kube-root-ca.crt"]
     listed = three.request("GET", "/configmaps")
@@ -49,10 +50,12 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_each_form_of_output(three: Any, form: str) -> None:
+    """Covers kubectl get -o."""
     assert three("get", "configmap", "a", "-o", form) == FORMS[form]
 
 
 def test_json_yaml_kyaml_and_wide(three: Any) -> None:
+    """Covers kubectl get -o json, yaml, wide."""
     assert json.loads(three("get", "cm", "a", "-o", "json"))["data"] == {"k": "a"}
     assert "kind: ConfigMap" in three("get", "cm", "a", "-o", "yaml")
     assert json.loads(three("get", "cm", "-o", "json"))["kind"] == "List"
@@ -64,6 +67,7 @@ def test_json_yaml_kyaml_and_wide(three: Any) -> None:
 
 
 def test_sorting_labels_and_kinds(three: Any) -> None:
+    """Covers kubectl get --sort-by, -L, --show-labels, --show-kind."""
     lines = three("get", "cm", "--sort-by=.data.k", "--no-headers")
     assert three.request("GET", "/configmaps").query["includeObject"] == ["Object"]
     assert names(lines)[-3:] == ["a", "b", "c"]
@@ -76,6 +80,7 @@ def test_sorting_labels_and_kinds(three: Any) -> None:
 
 
 def test_selectors(three: Any) -> None:
+    """Covers kubectl get -l, --field-selector, -A."""
     assert names(three("get", "cm", "-l", "own in (a,b)", "--no-headers")) == ["a", "b"]
     assert names(three("get", "cm", "-l", "own,own!=a", "--no-headers")) == ["b", "c"]
     field = "--field-selector=metadata.name!=a,metadata.name!=kube-root-ca.crt"
@@ -101,6 +106,7 @@ def test_missing_objects_and_empty_lists(three: Any) -> None:
 
 
 def test_get_all_selects_by_category(kubectl: Any) -> None:
+    """Covers kubectl get all."""
     kubectl("create", "deployment", "web", "--image=i")
     kubectl("rollout", "status", "deployment/web", timeout())
     found = kubectl("get", "all", "-o", "name").split()
@@ -110,6 +116,7 @@ def test_get_all_selects_by_category(kubectl: Any) -> None:
 
 
 def test_get_watches_tables(three: Any) -> None:
+    """Covers kubectl get -w."""
     command = three.cluster.command(
         "-n", three.namespace, "get", "cm", "-l", "own=a", "-w", "--output-watch-events"
     )
@@ -131,6 +138,7 @@ def test_get_watches_tables(three: Any) -> None:
 
 
 def test_raw_paths_and_subresources(kubectl: Any) -> None:
+    """Covers kubectl get --raw, --subresource."""
     assert json.loads(kubectl("get", "--raw", "/version"))["minor"] == "36"
     assert "[+]ping ok" in kubectl("get", "--raw", "/readyz?verbose")
     kubectl("create", "deployment", "web", "--image=i")
@@ -141,6 +149,7 @@ def test_raw_paths_and_subresources(kubectl: Any) -> None:
 
 
 def test_events_of_objects(kubectl: Any) -> None:
+    """Covers kubectl events."""
     kubectl("run", "p", "--image=i")
     kubectl.until("pod/p", "--for=condition=Ready")
     lines = kubectl("events", "--for=pod/p").splitlines()
@@ -153,6 +162,7 @@ def test_events_of_objects(kubectl: Any) -> None:
 
 
 def test_describe_reads_objects_and_their_events(kubectl: Any) -> None:
+    """Covers kubectl describe."""
     kubectl("run", "p", "--image=i")
     kubectl.until("pod/p", "--for=condition=Ready")
     said = kubectl("describe", "pod", "p")
@@ -171,6 +181,7 @@ def test_describe_reads_objects_and_their_events(kubectl: Any) -> None:
 
 
 def test_explain_reads_openapi_v3(kubectl: Any, tmp_path: Any) -> None:
+    """Covers kubectl explain."""
     said = kubectl("explain", "deployment.spec.strategy", f"--cache-dir={tmp_path}")
     assert "GROUP:      apps" in said
     assert "rollingUpdate\t<RollingUpdateDeployment>" in said
@@ -187,6 +198,7 @@ def test_explain_reads_openapi_v3(kubectl: Any, tmp_path: Any) -> None:
 
 
 def test_explain_shows_field_descriptions(kubectl: Any) -> None:
+    """Covers kubectl explain (texts)."""
     said = kubectl("explain", "deployment.spec.replicas")
     assert "Number of desired pods." in said
     assert "<no description>" not in kubectl("explain", "configmap.data")
@@ -195,6 +207,7 @@ def test_explain_shows_field_descriptions(kubectl: Any) -> None:
 
 
 def test_resources_and_versions_come_from_aggregated_discovery(kubectl: Any, tmp_path: Any) -> None:
+    """Covers kubectl api-resources, api-versions, version."""
     fresh = f"--cache-dir={tmp_path}"
     listed = kubectl("api-resources", fresh, "--verbs=list", "-o", "name").split()
     assert {"pods", "deployments.apps", "componentstatuses", "leases.coordination.k8s.io"} <= set(
@@ -211,6 +224,7 @@ def test_resources_and_versions_come_from_aggregated_discovery(kubectl: Any, tmp
 
 
 def test_component_statuses_are_synthesized_and_deprecated(kubectl: Any) -> None:
+    """Covers kubectl get componentstatuses."""
     lines = kubectl("get", "componentstatuses").splitlines()
     assert lines[0].split() == ["NAME", "STATUS", "MESSAGE", "ERROR"]
     assert [line.split() for line in lines[1:]] == [
@@ -241,6 +255,7 @@ def test_likely_mistakes_produce_warnings(kubectl: Any) -> None:
 
 
 def test_cluster_info_and_its_dump(kubectl: Any) -> None:
+    """Covers kubectl cluster-info, cluster-info dump."""
     assert "Kubernetes control plane" in kubectl("cluster-info")
     listed = kubectl.request("GET", "/services")
     assert listed.query["labelSelector"] == ["kubernetes.io/cluster-service=true"]

@@ -22,6 +22,7 @@ def images(kubectl: Any) -> str:
 
 
 def test_rollout_status_uses_a_list_and_a_watch(kubectl: Any, web: str) -> None:
+    """Covers kubectl rollout status."""
     kubectl("set", "image", web, "nginx=nginx:2")
     said = kubectl("rollout", "status", web, timeout())
     assert said.endswith('deployment "web" successfully rolled out\n')
@@ -35,6 +36,7 @@ def test_rollout_status_uses_a_list_and_a_watch(kubectl: Any, web: str) -> None:
 
 
 def test_rollout_history_undo_and_revision_details(kubectl: Any, web: str) -> None:
+    """Covers kubectl rollout history, undo."""
     kubectl("annotate", web, "kubernetes.io/change-cause=first")
     kubectl("set", "image", web, "nginx=nginx:2")
     kubectl("annotate", web, "kubernetes.io/change-cause=second")
@@ -57,6 +59,7 @@ def test_rollout_history_undo_and_revision_details(kubectl: Any, web: str) -> No
 
 
 def test_pause_resume_and_restart(kubectl: Any, web: str, wire: Any) -> None:
+    """Covers kubectl rollout pause, resume, restart."""
     kubectl("set", "image", web, "nginx=nginx:2")
     kubectl("rollout", "status", web, timeout())
     assert kubectl("rollout", "pause", web) == "deployment.apps/web paused\n"
@@ -73,6 +76,7 @@ def test_pause_resume_and_restart(kubectl: Any, web: str, wire: Any) -> None:
 
 
 def test_scale_with_preconditions(kubectl: Any, web: str, wire: Any) -> None:
+    """Covers kubectl scale."""
     assert kubectl("scale", web, "--replicas=3") == "deployment.apps/web scaled\n"
     patch = kubectl.request("PATCH", "/deployments/web/scale")
     assert (patch.content_type, patch.json) == (wire.merge, {"spec": {"replicas": 3}})
@@ -89,6 +93,7 @@ def test_scale_with_preconditions(kubectl: Any, web: str, wire: Any) -> None:
 
 
 def test_wait_for_conditions_fields_creation_and_deletion(kubectl: Any, web: str) -> None:
+    """Covers kubectl wait."""
     kubectl.until(web, "--for=condition=Available")
     listed = [s for s in kubectl.sent if s.path.endswith("/deployments")]
     assert listed[0].query["fieldSelector"] == ["metadata.name=web"]
@@ -114,6 +119,7 @@ def test_wait_for_conditions_fields_creation_and_deletion(kubectl: Any, web: str
 
 
 def test_a_job_is_made_from_a_cron_job_and_waited_for(kubectl: Any) -> None:
+    """Covers kubectl create job --from."""
     kubectl("create", "cronjob", "yearly", "--image=i", "--schedule=0 0 1 1 *")
     kubectl("create", "job", "now", "--from=cronjob/yearly")
     owner = kubectl.get("job", "now")["metadata"]["ownerReferences"][0]

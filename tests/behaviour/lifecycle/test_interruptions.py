@@ -145,6 +145,10 @@ def test_every_step(operation: str, signal: str) -> None:
 
 
 def test_a_sample_of_steps() -> None:
+    """Invariant: After an interruption at any step, the same command finishes the operation.
+
+    Implemented in `intents`.
+    """
     choice = random.Random(int(os.environ.get("RAYKUBE_SEED", "1")))
     with temporary() as cluster:
         for operation in (

@@ -63,6 +63,10 @@ def writing(cluster: StatefulCluster) -> Iterator[None]:
 
 @pytest.mark.parametrize("user", [None, pytest.param(USER, marks=pytest.mark.more)])
 def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(user: int | None) -> None:
+    """Invariant: An upgrade loses no acknowledged write and restarts no pod.
+
+    Implemented in `upgrade`.
+    """
     with temporary(user) as cluster:
         install(cluster, LAST)
         cluster.raykube("up", "--nodes=1", "--chaos", "--no-ingress")

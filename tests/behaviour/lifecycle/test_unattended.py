@@ -31,6 +31,10 @@ def is_renewed(cluster: StatefulCluster) -> bool:
 
 
 def test_certificates_renew_themselves() -> None:
+    """Invariant: Certificates are renewed without a command, also after they have expired.
+
+    Implemented in `certificate_renewal`, `repairs`.
+    """
     with temporary() as cluster:
         done = cluster.python("-c", SHORT_LIVED, "86400", "up", *SMALL)
         assert done.returncode == 0, done.stderr

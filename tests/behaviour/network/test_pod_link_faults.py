@@ -268,6 +268,11 @@ def test_a_later_pod_with_the_same_address_does_not_inherit_the_fault(links: Lin
 
 
 def test_a_fault_ends_with_its_kubelet_and_the_next_start_removes_its_rules(links: Links) -> None:
+    """Invariant: A pod network fault stops when its kubelet exits, and affects only the addresses
+    of that node's pods.
+
+    Implemented in `kubelet.network.faults.PodLinkFaults`.
+    """
     dying = PodLinkFaults(folder := links.lab.data_dir("node-0"), seeded_randomness(SEED))
     cut = Injection("pod-links", {"pods": [WEB], "cut": True})
     links.lab.run(dying.faults()["pod-links"].begin(cut))

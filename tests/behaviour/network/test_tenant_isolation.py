@@ -189,6 +189,11 @@ def random_service(random: Random, name: str, number: int) -> list[Object]:
 
 
 def test_random_valid_objects_never_disturb_another_namespace(node: Node) -> None:
+    """Invariant: An object that cannot be programmed affects only itself, and policies fail closed.
+
+    Implemented in `isolated_rules.IsolatedRules`, `policies.table.PolicyTable`, `zone.ZoneBuilder`.
+    See also `test_a_malformed_service_does_not_take_down_the_zone`.
+    """
     for random in cases(1):
         objects = [*random_service(random, "a", 1), *random_service(random, "s" * 63, 2)]
         policies = [random_policy(random, name) for name in ("0", "p" * 253)]

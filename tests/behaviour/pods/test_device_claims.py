@@ -121,6 +121,11 @@ def test_a_failing_driver_is_retried(cluster: Cluster, driver: DraDriver) -> Non
 def test_claims_are_unprepared_after_a_forced_deletion_and_a_restart(
     cluster: Cluster, driver: DraDriver
 ) -> None:
+    """Invariant: Device preparation is recorded first, and is undone after the claim's last pod,
+    even by a restarted kubelet.
+
+    Implemented in `devices.resource_claims.ResourceClaims`.
+    """
     old = run(cluster, "forced")
     driver.failing.add("unprepare")
     cluster.kubectl("delete", "pod", "forced", "--force", "--grace-period=0")

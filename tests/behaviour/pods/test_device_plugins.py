@@ -53,6 +53,10 @@ def user(name: str, amount: int, **spec: Any) -> dict[str, Any]:
 def test_a_pod_gets_devices_and_keeps_them_when_the_kubelet_starts_again(
     cluster: Cluster, plugin: DevicePlugin
 ) -> None:
+    """Invariant: A device plugin's device is assigned to one pod at a time.
+
+    Implemented in `devices.device_plugins.DevicePlugins.allot`.
+    """
     cluster.apply(user("two", 2))
     cluster.wait("two", "condition=Ready")
     assert plugin.calls == [("allocate", ["b", "c"]), ("start", ["b", "c"])]

@@ -161,6 +161,11 @@ def test_a_host_network_pod_has_the_address_and_links_of_the_node(cluster: Clust
 
 
 def test_a_restart_of_the_kubelet_keeps_networks_and_connections(cluster: Cluster) -> None:
+    """Invariant: A pod's network is created atomically, survives kubelet restarts and is removed
+    with the pod.
+
+    Implemented in `network.pod_networks.PodNetworks._make`, `network.namespaces`.
+    """
     cluster.apply(web("stays"))
     cluster.wait("stays", "condition=Ready")
     before, names = address(cluster, "stays"), links()

@@ -97,6 +97,11 @@ def is_gone(cluster: VolumeCluster, name: str) -> bool:
 def test_a_pod_that_cannot_start_reports_why_and_can_be_deleted(
     cluster: VolumeCluster, name: str
 ) -> None:
+    """Invariant: A pod that cannot start reports the reason, and can be deleted.
+
+    Implemented in `container_starter.ContainerStarter.start`, `cancellation.StopSignal`. See also
+    `test_a_pod_can_be_deleted_while_its_volume_hangs`.
+    """
     spec, reason, text = CASES[name]
     made = pod(name, "sleep", "1000", **{"nodeName": "", **spec})
     made["spec"]["terminationGracePeriodSeconds"] = GRACE_S

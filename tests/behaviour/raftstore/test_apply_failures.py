@@ -103,6 +103,10 @@ def mutate(value: Any, randomness: random.Random) -> Any:
 
 
 def test_no_request_that_passes_validation_fails_to_apply() -> None:
+    """Invariant: A malformed request stops no member.
+
+    Implemented in `requests.check`.
+    """
     for write in WRITES:
         requests.check(write)
     randomness, state = random.Random(1), ReplicatedState()

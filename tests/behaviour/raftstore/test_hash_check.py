@@ -36,6 +36,12 @@ DAMAGE = {
 def test_a_member_that_differs_stops_and_does_not_start_again(
     simulate: Any, role: int, damage: str
 ) -> None:
+    """Invariant: A member whose state differs from the majority's stops until it is replaced;
+    without a majority, the alarm CORRUPT is raised.
+
+    Implemented in `hash_check.HashCheck`.
+    """
+
     async def scenario(store: Any) -> None:
         name = store.roles()[role]
         assert (await store.members[name].health()).facts["hash_confirmed_index"] > 0
@@ -77,6 +83,10 @@ def test_a_tie_is_decided_when_the_third_voter_returns(simulate: Any) -> None:
 
 
 def test_the_hash_ignores_sweeping_compression_snapshots_and_later_writes() -> None:
+    """Invariant: The state hash does not depend on sweeping, compression or snapshots.
+
+    Implemented in `state_hash.partial_hashes`.
+    """
     state, restored = ReplicatedState(), ReplicatedState()
     state.machine.on_compaction = lambda: None
     keys = [b"%d" % (number % 70) for number in range(6000)]

@@ -14,6 +14,11 @@ from raftstore.errors import UnhealthyCluster, UnknownOutcome
 def test_a_leader_that_removes_itself_while_the_other_voter_restarts_is_succeeded(
     simulate: Any, leader_restarts: bool
 ) -> None:
+    """Invariant: A removed voter campaigns until its removal is committed (thesis 4.2.2).
+
+    Implemented in `prevote.PreVote._is_eligible`.
+    """
+
     async def scenario(store: Any) -> None:
         # The leader joins later, so it is not a voter in the snapshot from which it restarts.
         leader = store.add()

@@ -21,6 +21,20 @@ SEEDS = [pytest.param(s, marks=() if s in USUAL else pytest.mark.more) for s in 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_invariants_hold_under_seeded_faults(seed: int) -> None:
+    """Invariant: All responses are consistent with one order of revisions and with real time.
+
+    See also `test_a_non_linearizable_response_is_reported`,
+    `test_the_search_agrees_with_trying_every_order`.
+
+    Invariant: Watches are complete, ordered, atomic per revision and correctly filtered, and their
+    progress notifications are accurate.
+
+    Implemented in `watch.Watcher`. See also `test_a_watch_that_violates_a_guarantee_is_reported`.
+
+    Invariant: Leases expire neither early nor late, and report their state accurately.
+
+    Implemented in `lease.Lessor`. See also `test_a_lease_that_violates_a_guarantee_is_reported`.
+    """
     report = run_seed(seed, members=5 if seed % 10 == 0 else 3)
     assert report.violations == [], f"replay: {report.replay}"
     assert report.answered > 100
@@ -81,7 +95,12 @@ def test_a_planted_bug_is_found(name: str, first: int) -> None:
 
 
 def test_a_failure_prints_the_command_that_replays_it() -> None:
-    """Another process and another hash seed: the same faults, violations and trace hash."""
+    """Another process and another hash seed: the same faults, violations and trace hash.
+
+    Invariant: A seed produces the same trace in every process, including any failure.
+
+    Implemented in `actors.simulation`.
+    """
     first = _simulate(["store", "--seeds", "1", "--bug", "lost watch event"], hash_seed="1")
     replay = re.search(r"replay: scripts/simulate (.*)", first)
     assert replay is not None

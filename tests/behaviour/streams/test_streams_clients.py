@@ -239,6 +239,10 @@ def test_other_protocols_pass_through_kubectl_proxy_too(cluster: Cluster) -> Non
 
 
 def test_running_commands_needs_permission_to_create(cluster: Cluster) -> None:
+    """Invariant: Read-only rights do not allow running commands.
+
+    Implemented in `attributes.demanded`, `authorization.asked_for`.
+    """
     rule = {"apiGroups": [""], "resources": ["pods", "pods/exec"], "verbs": ["get"]}
     for name, verbs in (("reader", ["get"]), ("runner", ["get", "create"])):
         cluster.apply(

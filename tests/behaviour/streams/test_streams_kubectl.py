@@ -136,6 +136,7 @@ def processes(text: str) -> list[str]:
 def test_exec_uses_the_container_environment_and_directory_and_returns_the_exit_code(
     streams: Streams,
 ) -> None:
+    """Covers kubectl exec."""
     script = "echo $COLOUR; pwd; echo oops >&2; exit 7"
     done = streams.run("exec", "box", "-c", "main", "--", "sh", "-c", script)
     assert done.stdout == b"blue\n/tmp\n"
@@ -186,6 +187,12 @@ def _ask(master: int, question: bytes) -> bytes:
 def test_a_killed_client_leaves_no_process_behind(
     streams: Streams, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: When a client or an API server disappears, its streams leave no process or task
+    behind.
+
+    Implemented in `helpers.session`, `routes.Streams._upgrade`, `remote_command._pings`. See also
+    `test_streams_are_cleaned_up_when_their_api_server_is_killed`.
+    """
     monkeypatch.setattr(remote_command, "UPLOAD_S", 0.5)
     mark = f"78{os.getpid()}.5"
     script = f"sleep {mark} & sleep {mark}"
@@ -216,6 +223,7 @@ def test_a_killed_client_with_unread_input_is_noticed(
 
 
 def test_files_are_copied_both_ways_unchanged(streams: Streams, tmp_path: Path) -> None:
+    """Covers kubectl cp."""
     data = os.urandom(16 << 20)
     (tmp_path / "there").write_bytes(data)
     folder = f"/tmp/{os.urandom(4).hex()}"
@@ -228,6 +236,7 @@ def test_files_are_copied_both_ways_unchanged(streams: Streams, tmp_path: Path) 
 
 
 def test_run_attaches_to_a_new_pod_and_takes_its_exit_code(streams: Streams) -> None:
+    """Covers kubectl attach."""
     name = f"once-{os.urandom(3).hex()}"
     here = '--overrides={"spec":{"nodeName":"node-1"}}'  # no scheduler places it
     arguments = ("run", name, "-i", "--rm", "--quiet", "--restart=Never", "--image=any", here)
@@ -314,6 +323,7 @@ def echoed(port: int, data: bytes) -> bytes:
 
 
 def test_ports_are_forwarded_for_many_connections_at_once(streams: Streams) -> None:
+    """Covers kubectl port-forward."""
     with forwarded(streams, "pod/box", "7000") as port:
         connections = [
             socket.create_connection(("127.0.0.1", port), timeout=seconds()) for _ in range(8)
@@ -342,6 +352,7 @@ def test_a_closed_port_is_reported_and_other_ports_keep_working(streams: Streams
 
 
 def test_kubectl_proxy_forwards_all_methods_to_pods(cluster: Cluster) -> None:
+    """Covers kubectl proxy."""
     server = """
 import http.server, os
 class H(http.server.BaseHTTPRequestHandler):

@@ -160,6 +160,10 @@ def test_a_node_reports_its_drivers_and_their_topology(
 def test_a_volume_is_provisioned_attached_staged_published_and_torn_down(
     cluster: VolumeCluster, driver: Driver
 ) -> None:
+    """Invariant: Every CSI operation is undone, even if the driver fails or crashes partway.
+
+    Implemented in `plugins.csi.Csi`, `csi_attacher.CsiAttacher`, `provisioner.Provisioner`.
+    """
     script = f"echo kept > /data/x; stat -c %g /data; echo up; {IDLE}"
     group = {"fsGroup": 4321}
     cluster.apply(on("life"), user("life", script, volume=of_claim("life"), securityContext=group))

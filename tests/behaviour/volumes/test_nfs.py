@@ -100,6 +100,11 @@ def test_a_class_creates_and_removes_a_directory_for_each_claim(
 def test_an_unreachable_server_blocks_only_its_own_pods(
     cluster: VolumeCluster, server: nfs_server.NfsServer
 ) -> None:
+    """Invariant: An unreachable NFS server delays only the pods that use it.
+
+    Implemented in `cluster.nfs`, `plugins.nfs.Nfs`. See also
+    `test_a_command_that_hangs_is_killed_with_its_children`.
+    """
     cluster.apply(user("before", "exec sleep 1000", volume=source(server)))
     cluster.runs("before")
     server.go_away()

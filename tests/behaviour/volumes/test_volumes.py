@@ -37,6 +37,11 @@ def mounted(cluster: VolumeCluster) -> list[str]:
 def test_a_stateful_set_keeps_its_data_and_deleted_claims_free_their_space(
     cluster: VolumeCluster,
 ) -> None:
+    """Invariant: A local volume is deleted only once its node has reported its removal.
+
+    Implemented in `local_volume_reporter.LocalVolumeReporter`,
+    `local_volumes.LocalVolumeProvisioner.unmake`.
+    """
     script = f"cat /data/kept 2>/dev/null; echo $HOSTNAME >> /data/kept; {IDLE}"
     mount = {"name": "data", "mountPath": "/data"}
     container = {"name": "main", "image": "any", "command": ["sh", "-c", script]}

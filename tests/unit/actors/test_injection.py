@@ -83,6 +83,11 @@ def test_a_partition_closes_connections_and_delays_new_ones_until_it_heals(seams
 
 
 def test_a_slow_link_delivers_everything_late_and_in_order(seams: Seams) -> None:
+    """Invariant: A slow link loses and reorders nothing.
+
+    Implemented in `links.Lane`.
+    """
+
     async def play() -> None:
         listener = await seams.network.listen("127.0.0.1", 0, Echo)
         settings = {"delay_s": 0.05, "jitter_s": 0.05, "to": [f"127.0.0.1:{listener.port}"]}
@@ -127,6 +132,11 @@ def test_data_queued_on_a_limited_link_arrives_when_the_fault_ends(seams: Seams)
 
 
 def test_a_fault_ends_by_itself(seams: Seams) -> None:
+    """Invariant: A fault in a running component expires automatically, even if its injector dies.
+
+    Implemented in `injection.inject.inject`.
+    """
+
     async def play() -> None:
         await inject(seams, Injection("clock", {"ahead_s": 3600}, 0.01))
         assert seams.clock.wall() > time.time() + 3000
@@ -231,6 +241,10 @@ case "$2" in *while*) nice > {} ;; *) exec /bin/sh "$@" ;; esac
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may raise a priority")
 def test_busy_processes_do_not_have_the_priority_of_the_control_plane(tmp_path: Path) -> None:
+    """Invariant: An experiment's CPU stress processes have no priority over the cluster's nodes.
+
+    Implemented in `injection.process_faults._beside`.
+    """
     told, shell = tmp_path / "told", tmp_path / "sh"
     shell.write_text(TELLING.format(told))
     shell.chmod(0o755)

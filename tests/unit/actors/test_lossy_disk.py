@@ -21,6 +21,11 @@ def _nothing_early() -> LossyDisk:
 
 
 def test_only_what_was_synced_survives(tmp_path: pathlib.Path) -> None:
+    """Invariant: The failing disk loses only unsynced data, and behaves like a normal disk to its
+    process.
+
+    Implemented in `campaigns.store.lossy_disk.LossyDisk`.
+    """
     folder, disk = str(tmp_path), _nothing_early()
     kept, lost = disk.open(f"{folder}/kept", create=True), disk.open(f"{folder}/lost", create=True)
     kept.write_at(0, b"durable")

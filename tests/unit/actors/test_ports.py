@@ -17,6 +17,10 @@ def free_port() -> int:
 
 
 def test_each_cluster_gets_ports_of_its_own_and_keeps_them_while_it_is_stopped(tmp_path: Path):
+    """Invariant: Clusters on the same host never share a port, even while one of them is stopped.
+
+    Implemented in `ports.reserve`.
+    """
     usual = {"store-0:2379": free_port()}
     first = ports.reserve(str(tmp_path / "a"), "127.0.0.1", usual)
     second = ports.reserve(str(tmp_path / "b"), "127.0.0.1", usual)

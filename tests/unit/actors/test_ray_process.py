@@ -23,6 +23,10 @@ def process() -> Iterator[subprocess.Popen[bytes]]:
 def test_only_the_exact_process_on_the_local_host_is_killed(
     process: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: A signal is never sent to the wrong process.
+
+    Implemented in `hosts.ray_process.end_here`.
+    """
     monkeypatch.setattr(ray_process, "_own_node", lambda: "here")
     place = Place("here", process.pid, ray_process._start_ticks(process.pid))
     ray_process.end_here(replace(place, node_id="elsewhere"))

@@ -28,6 +28,13 @@ def notes(path: Path) -> str:
 def test_damage_repairs_are_rate_limited(
     tmp_path: Path, monkeypatch: Any, pause_s: float, runs: int
 ) -> None:
+    """Invariant: A damaged member refuses to start, and is replaced automatically or manually; an
+    interrupted repair can be resumed.
+
+    Implemented in `actors/repairs.py`, `cluster/lifecycle/store/store_replace.py`. See also
+    `test_a_member_with_a_damaged_log_is_refused_and_replaced`,
+    `test_a_lost_member_is_replaced_even_if_interrupted_after_any_step`.
+    """
     monkeypatch.setattr(repairs, "PAUSE_S", pause_s)
     path = tmp_path / "notes"
     known = Repair(["store"], [DAMAGED], ["-c", NOTE, str(path), "{name} "])

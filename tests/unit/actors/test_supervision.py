@@ -48,6 +48,10 @@ def test_an_actor_is_killed_only_after_several_missed_probes():
 
 
 def test_an_actor_starved_of_cpu_is_not_considered_hung():
+    """Invariant: A component that waits for a CPU is not treated as dead.
+
+    Implemented in `supervision.SupervisionState.probed`.
+    """
     state = SupervisionState(POLICY)
     state.starting()
     assert not any(state.probed(False, took_s=5.0, starved_s=4.5) for _ in range(20))

@@ -114,6 +114,12 @@ class Travelling(LocalHost):
 
 
 def test_an_actor_waits_for_its_host_and_starts_when_it_returns():
+    """Invariant: An actor that needs its disk runs only on the host of that disk.
+
+    Implemented in `layout._machines`, `supervisor.Supervisor._run_once`. See also
+    `test_a_cluster_starts_without_a_host_unless_it_has_the_store_majority`.
+    """
+
     async def main() -> None:
         seams = system_seams()
         host = Travelling(seams)

@@ -61,6 +61,11 @@ class Loop:
 def test_a_loop_that_raises_once_continues_and_is_reported(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
+    """Invariant: A background loop that fails is reported, and restarts with back-off.
+
+    Implemented in `tasks.Tasks.keep`, `failures.Failures`.
+    """
+
     async def test() -> None:
         tasks, loop = Tasks(LoopClock()), Loop(times=1)
         tasks.keep("lease", loop.run, about="node-1")
@@ -123,6 +128,12 @@ def test_a_failed_one_shot_task_is_reported_and_raises_to_its_owner() -> None:
 
 
 def test_stopping_waits_for_all_tasks_including_newly_started_ones() -> None:
+    """Invariant: A component's background tasks stop when the component stops.
+
+    Implemented in `tasks.Tasks.stop`. See also
+    `test_only_the_owner_of_background_work_starts_tasks`.
+    """
+
     async def test() -> None:
         tasks, story = Tasks(LoopClock()), []
 

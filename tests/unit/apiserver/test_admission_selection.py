@@ -163,6 +163,10 @@ def test_changing_owners_requires_delete_permission(api: Any) -> None:
 
 
 def test_limited_resources_need_a_covering_quota(tmp_path: Path) -> None:
+    """Invariant: Objects of a limited kind are not created without a quota that covers them.
+
+    Implemented in `quota.limited`.
+    """
     scope = {"scopeName": "PriorityClass", "operator": "In", "values": ["gold"]}
     limited = [
         {"resource": "pods", "matchScopes": [scope]},

@@ -89,6 +89,12 @@ async def watching(client: Client, version: str) -> AsyncIterator[Callable[[], A
 
 
 def test_chosen_requests_are_refused_without_effect(api: RunningApi) -> None:
+    """Invariant: API faults preserve kube-apiserver's guarantees: rejected writes change nothing,
+    events arrive in order or the watch fails with 410, and only cached lists are stale.
+
+    Implemented in `apiserver.injection.faults.Fault`.
+    """
+
     async def work(victim: Client, other: Client) -> None:
         requests = {"verbs": ["create"], "resources": [MAPS]}
         with fault(api, "Error", code=429, retry_after_s=7, requests=requests):

@@ -156,6 +156,10 @@ def test_match_conditions_and_exclusions_narrow_a_policy(api: Any) -> None:
 
 
 def test_an_expression_that_costs_too_much_is_stopped(api: Any) -> None:
+    """Invariant: No policy costs more than its budget.
+
+    Implemented in `evaluation.Evaluation.value`.
+    """
     data = "object.data.all(a, object.data.all(b, object.data.all(c, a != b + 'x' + c)))"
     policy(api, {"expression": data})
     bind(api, "Deny")

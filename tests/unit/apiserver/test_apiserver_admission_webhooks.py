@@ -72,6 +72,10 @@ def test_a_denial_has_the_name_and_code_of_the_webhook(api: Any, hooks: Any) -> 
 
 
 def test_a_mutation_is_pruned_stored_and_seen_by_validators(api: Any, hooks: Any) -> None:
+    """Invariant: An object is stored exactly as validating admission saw it.
+
+    Implemented in `chain.Chain.validate`, `registry.Registry`.
+    """
     register(api, hooks, "Mutating", "one", "two")
     register(api, hooks, "Validating", "see")
     hooks.answers["one"] = lambda request: patch(
@@ -136,6 +140,10 @@ def test_failures_refuse_or_are_ignored_as_the_policy_says(api: Any, hooks: Any)
 
 
 def test_an_unresponsive_webhook_times_out_as_configured(api: Any, hooks: Any) -> None:
+    """Invariant: A webhook call never exceeds its timeout.
+
+    Implemented in `webhooks.WebhookClient`.
+    """
     released = threading.Event()
     register(api, hooks, "Validating", "slow", timeoutSeconds=1)
 
@@ -159,6 +167,10 @@ def took_s(api: Any, what: str) -> float:
 
 
 def test_webhooks_with_side_effects_do_not_take_part_in_dry_runs(api: Any, hooks: Any) -> None:
+    """Invariant: A dry run has no side effects.
+
+    Implemented in `webhooks.Caller.ask`.
+    """
     register(api, hooks, "Validating", "effects", sideEffects="NoneOnDryRun")
     hooks.answers["effects"] = lambda request: {"allowed": True}
     assert api.json("POST", f"{MAPS}?dryRun=All", config_map("d"))[0] == 201
@@ -225,6 +237,10 @@ def test_equivalent_resources_are_sent_in_the_version_that_is_asked_for(
 
 
 def test_configurations_of_webhooks_are_sent_to_no_webhook(api: Any, hooks: Any) -> None:
+    """Invariant: A broken webhook configuration can always be deleted.
+
+    Implemented in `matching.exempt_from_webhooks`.
+    """
     everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"],
                   "resources": ["*/*"]}  # fmt: skip
     register(api, hooks, "Validating", "all", rules=[everything])

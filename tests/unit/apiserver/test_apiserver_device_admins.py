@@ -26,6 +26,10 @@ def claim(admin: bool) -> dict[str, Any]:
 def test_admin_access_is_rejected_in_an_unlabelled_namespace(
     api: Any, labels: dict[str, str]
 ) -> None:
+    """Invariant: Admin access to devices requires a namespace with the admin-access label.
+
+    Implemented in `apiserver.admission.device_admins.check`.
+    """
     where = path(api, f"plain-{len(labels)}", labels)
     body = {"metadata": {"name": "c"}, "spec": claim(admin=True)}
     code, answer = api.json("POST", f"{where}/resourceclaims", body)

@@ -208,6 +208,10 @@ share = st.builds(
 
 @given(st.lists(share, min_size=1, max_size=8), st.integers(0, 1000))
 def test_all_seats_are_allocated_within_the_bounds(shares: list[Share], seats: int) -> None:
+    """Invariant: Priority levels lend idle seats, and get them back when they need them.
+
+    Implemented in `fairness.borrowing.allocate`.
+    """
     found = allocate(seats, shares)
     if not sum(s.least for s in shares) <= seats <= sum(s.most for s in shares):
         assert found is None

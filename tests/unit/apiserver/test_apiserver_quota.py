@@ -47,6 +47,11 @@ def test_creates_beyond_the_quota_are_rejected(api: Any, space: str) -> None:
 
 
 def test_deletion_frees_quota_at_once(api: Any, space: str) -> None:
+    """Invariant: Deleted and finished objects free their quota at once; objects that were not
+    stored are not counted.
+
+    Implemented in `quotas.Quotas.charge`.
+    """
     limit(api, space, secrets="1")
     for _ in range(3):
         assert api.json("POST", f"{space}/secrets", {"metadata": {"name": "s"}})[0] == 201
@@ -93,6 +98,10 @@ def test_finished_pods_and_pods_of_other_scopes_are_not_counted(api: Any, space:
 
 
 def test_concurrent_creates_get_exactly_the_remaining_quota(api: Any, space: str) -> None:
+    """Invariant: Concurrent writes never exceed a quota.
+
+    Implemented in `quotas.Quotas.charge`.
+    """
     limit(api, space, configmaps="7")
 
     def create(number: int) -> int:

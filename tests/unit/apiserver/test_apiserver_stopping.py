@@ -55,6 +55,12 @@ def in_background(work: Any) -> threading.Thread:
 
 
 def test_an_active_connection_gets_connection_close(api: RunningApi) -> None:
+    """Invariant: A graceful stop leaves no outcome unknown: the last response closes the
+    connection, and 408 means that the request was not executed.
+
+    Implemented in `http.connection.HttpConnection.end_soon`. See also
+    `test_a_write_that_gets_408_is_resent_on_a_new_connection`.
+    """
     with connected(api) as link:
         assert "connection" not in ask(link, MAPS)[1]
         stopping = in_background(api.stop)
@@ -170,7 +176,12 @@ class SlowStore(MemoryStore):
 
 
 def test_a_starting_server_returns_503(tmp_path: Path) -> None:
-    """Without roles and CRDs, it would reject allowed requests and report objects as missing."""
+    """Without roles and CRDs, it would reject allowed requests and report objects as missing.
+
+    Invariant: A starting server serves no request until it has loaded its caches.
+
+    Implemented in `app.App`. See also `test_a_starting_server_is_skipped`.
+    """
     api = RunningApi(tmp_path)
     api.json("POST", MAPS, {"metadata": {"name": "there"}})
     api.stop()
@@ -202,6 +213,11 @@ def test_a_starting_server_returns_503(tmp_path: Path) -> None:
 
 
 def test_watches_resume_on_a_restarted_server(api: RunningApi) -> None:
+    """Invariant: Watches can resume at any server, even one that has just started, and miss, repeat
+    and reorder nothing.
+
+    Implemented in `feed.Feed._load`, `watcher.Watcher`.
+    """
     before = api.json("POST", MAPS, {"metadata": {"name": "a"}})[1]
     for name in ("b", "c"):
         api.json("POST", MAPS, {"metadata": {"name": name}})

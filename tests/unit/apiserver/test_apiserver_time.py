@@ -43,6 +43,11 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
 
 
 def test_the_request_timeout_parameter_is_enforced(api: RunningApi) -> None:
+    """Invariant: A request takes no longer than its timeout or 60 s; no response suggests retrying
+    a write whose outcome is unknown.
+
+    Implemented in `apiserver.deadlines`, `apiserver.errors`.
+    """
     api.store.slow = True
     headers = {"Content-Type": "application/json"}
     body = b'{"metadata": {"name": "late"}}'
@@ -71,6 +76,10 @@ def test_an_invalid_timeout_is_rejected(api: RunningApi, text: str) -> None:
 
 
 def test_a_costly_policy_does_not_hold_up_other_requests(api: RunningApi) -> None:
+    """Invariant: A user's CEL expression does not delay other requests.
+
+    Implemented in `storage.offload`, `cel.time_slice`.
+    """
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"],
             "resources": ["configmaps"]}  # fmt: skip
     spec = {"matchConstraints": {"resourceRules": [rule]},

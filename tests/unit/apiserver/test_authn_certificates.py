@@ -34,6 +34,10 @@ def test_a_certificate_names_one_uid_at_most(uids: list[str], known: bool) -> No
 
 
 def test_a_connection_is_rejected_once_its_certificate_expires() -> None:
+    """Invariant: A connection is refused once its client certificate has expired.
+
+    Implemented in `x509.CertificateAuthenticator`.
+    """
     now_s = [ENDS_S - 1]
     authenticator = CertificateAuthenticator(lambda: now_s[0])
     request: Any = SimpleNamespace(peer_certificate=certificate())

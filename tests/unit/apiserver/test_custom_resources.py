@@ -128,7 +128,14 @@ def run(body: Awaitable[None]) -> None:
 def test_an_established_definition_is_served_by_every_server_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rest_s: float
 ) -> None:
-    """A busy server notifies its watchers in batches."""
+    """A busy server notifies its watchers in batches.
+
+    Invariant: Once one API server has established a custom resource, all servers serve it
+    immediately.
+
+    Implemented in `catalogue.Catalogue.find`, `manager.Definitions`,
+    `cache.ResourceCache.on_change`.
+    """
     monkeypatch.setattr(feed, "rest_s", lambda _taken_s: rest_s)
 
     async def main() -> None:
@@ -196,6 +203,12 @@ def test_the_list_kind_comes_from_the_definition(tmp_path: Path) -> None:
 
 
 def test_two_servers_never_give_one_name_to_two_definitions(tmp_path: Path) -> None:
+    """Invariant: Within a group, each name belongs to one definition.
+
+    Implemented in `custom_resource_definition.DefinitionStrategy.claims`, `names.decide`. See also
+    `test_conflicting_names_are_accepted_only_after_the_other_definition_is_deleted`.
+    """
+
     async def main() -> None:
         async with servers(tmp_path, 2) as (one, two):
             for number in range(8):
@@ -221,6 +234,11 @@ def test_two_servers_never_give_one_name_to_two_definitions(tmp_path: Path) -> N
 def test_no_object_is_created_while_another_server_deletes_the_definition(
     tmp_path: Path,
 ) -> None:
+    """Invariant: No custom object is created while its definition is being deleted.
+
+    Implemented in `definition_guard.DefinitionGuard`.
+    """
+
     async def main() -> None:
         async with servers(tmp_path, 2) as (one, two):
             await one.established(definition())
@@ -331,7 +349,13 @@ def converted(obj: dict[str, Any], wanted: str) -> dict[str, Any]:
 
 
 def test_admission_receives_objects_converted_to_its_requested_version(tmp_path: Path) -> None:
-    """With matchPolicy Equivalent, webhooks and policies receive the version that they name."""
+    """With matchPolicy Equivalent, webhooks and policies receive the version that they name.
+
+    Invariant: A webhook for one version of a custom resource receives writes to all versions,
+    converted to that version.
+
+    Implemented in `admission.versions.Versions`.
+    """
     v2 = THINGS.replace("v1", "v2")
     rule = {"operations": ["CREATE"], "apiGroups": ["example.com"], "apiVersions": ["v2"],
             "resources": ["things"]}  # fmt: skip
@@ -442,6 +466,12 @@ async def watched(api: Server, path: str, revision: str) -> list[Any]:
 
 
 def test_a_failing_webhook_is_named_and_blocks_only_its_version(tmp_path: Path) -> None:
+    """Invariant: A failing conversion webhook delays only readers of its version, and none of them
+    sees a stale object.
+
+    Implemented in `version_feed.VersionFeed`. See also
+    `test_a_version_behind_a_webhook_keeps_order_and_its_readers_wait`.
+    """
     v2 = THINGS.replace("v1", "v2")
 
     async def main() -> None:
@@ -465,6 +495,12 @@ def test_a_failing_webhook_is_named_and_blocks_only_its_version(tmp_path: Path) 
 
 
 def test_a_webhook_is_reached_through_its_service_under_its_name(tmp_path: Path) -> None:
+    """Invariant: A webhook is called through its Service, and its certificate must match its name
+    and CA.
+
+    Implemented in `webhooks.WebhookClient`.
+    """
+
     async def main() -> None:
         webhook = Webhook(Authority(tmp_path))
         webhook.host = "127.99.0.77"  # what a proxy would lead to: here it listens there itself
@@ -491,6 +527,11 @@ def test_a_webhook_is_reached_through_its_service_under_its_name(tmp_path: Path)
 
 
 def test_a_webhook_may_not_change_what_identifies_an_object(tmp_path: Path) -> None:
+    """Invariant: A conversion webhook cannot change an object's identity.
+
+    Implemented in `conversion.converted`.
+    """
+
     async def main() -> None:
         async with servers(tmp_path) as (api,), Webhook(Authority(tmp_path)) as webhook:
             crd = definition(
@@ -515,6 +556,11 @@ def test_a_webhook_may_not_change_what_identifies_an_object(tmp_path: Path) -> N
 
 
 def test_the_storage_version_can_be_moved_and_old_objects_stay_readable(tmp_path: Path) -> None:
+    """Invariant: A version in which objects may still be stored cannot be removed.
+
+    Implemented in `validation.validate_stored`.
+    """
+
     async def main() -> None:
         async with servers(tmp_path) as (api,):
             path = f"{DEFINITIONS}/things.example.com"

@@ -28,6 +28,11 @@ def provider(kind: str, name: str) -> Any:
 
 
 def test_a_new_key_is_loaded_and_an_invalid_file_is_ignored(tmp_path: Path) -> None:
+    """Invariant: A running server never loads an invalid configuration file.
+
+    Implemented in `followed_file.FollowedFile`. See also
+    `test_config_files_are_reloaded_and_invalid_ones_are_ignored`.
+    """
     path = tmp_path / "encryption.yaml"
     write(path, provider("aesgcm", "old"))
     api = RunningApi(tmp_path, encryption=str(path), config_reload_s=0.05)

@@ -78,6 +78,11 @@ def run(
     ],
 )
 def test_an_incomplete_request_times_out(sent: bytes) -> None:
+    """Invariant: The API server closes connections that send too slowly (32 s for headers, 60 s for
+    a body, 180 s idle).
+
+    Implemented in `http.connection.Limits`.
+    """
     seen: list[Request] = []
 
     async def body(client: Client) -> None:
@@ -125,6 +130,11 @@ def test_a_pipelined_request_gets_no_extra_time() -> None:
     ],
 )
 def test_oversized_and_malformed_requests_are_rejected_early(sent: bytes, status: int) -> None:
+    """Invariant: Bodies are limited to 3 MiB and headers to 1 MiB; pipelined requests stay unread
+    until their turn.
+
+    Implemented in `http.connection.HttpConnection`.
+    """
     seen: list[Request] = []
 
     async def body(client: Client) -> None:

@@ -40,6 +40,11 @@ def addresses(api: Any) -> dict[str, str]:
 
 
 def test_an_ip_address_object_exists_as_long_as_its_service(api: Any) -> None:
+    """Invariant: No two Services ever share an address or node port; each has an IPAddress while it
+    exists.
+
+    Implemented in `claims.operations`, `claim_repair.ClaimRepair`.
+    """
     assert addresses(api) == {"127.98.0.1": "kubernetes"}
     made = must(api, SERVICES, service("web"))["spec"]["clusterIP"]
     found = api.json("GET", f"{ADDRESSES}/{made}")[1]

@@ -56,6 +56,10 @@ def fault(at_s: float, for_s: float, **more: Any) -> dict[str, Any]:
 
 
 def test_no_outage_period_or_timeout_gives_a_wrong_verdict() -> None:
+    """Invariant: No outage, probe period or timeout gives a wrong Passed or Failed.
+
+    Implemented in `chaos.check_history`, `chaos.coverage`.
+    """
     verdicts = Counter[str]()
     for seed in range(int(os.environ.get("RAYKUBE_CASES", "400"))):
         draw = random.Random(seed)

@@ -234,6 +234,11 @@ def test_an_experiment_passes_if_every_response_was_correct(experiment: Experime
 
 @pytest.mark.parametrize("writes", [[], [Write(7, "object-0", "value-2")]], ids=["none", "another"])
 def test_a_lost_write_fails_the_experiment(experiment: Experiment, writes: list[Write]) -> None:
+    """Invariant: An experiment that loses a write fails, and an experiment with an unknown result
+    does not pass.
+
+    Implemented in `verdict.judge`.
+    """
     result = judge(experiment, observed(writes=writes))
     assert result["verdict"] == verdict.FAILED
     told = "1 acknowledged writes are lost, first create object-0 (1.000 to 1.100 s)"

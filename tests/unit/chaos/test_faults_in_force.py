@@ -104,6 +104,10 @@ def cluster() -> Cluster:
 def test_both_ends_of_a_partition_follow_a_replaced_pod(
     cluster: Cluster, replaced: str, link: tuple[str, str]
 ) -> None:
+    """Invariant: A fault follows replaced pods and restarted components, or the run cannot pass.
+
+    Implemented in `chaos.injector`, `chaos.pod_groups`.
+    """
     fault = cluster.run(lambda: cluster.start(replaced, 9), target=named("a"), to=named("b"))
     assert (cluster.links(), fault["tookEffect"]) == ({(*link, "both")}, True)
 

@@ -45,6 +45,10 @@ def cluster() -> compose.ClusterSpec:
 def test_a_cluster_with_an_unreachable_host_keeps_its_directory(
     cluster: compose.ClusterSpec, cleaned: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: If `down` cannot remove something, it reports that and can be run again.
+
+    Implemented in `shutdown.delete`.
+    """
     with pytest.raises(LifecycleError, match="b cannot be reached: pods and keys") as refused:
         shutdown.delete(cluster, Progress())
     assert "--force" in refused.value.hint

@@ -39,6 +39,10 @@ def test_status_distinguishes_a_running_operation_from_an_interrupted_one() -> N
     ],
 )
 def test_incomplete_data_does_not_start(intent: Intent) -> None:
+    """Invariant: A half-restored or half-deleted cluster never starts.
+
+    Implemented in `intents.incomplete_data`.
+    """
     cluster = clusters.create("one")
     intents.record(cluster.folder, intent)
     shutdown.stop(cluster, Progress())

@@ -77,6 +77,10 @@ def test_a_missing_key_is_named_before_anything_is_started() -> None:
 
 
 def test_components_return_to_the_hosts_of_their_disks_despite_new_ray_ids() -> None:
+    """Invariant: Store members restart on the hosts that have their disks.
+
+    Implemented in `directory.host_records.return_to`.
+    """
     cluster = clusters.create("one")
     plan = compose.plan(cluster, [ONE, TWO])
     host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)

@@ -47,6 +47,12 @@ def test_a_write_names_its_term_and_a_read_does_not(with_server, http_answer):
 
 
 def test_writes_stop_when_leadership_is_uncertain_and_reads_continue(with_api):
+    """Invariant: A leader sends no write once another replica could have become the leader.
+
+    Implemented in `client.term.Term`, `leader_election.LeaderElector`. See also
+    `test_a_new_term_has_another_number_even_if_the_same_candidate_leads_again`.
+    """
+
     async def test(api, http, client):
         clock = Clock()
         term = Term(clock, FENCE, 10.0)

@@ -156,6 +156,12 @@ def test_requests_fail_over_to_another_server(http_server, http_answer):
 
 
 def test_an_interrupted_read_is_retried_on_the_next_server(http_server, http_answer):
+    """Invariant: While one server is up, no idempotent request fails; other writes have an unknown
+    outcome only if their server was killed or paused.
+
+    Implemented in `client.transport.Transport`.
+    """
+
     async def broken(method, path, query, headers, body, writer):
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{")
         return "close"
@@ -349,7 +355,12 @@ def test_the_only_server_may_take_long_to_accept_a_connection(
 
 
 def test_streams_from_a_server_that_went_silent_are_ended(http_server, http_answer, monkeypatch):
-    """A frozen server would never close them, so the client must move to another server."""
+    """A frozen server would never close them, so the client must move to another server.
+
+    Invariant: Watches on a frozen server fail with an error.
+
+    Implemented in `client.transport.Transport._suspect`.
+    """
     silent = asyncio.Event()
 
     async def freezing(method, path, query, headers, body, writer):

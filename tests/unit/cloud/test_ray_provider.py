@@ -63,6 +63,11 @@ def test_with_one_node_per_host_a_lost_host_is_gone_regardless_of_labels() -> No
 
 
 def test_a_host_without_a_node_gets_one_even_with_a_new_id() -> None:
+    """Invariant: With `--nodes auto`, each host has one node, which keeps its name when the host
+    returns.
+
+    Implemented in `joining.MachineNodes`.
+    """
     again = Machine(A.address, "", "id9", {})
     assert joining.without_node([again, B], [A.pin]) == [B]
 

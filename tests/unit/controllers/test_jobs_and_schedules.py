@@ -72,7 +72,13 @@ def test_an_index_without_a_limit_of_its_own_is_tried_again_after_a_failure():
 
 
 def test_a_pod_is_counted_once_wherever_the_controller_stops():
-    """Each step's result is what the next begins from; repeating a step changes nothing."""
+    """Each step's result is what the next begins from; repeating a step changes nothing.
+
+    Invariant: A Job counts each pod exactly once, regardless of when the controller crashes.
+
+    Implemented in `job_status.settle`, `job_status.count`, `job.JobController._count`. See also
+    `test_a_job_runs_its_pods_and_counts_each_once`.
+    """
     pods = [make_pod("a", "Succeeded"), make_pod("b")]
     view = View(make_job(), pods, set())
     status = job_status.begin(view.job, NOW_S)
@@ -220,6 +226,10 @@ def test_only_the_last_missed_schedule_within_the_deadline_is_due():
 
 
 def test_a_job_is_named_after_its_scheduled_time():
+    """Invariant: A CronJob creates one Job for each scheduled time.
+
+    Implemented in `cronjob.job_of` (named after the time).
+    """
     job = job_of(make_cronjob(), at("2026-01-01T02:00:00+00:00"), BERLIN)
     assert job["metadata"]["name"] == "c-29453880"
     annotations = job["metadata"]["annotations"]

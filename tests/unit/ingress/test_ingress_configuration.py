@@ -52,6 +52,10 @@ def words(text: str) -> list[list[str]]:
 
 @pytest.mark.parametrize("text", ODD)
 def test_user_text_is_always_a_single_token(text: str) -> None:
+    """Invariant: User-supplied strings are never interpreted as HAProxy configuration.
+
+    Implemented in `quoting`, `certificates_in_order`.
+    """
     plain = words("a")
     assert [len(line) for line in words(text)] == [len(line) for line in plain]
     assert ["acl", "is-2", "method", "-m", "str", "--", text] in words(text)
@@ -91,6 +95,12 @@ def test_endpoints_keep_their_slots_and_new_ones_take_free_slots() -> None:
 
 
 def test_objects_that_haproxy_rejects_are_omitted() -> None:
+    """Invariant: An object that cannot be served does not block other objects.
+
+    Implemented in `attempts.Attempt.without`, `ingresses.wanted`. See also
+    `test_invalid_ingresses_are_reported_and_the_rest_are_served`.
+    """
+
     def certificate(name: str, made: str) -> Certificate:
         return Certificate(HTTPS, f"default/{name}", ("a.example",), b"", age=(made,))
 

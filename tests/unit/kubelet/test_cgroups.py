@@ -245,6 +245,10 @@ def real(tmp_path: Path) -> Iterator[Tree]:
 
 
 def test_the_next_kubelet_finds_the_groups_of_the_last_one(real: Tree, tmp_path: Path) -> None:
+    """Invariant: A restarted kubelet finds its predecessor's cgroups.
+
+    Implemented in `cgroups.detection.open_tree`.
+    """
     groups = PodGroups(real, {"cpu": 2000, "memory": 1 << 33})
     path = groups.set_up(pod({"requests": {"cpu": "100m"}}))
     again = detection.open_tree(str(tmp_path))
@@ -254,6 +258,10 @@ def test_the_next_kubelet_finds_the_groups_of_the_last_one(real: Tree, tmp_path:
 
 
 def test_removing_a_pod_kills_its_processes(real: Tree) -> None:
+    """Invariant: No process outlives its pod: any process left in the pod's cgroup is killed.
+
+    Implemented in `cgroups.pods.PodGroups.remove`.
+    """
     groups = PodGroups(real, {"cpu": 2000, "memory": 1 << 33}, 50)
     path = groups.set_up(pod({"requests": {"cpu": "100m"}}))
     groups.balance([pod({"requests": {"cpu": "100m"}})])
@@ -326,6 +334,11 @@ def unit() -> list[str]:
 
 
 def test_groups_are_created_inside_a_delegated_unit(unit: list[str], tmp_path: Path) -> None:
+    """Invariant: With cgroup v2, cgroups are created only where systemd or the surrounding
+    container allows it.
+
+    Implemented in `cgroups.delegation`.
+    """
     own, root = _opened(tmp_path, *unit)
     if os.geteuid() == 0:
         assert own.endswith(f"/{detection.PROCESSES}")

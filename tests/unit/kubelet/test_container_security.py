@@ -124,6 +124,11 @@ def test_a_container_has_the_default_and_requested_capabilities(boxed: Any) -> N
 
 @needs_root
 def test_exec_has_no_more_privileges_than_the_container(boxed: Any) -> None:
+    """Invariant: A command executed in a container has no more privileges than the container.
+
+    Implemented in `helpers.become`.
+    """
+
     async def test(box: Box) -> None:
         wanted = await box.start("main", "sleep 1000", drop_capabilities=["ALL"])
         command = ["bash", "-c", CAPABILITIES]

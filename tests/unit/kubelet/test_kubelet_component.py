@@ -270,6 +270,10 @@ def test_a_container_beyond_its_memory_limit_is_reported_as_oom_killed(rig: Rig)
 
 
 def test_a_fork_bomb_is_confined_to_its_pod(rig: Rig) -> None:
+    """Invariant: A fork bomb is confined to its pod, and the node keeps working.
+
+    Implemented in `cgroups.pods.PodGroups`.
+    """
     bomb = "while :; do sleep 1000 & done 2>/dev/null; echo survived; sleep 1000"
 
     async def test() -> None:
@@ -306,6 +310,12 @@ def pressed(rig: Rig, type_: str) -> str:
 
 
 def test_memory_pressure_evicts_only_the_pod_with_the_highest_usage(rig: Rig) -> None:
+    """Invariant: Under resource pressure, pods that exceed their requests are evicted first, one at
+    a time, and no new pods are admitted.
+
+    Implemented in `eviction.manager.EvictionManager`. See also
+    `test_pods_over_their_requests_are_evicted_first_then_low_priority`.
+    """
     signals = Signals()
     hold = "x = bytearray(60 << 20); import time; time.sleep(1000)"
 
@@ -336,6 +346,11 @@ def test_memory_pressure_evicts_only_the_pod_with_the_highest_usage(rig: Rig) ->
 
 
 def test_a_container_that_fills_its_volume_is_evicted_and_the_node_stays_ready(rig: Rig) -> None:
+    """Invariant: A pod that fills its volume or log is limited, and the node stays ready.
+
+    Implemented in `eviction.local_storage`, `crilog.LogFile`.
+    """
+
     async def test() -> None:
         volumes = [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}]
         folder = rig.data_dir / "pods"
@@ -497,6 +512,12 @@ def static_file(rig: Rig, text: str) -> Path:
 
 
 def test_a_static_pod_follows_its_file_and_the_api_shows_a_mirror(rig: Rig) -> None:
+    """Invariant: A static pod is controlled only by its file.
+
+    Implemented in `static_pods.StaticPods`. See also
+    `test_the_mirror_of_a_static_pod_is_recreated`.
+    """
+
     async def running(uid: str = "") -> Object:
         def check() -> Any:
             found = rig.pod("web-node-1")

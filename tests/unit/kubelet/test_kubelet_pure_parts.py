@@ -391,6 +391,11 @@ def test_a_partial_line_has_one_timestamp_and_streams_stay_separate(tmp_path: Pa
 
 
 def test_a_finished_pod_releases_its_address(tmp_path: Path) -> None:
+    """Invariant: The address of a finished pod can be used again.
+
+    Implemented in `sandbox.Sandboxes.retire`.
+    """
+
     def make() -> sandbox.Sandboxes:
         made = sandbox.Sandboxes(
             str(tmp_path), pod_cidr="10.1.1.0/30", node_ips=["10.1.1.1"], cluster_dns="", domain="x"

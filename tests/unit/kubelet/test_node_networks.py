@@ -83,6 +83,11 @@ def test_tunnel_peers_are_the_nodes_of_other_hosts() -> None:
 
 @needs_namespaces
 def test_nodes_on_one_host_are_added_and_removed_independently(tmp_path: Path) -> None:
+    """Invariant: Changes to the host's network are recorded first, and can be undone without
+    affecting other nodes.
+
+    Implemented in `network.node_network`.
+    """
     first, second = str(tmp_path / "1"), str(tmp_path / "2")
     os.mkdir(first)
     os.mkdir(second)

@@ -37,6 +37,12 @@ def events(rig: Rig, reason: str) -> set[str]:
 def test_a_pod_whose_task_raises_gets_an_event_and_continues(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: An unexpected exception produces a pod event; the pod is retried and can be
+    deleted.
+
+    Implemented in `pod_runner.PodRunner._run`.
+    """
+
     async def test() -> None:
         monkeypatch.setattr(pod_worker, "decide", broken("a", 1))
         rig.create("a", "sleep", "1000")

@@ -41,6 +41,11 @@ def test_requested_resources_are_allocated_and_then_enforced() -> None:
 
 
 def test_an_unallocatable_resize_is_pending_and_keeps_the_old_resources() -> None:
+    """Invariant: A resized pod keeps its resources until the new ones fit.
+
+    Implemented in `resizing.give`. See also
+    `test_a_resize_is_deferred_for_capacity_or_reported_infeasible`.
+    """
     old, new = pod("1"), pod("9")
     allocated = resizing.give(new, given(old), ("Deferred", "no room"))
     kept = resizing.as_given(new, allocated)

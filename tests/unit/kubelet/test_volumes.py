@@ -61,6 +61,10 @@ def set_up(manager: VolumeManager, obj: Any) -> None:
 def test_sub_paths_are_created_inside_their_volume_and_cannot_escape(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
+    """Invariant: A subPath never escapes its volume, even if files change concurrently.
+
+    Implemented in `sub_paths.resolve`, `sub_paths.open_inside`.
+    """
     obj = pod({"name": "v", "emptyDir": {}})
     set_up(manager, obj)
     root = tmp_path / "pods/u/volumes/emptyDir/v"
@@ -199,6 +203,11 @@ def test_a_memory_empty_dir_uses_the_smallest_limit(manager: VolumeManager, tmp_
 
 
 def test_volumes_of_an_earlier_kubelet_are_found_and_torn_down(tmp_path: Path) -> None:
+    """Invariant: A pod's mounts are recorded before they are made, so that the next kubelet can
+    undo them.
+
+    Implemented in `placements.Placements`, `manager.VolumeManager.tear_down`.
+    """
     obj = pod({"name": "v", "emptyDir": {"medium": "Memory"}})
     set_up(fresh(tmp_path), obj)
     source = Path(mount(fresh(tmp_path), obj).source)
@@ -357,7 +366,12 @@ def test_a_block_device_stays_attached_until_the_node_is_removed(tmp_path: Path)
 def test_removing_a_pod_directory_does_not_descend_into_mounts(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
-    """To protect volume data, an unknown mount stops the removal."""
+    """To protect volume data, an unknown mount stops the removal.
+
+    Invariant: Removing a pod's directory never deletes a volume's data.
+
+    Implemented in `manager.VolumeManager.tear_down`.
+    """
     if os.geteuid() != 0:
         pytest.skip("mounts need root")
     place, data = tmp_path / "pods/u/volumes/x", tmp_path / "data"

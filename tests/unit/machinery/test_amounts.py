@@ -80,6 +80,11 @@ def read(obj: dict[str, Any]) -> dict[str, Any]:
 def test_quantities_are_canonical_once_read(
     api_version: str, kind: str, sent: dict[str, Any], stored: dict[str, Any]
 ) -> None:
+    """Invariant: Quantities are canonicalized when read; an equal amount in another notation is not
+    a change.
+
+    Implemented in `amounts.rewrite`, `equality.align`.
+    """
     head = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "n"}}
     assert read(head | sent) == head | stored
     assert read(protobuf.decode(protobuf.encode(head | sent))) == head | stored

@@ -130,6 +130,11 @@ def present(obj: dict[str, Any]) -> set[tuple[str, ...]]:
 
 @given(SPECS, SPECS)
 def test_apply_is_idempotent(live: dict[str, Any], spec: dict[str, Any]) -> None:
+    """Invariant: Applying an unchanged configuration changes nothing, not even the resourceVersion.
+
+    Implemented in `manager.applied`, `managers.settle`, `registry.Registry`. See also
+    `test_apply_creates_then_changes_then_leaves_alone`.
+    """
     once = put(put(None, live, "other"), spec, "me")
     again = applied(once, thing(spec), writer("me", "2027-01-01T00:00:00Z"), CUSTOM, force=False)
     assert again == once
@@ -139,6 +144,10 @@ def test_apply_is_idempotent(live: dict[str, Any], spec: dict[str, Any]) -> None
 def test_applied_fields_are_present_and_owned(
     live: dict[str, Any], earlier: dict[str, Any], spec: dict[str, Any]
 ) -> None:
+    """Invariant: Applied fields have the applied values afterwards, and belong to the applier.
+
+    Implemented in `manager.applied`.
+    """
     start = put(put(None, live, "other"), earlier, "me")
     before = copy.deepcopy(start)
     after = put(start, spec, "me")
@@ -161,6 +170,10 @@ def _merged_onto(live: dict[str, Any], spec: dict[str, Any]) -> Any:
 def test_a_field_dropped_by_its_only_applier_is_removed(
     earlier: dict[str, Any], spec: dict[str, Any]
 ) -> None:
+    """Invariant: Fields that lose their last owner are removed, and all other fields are kept.
+
+    Implemented in `merging.prune`.
+    """
     after = put(put(None, earlier, "me"), spec, "me")
     gone = said(earlier) - said(spec)
     assert not {p for p in gone if p in present(after) and not _holds(p, said(spec))}
@@ -191,6 +204,11 @@ def _changed_paths(old: dict[str, Any], new: dict[str, Any]) -> set[tuple[str, .
 def test_without_force_nothing_that_others_own_changes(
     mine: dict[str, Any], theirs: dict[str, Any], spec: dict[str, Any]
 ) -> None:
+    """Invariant: Without force no field of another manager changes.
+
+    Implemented in `manager.applied`. See also
+    `test_conflicts_name_manager_and_field_and_force_takes_over`.
+    """
     start = put(put(None, mine, "me"), theirs, "other")
     try:
         after = put(start, spec, "me", force=False)
@@ -249,6 +267,10 @@ def test_applies_of_disjoint_fields_commute(one: dict[str, Any], other: dict[str
 def test_an_update_owns_only_the_fields_that_it_changes(
     first: dict[str, Any], second: dict[str, Any]
 ) -> None:
+    """Invariant: An update owns the fields that it changed, and no others.
+
+    Implemented in `manager.tracked`. See also `test_every_kind_of_writer_is_recorded`.
+    """
     start = put(None, first, "me")
     after = update(start, second, "you")
     changed, removed = walking.compare({"spec": first}, {"spec": second}, ROOT)
@@ -303,6 +325,10 @@ class Oracle:
 @settings(max_examples=80)
 @given(STEPS)
 def test_merges_agree_with_an_oracle(steps: list[tuple[str, str, dict[str, str]]]) -> None:
+    """Invariant: Values and owners match a simple reference model.
+
+    Implemented in `manager`, `merging`.
+    """
     live = put(None, {"one": "kept"}, "keeper")
     oracle = Oracle()
     for action, name, wanted in steps:

@@ -37,6 +37,10 @@ def test_a_set_round_trips_through_text(paths: set[tuple[str, ...]]) -> None:
 def test_the_algebra_is_that_of_sets_of_paths(
     one: set[tuple[str, ...]], other: set[tuple[str, ...]]
 ) -> None:
+    """Invariant: Field sets behave as sets of paths, and survive serialization.
+
+    Implemented in `sets`.
+    """
     a, b = tree_of(one), tree_of(other)
     assert paths_of(sets.union(a, b)) == one | other
     assert paths_of(sets.difference(a, b)) == one - other

@@ -356,6 +356,10 @@ def test_values_with_shared_parts_are_traversed_in_bounded_time(source: str, sai
 
 @pytest.mark.parametrize("name", HOSTILE)
 def test_the_cost_limit_stops_a_hostile_expression(name: str) -> None:
+    """Invariant: No expression exceeds its cost limit, and pattern matching takes linear time.
+
+    Implemented in `program.Meter`, `regex`. See also `test_rules_on_one_object_share_a_budget`.
+    """
     asked: list[Any] = []
 
     def decide(query: Any) -> authorizer.Decision:

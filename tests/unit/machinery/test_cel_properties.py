@@ -75,6 +75,10 @@ ANY = (
 @given(ANY)
 @settings(max_examples=200, deadline=None)
 def test_values_and_failures_are_those_of_googles_implementation(source: str) -> None:
+    """Invariant: Results and errors match Google's CEL implementation.
+
+    Implemented in `cel.library`.
+    """
     theirs: Any
     try:
         found = ORACLE.compile(source).eval(data={k: VALUES[k] for k in ("x", "t", "l")})
@@ -92,6 +96,10 @@ def test_values_and_failures_are_those_of_googles_implementation(source: str) ->
 @given(st.text(max_size=60))
 @settings(max_examples=200, deadline=None)
 def test_any_text_is_an_expression_or_a_cel_error(source: str) -> None:
+    """Invariant: Any input to CEL either compiles or raises a CelError.
+
+    Implemented in `parser`, `checker`, `program`.
+    """
     run(source)
 
 

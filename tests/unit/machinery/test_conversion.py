@@ -90,6 +90,10 @@ def unordered(obj: Object) -> Object:
 
 @given(AUTOSCALERS)
 def test_an_autoscaler_survives_its_other_version(obj: Object) -> None:
+    """Invariant: Conversion between an object's two served versions is lossless.
+
+    Implemented in `cluster.machinery.conversion`.
+    """
     before = copy.deepcopy(obj)
     old = conversion.convert(obj, "autoscaling/v1")
     assert obj == before, "the input is not changed"

@@ -139,6 +139,11 @@ def test_missing_and_extra_objects_are_reported() -> None:
 
 
 def test_a_finding_that_does_not_reproduce_is_undecided() -> None:
+    """Invariant: An operator test is Undecided, not Passed, if its disturbance had no effect or its
+    runs disagree.
+
+    Implemented in `operator_tests.verdict`.
+    """
     plan = Miss(1, 1)
     good = Outcome(record(), comparison.state([a_map("a", "x")]))
     runs = GoodRuns([good], ())

@@ -117,6 +117,11 @@ def test_a_restored_backup_is_the_same_state_without_sessions(tmp_path: pathlib.
 def test_tokens_and_lease_ids_of_the_old_store_are_not_reused(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: Lease IDs, tokens and (with `--bump-revision`) revisions from before a restore are
+    not reused.
+
+    Implemented in `backup.records.leases`, `auth`, `backup.restoring`.
+    """
     state = filled()
     path, _ = saved(tmp_path, state)
     machine, _ = restored(tmp_path, path)
@@ -183,6 +188,12 @@ def test_a_compaction_that_etcd_had_not_finished_is_finished(tmp_path: pathlib.P
 def test_a_backup_that_is_cut_off_or_changed_is_refused_and_leaves_nothing(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: A damaged backup is rejected, and a directory that contains data is not
+    overwritten.
+
+    Implemented in `backup.file.Backup`, `bolt.reader.BoltFile`. See also
+    `test_corruption_is_reported_or_changes_only_data`.
+    """
     path, _ = saved(tmp_path, filled())
     whole = pathlib.Path(path).read_bytes()
     middle = len(whole) // 2

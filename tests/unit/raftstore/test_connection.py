@@ -39,6 +39,10 @@ async def _search_s(loop: VirtualLoop, seed: int) -> float:
 def test_unresponsive_members_barely_delay_leader_discovery(
     seed: int,
 ) -> None:
+    """Invariant: A client that can reach only some members quickly finds the leader among them.
+
+    Implemented in `connection.Connector`.
+    """
     loop = VirtualLoop()
     try:
         assert loop.run_until_complete(_search_s(loop, seed)) < CONNECT_TIMEOUT_S

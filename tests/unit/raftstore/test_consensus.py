@@ -48,6 +48,11 @@ def test_5_3_only_a_conflicting_entry_truncates() -> None:
 
 
 def test_5_4_3_a_committed_entry_is_never_truncated() -> None:
+    """Invariant: A committed entry is never truncated; a member that is asked to truncate one stops
+    (Raft paper, 5.4.3).
+
+    Implemented in `consensus.skip_present`, `node.RaftNode._fail`.
+    """
     with pytest.raises(SafetyViolation):
         consensus.skip_present(ListLog([1, 1, 1]), 3, Position(1, 1), entries(2, 2))
     with pytest.raises(SafetyViolation):

@@ -35,6 +35,11 @@ async def _leases(store: MemoryStore, number: int) -> list[int]:
 
 
 def test_a_lock_is_exclusive_and_granted_in_request_order() -> None:
+    """Invariant: A lock has one holder at a time, and is granted in request order.
+
+    Implemented in `coordination.acquire`.
+    """
+
     async def main() -> None:
         store = MemoryStore()
         holders: list[int] = []

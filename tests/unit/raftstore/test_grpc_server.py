@@ -288,6 +288,11 @@ OPENED = frames.frame(frames.HEADERS, frames.END_HEADERS, 1, block(REQUEST))
     ],
 )
 def test_a_protocol_violation_is_reported_and_disconnected(broken: bytes, code: int) -> None:
+    """Invariant: The gateway disconnects or rejects clients that violate HTTP/2 or do not read
+    their responses.
+
+    Implemented in `grpc_server.connection`, `grpc_server.flow`.
+    """
     kind, _, payload = _talk(broken)[-1]
     assert (kind, int.from_bytes(payload[4:8])) == (frames.LEAVE, code)
 

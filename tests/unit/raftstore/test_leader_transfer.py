@@ -14,6 +14,12 @@ def _transfer(member: Any, target: str) -> list[bool]:
 
 
 def test_the_target_leads_after_a_few_messages_and_with_all_entries(cluster: Any) -> None:
+    """Invariant: A transfer of leadership loses no write, has a time limit, and only the leader can
+    start it (thesis 3.10).
+
+    Implemented in PySyncObj, `core.Raft.transfer_leadership`. See also
+    `test_a_leader_that_hands_over_takes_no_writes_that_it_would_lose`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     proposed = [a.propose(b"e%d" % number) for number in range(50)]

@@ -180,6 +180,11 @@ def test_the_members_are_listed_with_their_addresses(tmp_path: pathlib.Path) -> 
 
 
 def test_a_leader_that_stops_hands_over_and_no_write_fails(tmp_path: pathlib.Path) -> None:
+    """Invariant: A leader that is stopped transfers leadership first.
+
+    Implemented in `node.RaftNode.hand_over`.
+    """
+
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         async def write() -> None:
             for number in range(100):
@@ -257,6 +262,11 @@ def test_writes_are_refused_as_unavailable_or_unknown_without_a_majority(
 def test_a_lease_is_never_expired_early_and_restarts_with_a_new_leader(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: A lease never expires early.
+
+    Implemented in `lease.Lessor`.
+    """
+
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         loop = asyncio.get_running_loop()
         ttl_s = math.ceil(seconds(1))
@@ -331,6 +341,12 @@ def test_a_failed_sync_stops_the_member_and_acknowledges_nothing(tmp_path: pathl
 
 
 def test_a_full_store_refuses_puts_and_still_deletes(tmp_path: pathlib.Path) -> None:
+    """Invariant: A full store still accepts deletes, and grows again only after its alarm is
+    cleared.
+
+    Implemented in `alarms.Alarms.check`.
+    """
+
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         puts = [client.put(b"%d" % number, b"x" * 1000) for number in range(100)]
         results = [await asyncio.gather(put, return_exceptions=True) for put in puts]
@@ -351,6 +367,11 @@ def test_a_full_store_refuses_puts_and_still_deletes(tmp_path: pathlib.Path) -> 
 
 
 def test_a_reader_slower_than_the_writes_misses_nothing(tmp_path: pathlib.Path) -> None:
+    """Invariant: A watch misses nothing, however slow its reader.
+
+    Implemented in `watch.Watcher`.
+    """
+
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         watch = client.watch(b"k", start_revision=2)
         number = 3000
@@ -425,6 +446,11 @@ def test_with_tls_only_certificates_of_the_stores_organization_are_served(
 
 
 def test_members_agree_on_the_hash_and_leases_are_listed(tmp_path: pathlib.Path) -> None:
+    """Invariant: Members with the same state have equal hashes at every retained revision.
+
+    Implemented in `hashing.hashing`.
+    """
+
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         assert await client.query([Kind.LEASES]) == []
         lease = await client.lease_grant(60)

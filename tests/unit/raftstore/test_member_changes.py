@@ -143,6 +143,12 @@ async def _same(one: Callable[[], Any], other: Callable[[], Any]) -> bool:
 
 
 def test_an_invalid_change_is_rejected_and_changes_nothing(tmp_path: pathlib.Path) -> None:
+    """Invariant: A repeated membership change is applied once; an unknown outcome is reported as
+    unknown.
+
+    Implemented in `member_admin.MemberAdmin`, `client.StoreClient`.
+    """
+
     async def scenario(store: Any, client: StoreClient) -> None:
         before = await until_named(client, *store.names)
         taken = before.members[0].peer_addresses[0]
@@ -175,6 +181,11 @@ def test_an_invalid_change_is_rejected_and_changes_nothing(tmp_path: pathlib.Pat
 def test_the_last_member_cannot_be_removed_and_a_second_one_can_be_added(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: A new voter counts in quorums only once it has caught up (thesis 4.2.1).
+
+    Implemented in `membership_manager.MembershipManager`, `membership.Configuration.joining`.
+    """
+
     async def scenario(store: Any, client: StoreClient) -> None:
         [only] = (await client.member_list()).members
         with pytest.raises(NotEnoughStarted):
@@ -248,6 +259,12 @@ def test_a_member_removed_while_down_learns_of_its_removal(tmp_path: pathlib.Pat
 def test_a_wiped_directory_is_rejected_because_its_votes_are_lost(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: A member whose data directory was lost or emptied is rejected, once the store has
+    recorded that directory, soon after the member's first connection.
+
+    Implemented in `transport.PeerTransport.greeted`.
+    """
+
     async def scenario(store: Any, client: StoreClient) -> None:
         async def are_all_recorded() -> bool:
             """A directory's incarnation is recorded together with its member's addresses."""
@@ -285,6 +302,12 @@ def test_a_wiped_directory_is_rejected_because_its_votes_are_lost(
 def test_a_returning_member_follows_an_unknown_leader(
     tmp_path: pathlib.Path,
 ) -> None:
+    """Invariant: A member follows a leader that it does not know yet (thesis 4.1).
+
+    Implemented in `transport.PeerTransport`. See also
+    `test_an_unknown_member_of_the_same_store_is_accepted_and_dialled_back`.
+    """
+
     async def scenario(store: Any, client: StoreClient) -> None:
         await until_named(client, *store.names)
         away = next(name for name in store.names if name != store.leader())
@@ -364,6 +387,11 @@ def test_an_address_is_updated_and_the_member_reached_there(tmp_path: pathlib.Pa
 
 
 def test_one_three_five_and_three_members_under_load_lose_nothing(tmp_path: pathlib.Path) -> None:
+    """Invariant: The log defines the membership, regardless of the config.
+
+    Implemented in `folder.begin`.
+    """
+
     async def scenario(store: Any, client: StoreClient) -> None:
         acknowledged: list[bytes] = []
 

@@ -36,6 +36,11 @@ def test_the_store_id_depends_on_the_initial_members() -> None:
 
 
 def test_the_saved_identity_overrides_later_config() -> None:
+    """Invariant: A data directory belongs to one member ID permanently, and IDs are never reused.
+
+    Implemented in `folder.begin`, `membership.Configuration.adding`. See also
+    `test_a_configuration_explains_invalid_changes`.
+    """
     disk = new_disk()
     founded = begin(disk)
     disk.crash()
@@ -57,6 +62,10 @@ def test_an_initialization_interrupted_by_power_loss_restarts() -> None:
 def test_a_snapshot_that_a_killed_process_published_survives_a_power_loss_after_the_restart() -> (
     None
 ):
+    """Invariant: A snapshot that a member started from is durable.
+
+    Implemented in `folder.begin`.
+    """
     disk = new_disk()
     founded = begin(disk)
     disk.open("/data/new", create=True).sync()

@@ -40,6 +40,10 @@ def _do(machine: Machine, op: Op) -> Any:
 
 
 def test_revisions_versions_and_generations_count_as_in_etcd() -> None:
+    """Invariant: Revisions, versions and generations are numbered as in etcd.
+
+    Implemented in `txn.Transaction`, `key_index.KeyIndex`.
+    """
     machine = _machine()
     assert machine.store.revision == 1
     _do(machine, Put(b"k", b"1"))
@@ -51,6 +55,10 @@ def test_revisions_versions_and_generations_count_as_in_etcd() -> None:
 
 
 def test_a_transaction_is_one_revision_and_sees_its_own_writes() -> None:
+    """Invariant: A transaction creates one revision, and a rejected transaction changes nothing.
+
+    Implemented in `txn.plan`, `txn.Transaction`.
+    """
     machine = _machine()
     _do(machine, Put(b"old", b"x"))
     result = _do(
@@ -142,6 +150,10 @@ def test_ranges_support_limit_count_and_past_revisions() -> None:
 
 
 def test_compaction_forgets_only_what_was_superseded() -> None:
+    """Invariant: Compaction removes only superseded versions.
+
+    Implemented in `key_index.KeyIndex.compact`.
+    """
     machine = _machine()
     for value in (b"1", b"2", b"3"):
         _do(machine, Put(b"k", value))
@@ -179,6 +191,10 @@ def test_revoking_a_lease_deletes_its_keys_in_one_revision() -> None:
 
 
 def test_a_retried_request_gets_the_same_response_and_is_not_executed_again() -> None:
+    """Invariant: A repeated request is executed once.
+
+    Implemented in `sessions.Sessions`.
+    """
     machine = _machine()
     with pytest.raises(SessionExpired):
         _apply(machine, [Kind.PUT, b"k", b"1"], (5, 1, 1))
@@ -204,6 +220,11 @@ def test_sessions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_restored_snapshot_is_the_same_state() -> None:
+    """Invariant: Restoring a snapshot reproduces the same state.
+
+    Implemented in `machine.Machine.dump`, `load`. See also
+    `test_users_and_alarms_survive_a_snapshot`.
+    """
     state = ReplicatedState()
     machine = state.machine
     _apply(machine, [Kind.SESSION_OPEN], (5, 0, 0))
@@ -308,6 +329,10 @@ DELETE, DELETE_ALL = Delete(b"k"), Delete(b"a", b"z")
     ],
 )
 def test_a_key_that_would_change_twice_in_a_revision_is_refused(operations: list[Any]) -> None:
+    """Invariant: A key changes at most once in a revision.
+
+    Implemented in `txn.check`.
+    """
     with pytest.raises(DuplicateKey):
         txn.check(Txn([], operations))
     with pytest.raises(DuplicateKey):

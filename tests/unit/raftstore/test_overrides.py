@@ -247,6 +247,10 @@ def traced(monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, set[str]]]:
 def test_the_library_makes_the_decisions_of_elections_writes_and_leader_changes(
     cluster: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: PySyncObj's own code decides elections, replication and commits.
+
+    Implemented in `engine.Engine`.
+    """
     net = cluster("ABC")
     with traced(monkeypatch) as makers:
         first = net.elect("A").propose(b"first")
@@ -279,6 +283,11 @@ def test_the_library_makes_the_decisions_of_elections_writes_and_leader_changes(
 
 
 def test_5_2_one_vote_per_term_and_5_4_1_only_for_an_up_to_date_log(cluster: Any) -> None:
+    """Invariant: A member votes once per term, and only for a candidate with an up-to-date log
+    (Raft paper, 5.2, 5.4.1).
+
+    Implemented in PySyncObj.
+    """
     net = cluster("ABC")
     net.elect("A")
     b, last = net["B"], net["B"].wal.last_index
@@ -296,6 +305,11 @@ def test_5_2_one_vote_per_term_and_5_4_1_only_for_an_up_to_date_log(cluster: Any
 
 
 def test_5_4_2_only_entries_of_the_own_term_are_committed_by_counting(cluster: Any) -> None:
+    """Invariant: A leader commits by counting replicas only for entries of its own term (Raft
+    paper, 5.4.2).
+
+    Implemented in PySyncObj.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.connect_only("A")

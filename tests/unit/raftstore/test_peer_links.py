@@ -89,6 +89,10 @@ def run(scenario: Any, network: SystemNetwork | None = None) -> None:
 def test_a_dial_that_times_out_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """Invariant: A member that does not accept connections delays nothing else.
+
+    Implemented in `transport.PeerTransport._dial`.
+    """
     monkeypatch.setattr(transport, "DIAL_TIMEOUT_S", 0.05)
     network = SilentAtFirst()
 
@@ -150,6 +154,11 @@ def test_a_different_data_directory_with_a_known_id_is_rejected() -> None:
 
 
 def test_a_member_of_another_store_is_rejected() -> None:
+    """Invariant: Messages from removed members and from members of another store are ignored.
+
+    Implemented in `transport.PeerTransport.greeted`.
+    """
+
     async def scenario(one: Side, other: Side) -> None:
         one.transport.identity = one.identity._replace(cluster=CLUSTER + 1)
         one.transport.follow({other.key: other.peer}, ())

@@ -19,6 +19,10 @@ MakeCluster = Callable[..., Any]
 
 
 def test_only_the_audited_file_of_pysyncobj_is_accepted(tmp_path: pathlib.Path) -> None:
+    """Invariant: Only the audited version of PySyncObj's source file is loaded.
+
+    Implemented in `library.verify_library`.
+    """
     other = tmp_path / "syncobj.py"
     other.write_text("changed")
     with pytest.raises(ImportError, match=r"0\.3\.17"):
@@ -121,6 +125,10 @@ def test_t8_a_minority_leader_commits_nothing_and_steps_down(cluster: MakeCluste
 
 
 def test_t16_a_member_that_lost_its_links_does_not_depose_the_leader(cluster: MakeCluster) -> None:
+    """Invariant: A disconnected member does not depose a leader (thesis 4.2.3, 9.6).
+
+    Implemented in `prevote.PreVote`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     term = a.raft.term
@@ -136,6 +144,10 @@ def test_t16_a_member_that_lost_its_links_does_not_depose_the_leader(cluster: Ma
 
 
 def test_t20_a_long_divergent_tail_is_replaced_in_a_few_round_trips(cluster: MakeCluster) -> None:
+    """Invariant: A diverged log is corrected in a few round trips.
+
+    Implemented in `replication.FlowControl`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.connect_only("BC")
@@ -180,6 +192,11 @@ def test_each_vote_counts_once_and_unknown_voters_are_ignored(cluster: MakeClust
 
 
 def test_a_vote_survives_power_loss(cluster: MakeCluster) -> None:
+    """Invariant: Votes and acknowledgements are sent only after the sync that they depend on.
+
+    Implemented in `node.RaftNode._make_durable`. See also
+    `test_a_vote_is_synced_before_it_is_sent`.
+    """
     net = cluster("ABC")
     request = {"type": "vote", "term": 7, "last_term": 9, "last_index": 99, "by_transfer": False}
     net["B"].raft.receive("A", request)
@@ -205,6 +222,10 @@ def test_nothing_is_acknowledged_before_it_is_durable(cluster: MakeCluster) -> N
 
 
 def test_a_leader_counts_itself_only_when_its_own_log_is_durable(cluster: MakeCluster) -> None:
+    """Invariant: A leader counts itself only when its own log is durable.
+
+    Implemented in `overrides.CommitOnlyDurableEntries`.
+    """
     net = cluster("A")
     a = net.elect("A")
     proposed = a.propose(b"x")
@@ -237,6 +258,10 @@ def test_thesis_4_2_3_a_member_that_hears_its_leader_does_not_vote_for_another(
 
 
 def test_two_leaders_in_a_term_stop_the_member(cluster: MakeCluster) -> None:
+    """Invariant: A member that sees two leaders in one term stops.
+
+    Implemented in `prevote.PreVote._saw_leader`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     forged = {

@@ -101,6 +101,11 @@ def test_a_configuration_explains_invalid_changes() -> None:
 
 
 def test_a_learner_gets_the_log_and_counts_for_no_quorum(cluster: Any) -> None:
+    """Invariant: A learner receives the log, but does not vote, count in quorums or campaign
+    (thesis 4.2.1).
+
+    Implemented in `engine.Engine.set_peers`, `prevote.PreVote.may_campaign`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     a.propose(b"before")
@@ -120,6 +125,10 @@ def test_a_learner_gets_the_log_and_counts_for_no_quorum(cluster: Any) -> None:
 
 
 def test_a_learner_is_promoted_once_it_has_caught_up_and_then_votes(cluster: Any) -> None:
+    """Invariant: A learner votes only once it has caught up.
+
+    Implemented in `membership.check_change`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     for number in range(50):
@@ -143,6 +152,12 @@ def test_a_learner_is_promoted_once_it_has_caught_up_and_then_votes(cluster: Any
 
 
 def test_only_one_change_is_under_way_at_a_time(cluster: Any) -> None:
+    """Invariant: Only one change is in progress at a time, on a leader that has committed an entry
+    of its own term (thesis 4.1).
+
+    Implemented in `core.Raft.change_members`. See also
+    `test_t8_a_leader_without_a_majority_cannot_remove_the_others_and_go_on_alone`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.connect_only("A", "BC")
@@ -169,6 +184,13 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed(cluster: Any) ->
 
 
 def test_a_removed_follower_is_notified_and_leaves_the_quorum(cluster: Any) -> None:
+    """Invariant: A removed member is notified and stops, without disturbing the others (thesis
+    4.2.3), even if it was down meanwhile.
+
+    Implemented in `core.Raft._finish_change`, `transport.PeerTransport.greeted`. See also
+    `test_a_removed_leader_stops_and_says_so_and_no_write_is_lost`,
+    `test_a_member_removed_while_down_learns_of_its_removal`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.run()
@@ -184,6 +206,11 @@ def test_a_removed_follower_is_notified_and_leaves_the_quorum(cluster: Any) -> N
 
 
 def test_a_leader_that_removes_itself_is_not_counted_and_another_leads(cluster: Any) -> None:
+    """Invariant: A removed leader does not count in the majority, and transfers leadership once its
+    removal is committed (thesis 4.2.2).
+
+    Implemented in `engine.Engine.set_peers`, `core.Raft._finish_change`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.run()
@@ -205,6 +232,13 @@ def test_a_leader_that_removes_itself_is_not_counted_and_another_leads(cluster: 
 def test_a_change_is_rejected_only_if_it_would_lose_quorum(
     cluster: Any,
 ) -> None:
+    """Invariant: The voters change only if a majority of the new voters has responded to the
+    current leader within an election timeout.
+
+    Implemented in `membership.check_change`, `core.Raft._alive`. See also
+    `test_a_new_leader_does_not_count_a_dead_member_as_alive`,
+    `test_a_new_leader_waits_for_a_slow_member_before_it_rejects_a_change`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.connect_only("AB")
@@ -217,6 +251,11 @@ def test_a_change_is_rejected_only_if_it_would_lose_quorum(
 
 
 def test_a_truncated_configuration_is_rolled_back(cluster: Any) -> None:
+    """Invariant: A configuration takes effect when its entry is appended, and is reverted if that
+    entry is truncated.
+
+    Implemented in `configurations.Configurations`.
+    """
     net = cluster("ABC")
     a = net.elect("A")
     net.run()
@@ -235,6 +274,10 @@ def test_a_truncated_configuration_is_rolled_back(cluster: Any) -> None:
 
 
 def test_the_members_survive_power_loss(cluster: Any) -> None:
+    """Invariant: A configuration survives power loss, in the log or in a snapshot.
+
+    Implemented in `configurations.Configurations`, `snapshotter.Snapshotter`.
+    """
     net = cluster("ABC")
     grow(net, net.elect("A"), "D")
     for name in "ABCD":
@@ -266,6 +309,7 @@ SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.more) for seed in (1, 2))]
 def test_random_changes_under_partitions_lose_nothing_that_was_acknowledged(
     cluster: Any, seed: int
 ) -> None:
+    """Invariant: No order of membership changes and faults loses an acknowledged write."""
     print(f"seed {seed}")
     rng, net = random.Random(seed), cluster("ABC")
     net.elect("A")

@@ -79,6 +79,11 @@ def test_a_snapshot_whose_sync_fails_is_not_published(memory_disk: Any) -> None:
 
 
 def test_an_unfinished_snapshot_is_never_started_from(memory_disk: Any) -> None:
+    """Invariant: A snapshot is published atomically, and only after verification.
+
+    Implemented in `snapshot.publish`, `snapshot.load`. See also
+    `test_t17_a_snapshot_that_power_cut_short_is_not_taken_for_an_empty_state`.
+    """
     SnapshotWriter(memory_disk, "/s", POSITION, ["head"]).add([1])
     assert snapshot.newest(memory_disk, "/s") is None
 

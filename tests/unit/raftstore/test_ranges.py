@@ -169,6 +169,10 @@ bounds = st.integers(0, 8)
 def test_selection_agrees_with_the_plain_definition(
     target: str, order: str, limit: int, low_high: tuple[int, int, int, int], revision: int
 ) -> None:
+    """Invariant: A range request filters, sorts and limits as in etcd.
+
+    Implemented in `selection.select`.
+    """
     machine = _filled()
     everything = machine.read(Range(b"a", b"z", revision=revision)).kvs
     field = {"create": "create_revision", "mod": "mod_revision"}.get(target, target)

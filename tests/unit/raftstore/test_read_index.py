@@ -14,6 +14,11 @@ def _rounds(*voters: str) -> tuple[ReadIndex, list[int], list[int | None]]:
 
 
 def test_reads_get_the_commit_index_after_a_majority_responds() -> None:
+    """Invariant: A linearizable read waits until a majority of the current voters has acknowledged
+    a message sent after the read arrived (thesis 6.4).
+
+    Implemented in `readindex.ReadIndex`.
+    """
     rounds, asked, told = _rounds("a", "b", "c")
     rounds.start(7)
     assert (asked, told) == ([1], [])

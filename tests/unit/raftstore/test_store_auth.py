@@ -92,6 +92,11 @@ def test_a_user_may_do_what_a_role_permits(op: Op) -> None:
     ],
 )
 def test_a_user_may_do_nothing_else(op: Op) -> None:
+    """Invariant: A user can do only what the user's roles permit.
+
+    Implemented in `auth.Auth.check`, `permissions.covers`.
+    """
+
     async def body(store: MemoryStore) -> None:
         with pytest.raises(PermissionDenied):
             await _as(store, "ann", op)
@@ -137,6 +142,11 @@ def test_only_root_changes_users_but_users_may_read_themselves() -> None:
 
 
 def test_a_token_outlives_changes_of_roles_and_ends_with_its_password() -> None:
+    """Invariant: A token becomes invalid when its user is deleted or the password changes.
+
+    Implemented in `auth.Auth.check`. See also `test_roles_apply_until_the_password_changes`.
+    """
+
     async def body(store: MemoryStore) -> None:
         revision = (await store.auth_status()).revision
         await _as(store, "ann", Range(b"r"), revision)

@@ -17,6 +17,10 @@ from raftstore.verify.model import Refused, evaluate
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_store_and_the_model_agree_on_random_operations(seed: int) -> None:
+    """Invariant: Every operation returns the same result as a simple reference model.
+
+    Implemented in `mvcc/`.
+    """
     print(f"seed {seed}")
     applied = Applied()
     machine = Machine(lambda revision, events: applied.add("A", revision, events, 0.0))

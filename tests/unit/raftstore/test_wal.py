@@ -67,6 +67,10 @@ def test_truncation_and_reset_are_part_of_the_log(memory_disk: Any) -> None:
 
 
 def test_t7_a_torn_tail_is_truncated_and_writing_continues(memory_disk: Any) -> None:
+    """Invariant: A torn write at the end of the log is truncated, and everything before it is kept.
+
+    Implemented in `frames.is_torn`, `wal.Wal._check_rest`.
+    """
     wal = _filled(memory_disk)
     last = _paths(memory_disk)[-1]
     torn = frames.encode(wal._next_number, b"\x05" * 86)[:90]
@@ -127,7 +131,13 @@ def test_a_failing_sync_is_not_swallowed(memory_disk: Any) -> None:
 
 
 def test_a_failed_sync_is_not_tried_again(memory_disk: Any) -> None:
-    """The kernel may have dropped the pages, so a retry could falsely report success."""
+    """The kernel may have dropped the pages, so a retry could falsely report success.
+
+    Invariant: After a failed sync, the member writes nothing more and stops.
+
+    Implemented in `wal.Wal.sync`, `node.RaftNode._fail`. See also
+    `test_a_failed_sync_stops_the_member_and_acknowledges_nothing`.
+    """
     wal = _filled(memory_disk)
     memory_disk.fails = True
     wal.append((b"x", 11, 1))
@@ -143,6 +153,10 @@ def test_a_failed_sync_is_not_tried_again(memory_disk: Any) -> None:
 
 
 def test_a_full_disk_is_reported_and_nothing_durable_is_lost(memory_disk: Any) -> None:
+    """Invariant: A full disk is reported as such, and no durable data is lost.
+
+    Implemented in `wal.explain`. See also `test_a_full_disk_keeps_the_previous_snapshot`.
+    """
     wal = _filled(memory_disk)
     memory_disk.is_full = True
     with pytest.raises(OSError, match="disk is full: free some space") as caught:
@@ -180,6 +194,11 @@ def test_a_flipped_bit_is_detected_or_harmless(memory_disk: Any, seed: int, valu
 
 
 def test_every_bit_of_the_last_frame_is_checked(memory_disk: Any) -> None:
+    """Invariant: Any other corruption, even in the last frame, prevents the log from opening.
+
+    Implemented in `frames.is_torn`, `wal.Wal._check_rest`, `_check_number`. See also
+    `test_t7_a_flipped_bit_in_an_entry_is_noticed`, `test_t7_a_lost_vote_is_noticed`.
+    """
     wal = _filled(memory_disk, 3, 1 << 16)
     start = wal._offset
     wal.append((b"x" * 600, 4, 1))

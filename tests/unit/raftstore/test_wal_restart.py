@@ -13,6 +13,10 @@ from raftstore.raft.wal import Wal
 
 @pytest.mark.parametrize("seed", range(20))
 def test_what_a_killed_process_wrote_survives_a_power_loss_after_the_restart(seed: int) -> None:
+    """Invariant: Every entry that is read when the log opens is durable.
+
+    Implemented in `wal.Wal.open`.
+    """
     disk = MemoryDisk(random.Random(seed))
     wal = Wal.open(disk, "/wal")
     wal.append((b"first", 1, 1))

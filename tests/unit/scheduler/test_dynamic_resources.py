@@ -327,6 +327,10 @@ def part(memory=None, **more):
 
 
 def test_claims_share_a_device_until_its_capacity_is_exhausted():
+    """Invariant: Claims never exceed a device's capacity.
+
+    Implemented in `scheduler.devices.ledger.Ledger`.
+    """
     claims = [claim(n, part(m)) for n, m in (("a", "30Gi"), ("b", "20Gi"), ("c", "10Gi"))]
     columns = columns_of(NODES, **world(claims, [slice_of("n0", shared("d0"))]))
     first, second, third = allocation_of(columns, "a", "b", "c")
@@ -382,6 +386,10 @@ def test_a_whole_device_must_have_the_capacity_that_is_asked_for():
     st.lists(st.integers(1, 2), min_size=1, max_size=3),
 )
 def test_partitions_are_found_if_there_are_some_that_fit_together(sizes, memory, asked):
+    """Invariant: A pool's allocated devices never exceed its shared counters.
+
+    Implemented in `scheduler.devices.ledger.Ledger`.
+    """
     found = slice_of("n", *(partition(f"d{i}", str(size)) for i, size in enumerate(sizes)))
     found["spec"]["sharedCounters"] = gpu_memory(str(memory))
     claims = [claim(str(i), request(count=count)) for i, count in enumerate(asked)]

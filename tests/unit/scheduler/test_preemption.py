@@ -170,6 +170,10 @@ def covered(budget_, p):
 )
 @given(worlds(), st.data())
 def test_victims_match_a_reference_implementation(world, data):
+    """Invariant: Preemption removes only pods of lower priority, and as few as possible.
+
+    Implemented in `scheduler.preemption.candidates.DryRun`.
+    """
     for number, (_, other) in enumerate([("", world.pod), *world.placed]):
         other["spec"]["priority"] = data.draw(st.integers(0, 3)) if number else 2
         other["status"]["startTime"] = f"2026-01-01T00:00:{number:02d}Z"

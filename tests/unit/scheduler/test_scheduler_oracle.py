@@ -41,7 +41,12 @@ def cycle_of(world):
 @THOROUGH
 @given(worlds(), st.sampled_from([0, 16]))
 def test_the_same_nodes_are_feasible_and_score_the_same(world, few):
-    """`few` selects whether pods that name their nodes take the separate fast path."""
+    """`few` selects whether pods that name their nodes take the separate fast path.
+
+    Invariant: Filtering and scoring match upstream's plugins.
+
+    Implemented in `scheduler.framework.cycle.Cycle`.
+    """
     with mock.patch("cluster.scheduler.framework.cycle.FEW", few):
         compare(world)
 
@@ -91,7 +96,12 @@ def test_every_plugin_scores_as_upstream_does(world):
 @THOROUGH
 @given(worlds(), st.data())
 def test_incrementally_updated_columns_match_fresh_ones(world, data):
-    """Nodes and pods are added, removed and added again. Cached results must be refreshed."""
+    """Nodes and pods are added, removed and added again. Cached results must be refreshed.
+
+    Invariant: Cached plugin results equal freshly computed results.
+
+    Implemented in `scheduler.framework.evaluation.Evaluation`.
+    """
     cycle, item = cycle_of(world), PodInfo.of(world.pod)
     columns = cycle.columns
     other = PodInfo.of(data.draw(pods("extra")))

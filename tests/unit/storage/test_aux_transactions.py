@@ -62,6 +62,11 @@ async def race(seed: int) -> tuple[int, int]:
 
 
 def test_no_write_is_stored_after_its_term_in_any_order_of_events() -> None:
+    """Invariant: Late writes to the main store are also rejected if Leases are in the auxiliary
+    store.
+
+    Implemented in `storage.aux_store.FenceCopies`.
+    """
     outcomes = {seed: asyncio.run(race(seed)) for seed in range(300)}
     assert not [seed for seed, (before, total) in outcomes.items() if before != total]
     assert {0, 1, 5} <= {total for _, total in outcomes.values()}

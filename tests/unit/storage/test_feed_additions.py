@@ -67,6 +67,10 @@ async def stored(storage: Storage, revision: int) -> dict[str, int]:
 
 
 def test_a_cache_added_during_writes_converges_with_the_store() -> None:
+    """Invariant: A cache that is added during writes neither misses nor repeats a change.
+
+    Implemented in `feed.Feed.add`.
+    """
     seed = random.randrange(2**32)
     print(f"seed {seed}")
     chance = random.Random(seed)

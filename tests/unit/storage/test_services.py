@@ -120,6 +120,10 @@ def test_the_ip_family_policy_alone_adds_and_removes_the_second_address() -> Non
 
 
 def test_a_cluster_that_gets_a_second_family_changes_no_service_by_itself() -> None:
+    """Invariant: A Service gains or loses an IP family only through its own policy.
+
+    Implemented in `service_families.settle`.
+    """
     prefers = assigned(None, ONE, **PODS, ipFamilyPolicy="PreferDualStack")
     assert assigned(prefers, BOTH, **prefers) == prefers
     plain = assigned(None, ONE, **PODS)

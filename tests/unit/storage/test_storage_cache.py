@@ -110,6 +110,11 @@ def test_a_watch_from_before_the_window_is_refused() -> None:
 
 
 def test_a_slow_watcher_is_disconnected_and_others_continue() -> None:
+    """Invariant: A slow watcher uses a cursor and a bounded buffer, and gets 410 once the window
+    has moved past it.
+
+    Implemented in `watcher.Watcher`.
+    """
     cache = filled(window=3)
     slow, quick = Client(cache, Selection(PREFIX), 5), Client(cache, Selection(PREFIX), 5)
     slow.reads = False

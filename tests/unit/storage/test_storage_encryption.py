@@ -80,6 +80,12 @@ def test_the_first_key_writes_and_all_read(tmp_path: Path) -> None:
 
 
 def test_an_undecryptable_value_is_omitted_but_not_deleted(tmp_path: Path) -> None:
+    """Invariant: A Secret can be read only with a configured key, and only under its own name.
+
+    Implemented in `encryption.providers`, `encryption.envelope`. See also
+    `test_values_have_keys_of_their_own_and_the_plugin_is_asked_once`.
+    """
+
     async def run() -> None:
         store = MemoryStore()
         safe = over(store, tmp_path, {"aesgcm": {"keys": [key("k", b"a")]}})

@@ -64,6 +64,11 @@ def test_a_leader_can_write_throughout_its_term_across_renewals() -> None:
 
 @pytest.mark.parametrize("end", ["another holds it", "released", "deleted", "the same anew"])
 def test_every_write_of_a_term_that_is_over_is_refused_and_changes_nothing(end: str) -> None:
+    """Invariant: A leader's write is never stored after the leader's term, however late it arrives.
+
+    Implemented in `storage.fencing.FencedStore`, `builtin.lease`.
+    """
+
     async def body(storage: Storage) -> None:
         fence, maps = await leading(storage)
         await maps.create(config_map("a"))

@@ -172,6 +172,11 @@ def test_a_new_key_id_gives_a_new_seed_and_marks_old_values_stale(
 def test_writes_stop_after_a_long_plugin_outage_and_reads_continue(
     plugin: Plugin,
 ) -> None:
+    """Invariant: Nothing is written with a KMS key that may have been revoked.
+
+    Implemented in `kms.Kms.seal`.
+    """
+
     async def test(rig: Rig) -> None:
         server = await rig.server()
         await server.put(SECRET, PLAIN)

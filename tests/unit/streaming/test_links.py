@@ -51,6 +51,12 @@ async def read_all(link: Any) -> bytes:
 
 
 def test_a_writer_waits_for_a_reader_that_reads_nothing() -> None:
+    """Invariant: Data is read only as fast as it is consumed, so memory stays bounded.
+
+    Implemented in `link.Link`, `descriptors.Source`, `attachments.Attachments`. See also
+    `test_64_mib_arrive_unchanged_and_memory_stays_bounded`.
+    """
+
     async def test() -> None:
         one, other = await pair()
         written = 0
@@ -91,6 +97,12 @@ def test_the_end_of_one_direction_leaves_the_other_open() -> None:
 
 
 def test_a_relay_delivers_all_backend_data_sent_before_it_closed() -> None:
+    """Invariant: A slow reader gets all output of a command.
+
+    Implemented in `remote_command._goodbye`, `link.relay`. See also
+    `test_a_stalled_reader_blocks_no_others_and_gets_all_data_later`.
+    """
+
     async def test() -> None:
         client, outer = await pair()
         inner, backend = await pair()

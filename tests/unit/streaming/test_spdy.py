@@ -93,6 +93,10 @@ def test_data_frames_are_parsed_at_any_split(
 
 @given(st.binary(max_size=400), st.lists(st.integers(0, 400), max_size=5))
 def test_any_bytes_are_frames_or_an_error(data: bytes, points: list[int]) -> None:
+    """Invariant: Any input yields frames or an error, and no frame exceeds its resource limit.
+
+    Implemented in `spdy.frames`, `spdy.headers`.
+    """
     session = Session()
     try:
         for piece in cut(data, points):

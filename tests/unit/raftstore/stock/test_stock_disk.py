@@ -188,6 +188,11 @@ def test_t7_a_lost_vote_is_noticed(tmp_path: pathlib.Path, memory_disk: Any) -> 
 def test_t7_a_crash_while_the_log_is_shortened_loses_nothing_that_is_kept(
     tmp_path: pathlib.Path, memory_disk: Any
 ) -> None:
+    """Invariant: Truncating the head of the log removes only entries that a durable snapshot
+    covers.
+
+    Implemented in `wal.Wal.forget_before`, `snapshotter.Snapshotter._take`.
+    """
     journal, path = _stock_journal(tmp_path), tmp_path / "journal"
     original, seen = journal.add, []
 
@@ -218,6 +223,10 @@ def test_t7_a_crash_while_the_log_is_shortened_loses_nothing_that_is_kept(
 def test_t14_a_restarted_member_claims_no_commitment_beyond_its_log(
     tmp_path: pathlib.Path, cluster: Any
 ) -> None:
+    """Invariant: After a restart a member claims no commit index beyond its log.
+
+    Implemented in `engine.Engine.__init__`.
+    """
     journal = _stock_journal(tmp_path)
     journal.setRaftCommitIndex(100)
     journal.onOneSecondTimer()
@@ -236,6 +245,11 @@ def test_t14_a_restarted_member_claims_no_commitment_beyond_its_log(
 def test_t15_a_snapshot_that_cannot_be_read_is_not_acknowledged(
     system: Any, memory_disk: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
+    """Invariant: A streamed snapshot is verified and durable before it is acknowledged.
+
+    Implemented in `install.SnapshotReceiver.add`. See also
+    `test_t15_a_snapshot_damaged_on_the_way_is_not_acknowledged`.
+    """
     caplog.set_level(logging.CRITICAL + 1)
     if not system.stock:
         message = {"position": Position(3, 42), "offset": 0, "data": b"garbage", "size": 7}

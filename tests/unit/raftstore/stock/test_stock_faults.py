@@ -46,12 +46,21 @@ def _repeat_an_old_append(net: Any) -> None:
 
 
 def test_t1_a_repeated_append_removes_nothing_that_was_acknowledged(system: Any) -> None:
+    """Invariant: The log is truncated only at a conflicting entry (Raft paper, 5.3).
+
+    Implemented in `overrides.TruncateOnlyOnConflict`. See also
+    `test_5_3_only_a_conflicting_entry_truncates`.
+    """
     net = system.cluster()
     _repeat_an_old_append(net)
     system.expect(net["B"].commands() == [b"e0", b"e1", b"e2"])
 
 
 def test_t1_acknowledged_commands_outlive_the_leader(system: Any) -> None:
+    """Invariant: An acknowledged write survives the loss of its leader.
+
+    See also `test_random_schedules_never_lose_what_was_acknowledged`.
+    """
     net = system.cluster()
     _repeat_an_old_append(net)
     net.connect_only("A", "BC")
@@ -62,6 +71,10 @@ def test_t1_acknowledged_commands_outlive_the_leader(system: Any) -> None:
 
 
 def test_the_commit_index_never_goes_back(system: Any) -> None:
+    """Invariant: The commit index never decreases.
+
+    Implemented in PySyncObj, given `overrides.TruncateOnlyOnConflict`.
+    """
     net = system.cluster()
     a = net.elect("A")
     a.propose(b"x")
@@ -71,7 +84,14 @@ def test_the_commit_index_never_goes_back(system: Any) -> None:
 
 
 def test_t2_entries_not_matched_with_the_leader_are_not_applied(system: Any) -> None:
-    """A leader that was cut off comes back while the new one sends it a snapshot."""
+    """A leader that was cut off comes back while the new one sends it a snapshot.
+
+    Invariant: A follower commits only entries that it has matched with its leader (Raft paper,
+    5.3).
+
+    Implemented in `overrides.CommitOnlyMatchedEntries`. See also
+    `test_a_schedule_fails_when_this_override_alone_is_removed`.
+    """
     net = system.cluster()
     a = net.elect("A")
     net.connect_only("A", "BC")
@@ -97,7 +117,12 @@ def test_t2_entries_not_matched_with_the_leader_are_not_applied(system: Any) -> 
 
 
 def test_t3_acknowledgements_of_an_older_term_do_not_commit(system: Any) -> None:
-    """B's responses from the first term arrive in the third, when A's log has other entries."""
+    """B's responses from the first term arrive in the third, when A's log has other entries.
+
+    Invariant: Responses from an older term are ignored (Raft paper, 5.1).
+
+    Implemented in `overrides.IgnoreStaleReplies`.
+    """
     net = system.cluster("ABCDE")
     a = net.elect("A")
     net.connect_only("AB")
@@ -130,6 +155,10 @@ def test_t3_acknowledgements_of_an_older_term_do_not_commit(system: Any) -> None
 
 
 def test_t4_a_raising_callback_does_not_apply_a_command_twice(system: Any) -> None:
+    """Invariant: A command is applied once, whatever its callback does.
+
+    Implemented in `overrides.IsolateCallbacks`.
+    """
     net = system.cluster()
     a = net.elect("A")
 
@@ -144,6 +173,13 @@ def test_t4_a_raising_callback_does_not_apply_a_command_twice(system: Any) -> No
 def test_t5_an_error_in_the_state_machine_is_neither_repeated_nor_skipped(
     system: Any,
 ) -> None:
+    """Invariant: A member stops at an entry that it cannot apply or decode, and never skips the
+    entry.
+
+    Implemented in `overrides.StopOnApplyError`, `state_machine._check_known`. See also
+    `test_a_member_that_fails_to_apply_stops_serving_and_recovers_by_restart`,
+    `test_members_stop_at_an_entry_of_a_newer_version_and_none_can_be_replaced`.
+    """
     net = system.cluster()
     a = net.elect("A")
     a.propose(b"boom")
@@ -173,7 +209,12 @@ def test_t8_a_leader_without_a_majority_cannot_remove_the_others_and_go_on_alone
 
 
 def test_t9_a_command_of_any_size_reaches_the_followers(system: Any) -> None:
-    """Sizes around twice what the library puts into one message."""
+    """Sizes around twice what the library puts into one message.
+
+    Invariant: A command of any size reaches the followers.
+
+    Implemented in `engine._batch`.
+    """
     raised = 0
     for size_bytes in range(8100, 8180, 10):
         net = system.cluster(appendEntriesBatchSizeBytes=4096)
@@ -193,6 +234,10 @@ def test_t9_a_command_of_any_size_reaches_the_followers(system: Any) -> None:
 
 
 def test_t10_a_leader_that_is_cut_off_steps_down_within_an_election_timeout(system: Any) -> None:
+    """Invariant: A leader without a majority steps down within an election timeout (thesis 6.2).
+
+    Implemented in PySyncObj.
+    """
     net = system.cluster()
     a = net.elect("A")
     net.connect_only("A", "BC")
@@ -201,6 +246,11 @@ def test_t10_a_leader_that_is_cut_off_steps_down_within_an_election_timeout(syst
 
 
 def test_t13_a_proposal_at_a_follower_is_answered_even_if_its_link_breaks(system: Any) -> None:
+    """Invariant: Every proposal gets exactly one outcome: applied, refused or unknown.
+
+    Implemented in `core.Raft.propose`, `fail_pending_proposals`. See also
+    `test_t8_a_minority_leader_commits_nothing_and_steps_down`.
+    """
     net = system.cluster()
     net.elect("A")
     outcomes = net["C"].propose(b"forwarded")
@@ -238,6 +288,11 @@ def test_t16_a_member_that_lost_its_links_does_not_depose_the_leader(system: Any
 def test_t18_a_leader_is_not_ready_before_an_entry_of_its_own_term_is_committed(
     system: Any,
 ) -> None:
+    """Invariant: A new leader is not ready before an entry of its own term is applied (Raft paper,
+    8).
+
+    Implemented in `core.Raft.has_committed_in_term`.
+    """
     net = system.cluster()
     net.elect("A").propose(b"x")
     net.run()
@@ -259,7 +314,12 @@ def test_t18_a_leader_is_not_ready_before_an_entry_of_its_own_term_is_committed(
 
 
 def test_t19_a_proposal_that_raises_is_not_applied_later(system: Any) -> None:
-    """More proposals between two ticks than a pipe has room for."""
+    """More proposals between two ticks than a pipe has room for.
+
+    Invariant: A refused proposal is never applied.
+
+    Implemented in `core.Raft.propose`.
+    """
     net = system.cluster("A", appendEntriesUseBatch=False)
     a = net.elect("A")
     told: dict[bytes, list[tuple[Outcome, Any]]] = {}
@@ -295,6 +355,11 @@ def test_t20_a_long_divergent_tail_is_replaced_in_a_few_round_trips(system: Any)
 
 
 def test_a_vote_that_is_repeated_counts_once(system: Any) -> None:
+    """Invariant: Only members' votes count, and each counts once (Raft paper, 5.2).
+
+    Implemented in `overrides.CountEachVoteOnce`. See also
+    `test_a_quorum_is_a_majority_of_distinct_members`.
+    """
     net = system.cluster("ABCDE")
     net.connect_only("AB")
     a = net["A"]
@@ -317,6 +382,10 @@ class _Explosive:
 def test_replicated_data_is_never_executed_as_code(
     system: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Invariant: Replicated messages are data and are never executed as code.
+
+    Implemented in `library._load`, msgpack links.
+    """
     monkeypatch.setenv("RAYKUBE_EXECUTED", "no")
     net = system.cluster()
     a, command = net.elect("A"), pickle.dumps(_Explosive())

@@ -1,19 +1,19 @@
-"""The page of commands is complete: every command that kubectl has has a test that exists."""
+"""Every kubectl command that sends requests is named in the docstring of a test that runs it."""
 
 from __future__ import annotations
 
-import ast
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
-import syntax
 
-TESTS = Path(__file__).parents[2]
-PAGE = (Path(__file__).parent / "ROWS.md").read_text()
-ROWS = re.findall(r"^\| (?!command|---)(.+?) \| .+? \| (\S+)::(\w+) \|$", PAGE, re.M)
+COVERED = [
+    " ".join(text.split())
+    for path in Path(__file__).parents[1].rglob("test_*.py")
+    for text in re.findall(r"Covers kubectl\s([^.]+)\.", path.read_text())
+]
 SILENT = {"completion", "config", "options", "plugin", "alpha", "kubectl", "help"}
 
 
@@ -28,9 +28,9 @@ def commands(*of: str) -> set[str]:
 
 
 def words(first: str = "") -> set[str]:
-    """Return the commands on the page, or with `first` the subcommands of that command."""
+    """Return the covered commands, or with `first` the subcommands of that command."""
     found: set[str] = set()
-    for row, _, _ in ROWS:
+    for row in COVERED:
         for part in row.split(", "):
             head, _, rest = part.partition(" ")
             if not first:
@@ -40,20 +40,13 @@ def words(first: str = "") -> set[str]:
     return found
 
 
-def test_every_kubectl_command_is_on_the_page() -> None:
-    assert len(ROWS) > 60
+def test_every_kubectl_command_has_a_test() -> None:
+    assert len(COVERED) > 60
     assert commands() - words() == set()
 
 
 @pytest.mark.parametrize("of", ["create", "set", "rollout", "auth", "apply", "certificate"])
-def test_every_kubectl_subcommand_is_on_the_page(of: str) -> None:
+def test_every_kubectl_subcommand_has_a_test(of: str) -> None:
     below = commands(of)
     assert below
     assert below - words(of) == set()
-
-
-@pytest.mark.parametrize(("row", "file", "test"), ROWS, ids=[row for row, _, _ in ROWS])
-def test_each_row_has_a_test_that_exists(row: str, file: str, test: str) -> None:
-    tree = syntax.tree((TESTS / file).read_text())
-    names = {node.name for node in ast.walk(tree) if isinstance(node, ast.FunctionDef)}
-    assert test in names, row
