@@ -11,14 +11,18 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import json
 import re
 import subprocess
 import sys
 import time
 from collections.abc import Mapping
+from typing import Any
 
 from figures import tell
 from whole import MACHINE, Usage, Whole, cpu_s, used_mb, whole
+
+from cluster.chaos import runs
 
 SECTIONS = ("leases", "pods")
 LEASES_S = 30.0
@@ -50,6 +54,17 @@ async def leases(cluster: Whole, nodes: int) -> None:
     await cluster.client.close()
 
 
+async def _result(cluster: Whole, process: asyncio.subprocess.Process) -> dict[str, Any]:
+    """Wait for the result file, which a stress test writes after it has printed its summary."""
+    while True:
+        has_exited = process.returncode is not None
+        for path in runs.directory(cluster.folder, runs.STRESS_DIRECTORY).glob(f"*/{runs.RESULT}"):
+            return json.loads(path.read_bytes())
+        if has_exited:
+            raise SystemExit("the stress test has no result; see its output above")
+        await asyncio.sleep(0.1)
+
+
 async def pods(cluster: Whole, nodes: int, count: int, duration_s: int, unused_mb: int) -> None:
     """Run a stress test, and measure from its first progress line until all pods have started."""
     cluster.client = cluster.new_client()
@@ -71,19 +86,26 @@ async def pods(cluster: Whole, nodes: int, count: int, duration_s: int, unused_m
                 marks.append((int(found[1]), time.monotonic(), usage, cluster.memory_mb()))
             if "failed requests:" in line:  # The last line of the result. `down` removes the rest.
                 break
+        result = await _result(cluster, process)
     finally:
         if process.returncode is None:
             process.kill()
         await process.wait()
         await cluster.client.close()
-    if len(marks) < 2:
-        raise SystemExit(f"the stress test did not start {count} pods; see its output above")
+    facts = {"nodes": nodes, "pods": count, "verdict": result["verdict"]}
+    for row in result["objectives"]:
+        if row["measured"] is not None:
+            tell(row["name"], row["unit"], row["measured"], None, limit=row["limit"], **facts)
+    tell("peak memory growth of the host", "MB", peak_mb, None, **facts)
+    if len(marks) < 2 or marks[0][0] >= count:
+        print("no costs per pod: the pods started too quickly, or not at all", file=sys.stderr)
+        return
     (first, began_s, before, empty), (last, ended_s, after, full) = marks
     costs = _each(after.since(before).cpu_s, last - first)
     rate = round((last - first) / (ended_s - began_s))
-    tell("CPU per pod", "ms", sum(costs.values()), None, pods=count, per_s=rate, ms_of=costs)
+    tell("CPU per pod", "ms", sum(costs.values()), None, per_s=rate, ms_of=costs, **facts)
     sizes = _each(_grown(empty, full), last - first)
-    tell("memory per pod", "kB", sum(sizes.values()), None, kb_of=sizes, used_mb=peak_mb)
+    tell("memory per pod", "kB", sum(sizes.values()), None, kb_of=sizes, used_mb=peak_mb, **facts)
 
 
 def main() -> None:

@@ -59,6 +59,9 @@ class Bench:
 
     async def begin(self) -> None:
         self._cluster.client = self._cluster.new_client()
+        pending = await self._cluster.client.list("pods", field_selector="spec.nodeName=", limit=1)
+        if pending["items"]:
+            raise SystemExit("the peer has pending pods, which would slow it down: use a new peer")
         await self._connect()
         for value, name in CLASSES.items():
             made = {

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import os
-import platform
 import subprocess
 import sys
 from functools import partial
@@ -16,8 +14,8 @@ import click
 
 from cluster.cli.options import OUTPUT
 from cluster.cli.tables import lines
-from release import measurements
-from release.runner import PASSED, Runner, Stage
+from release import publishing
+from release.runner import PASSED, Result, Runner, Stage
 from release.stages import ROOT, Inputs, stages
 
 _FILE = click.Path(exists=True, dir_okay=False, resolve_path=True)
@@ -27,6 +25,7 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.command()
 @click.argument("names", nargs=-1, metavar="[STAGE]...")
 @click.option("--status", is_flag=True, help="Print each stage's latest result, and run nothing.")
+@click.option("--publish", is_flag=True, help="Write this commit's measurements to the docs.")
 @click.option("--again", is_flag=True, help="Repeat steps that have passed at this commit.")
 @click.option("--results", type=click.Path(file_okay=False, resolve_path=True, path_type=Path),
               default=ROOT / ".release", help="The directory for results and logs.")  # fmt: skip
@@ -39,8 +38,9 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.option("--histories", type=_DIRECTORY, help="Has checkouts of porcupine, elle and elle-cli.")
 @OUTPUT
 def main(
-    names: tuple[str, ...], status: bool, again: bool, results: Path, output: str, **inputs: Any
-) -> None:
+    names: tuple[str, ...], *, status: bool, publish: bool, again: bool, results: Path, output: str,
+    **inputs: Any,
+) -> None:  # fmt: skip
     """Run each STAGE, or all stages, and report them as passed, failed or not run.
 
     Steps that have passed at this commit are skipped, so the same command resumes an interrupted
@@ -51,6 +51,11 @@ def main(
     if unknown := [name for name in names if name not in known]:
         raise click.UsageError(f"unknown stage {unknown[0]!r}: choose from {', '.join(known)}")
     runner, rows = Runner(ROOT, results, commit, partial(click.echo, err=True)), {}
+    if publish:
+        if names or status or again:
+            raise click.UsageError("--publish takes no STAGE, --status or --again")
+        _publish(runner, known)
+        return
     for stage in (known[name] for name in names or known):
         if status:
             rows[stage.name] = runner.result(stage)
@@ -59,7 +64,7 @@ def main(
             raise click.ClickException(f"the files differ from {commit[:8]}: commit them and retry")
         rows[stage.name] = runner.run(stage, again=again)
         if stage.name == "benchmarks" and not stage.missing and rows[stage.name].status == PASSED:
-            _write_measurements(runner, stage)
+            rows[stage.name] = _save_measurements(runner, stage)
     if output == "json":
         click.echo(json.dumps({name: dataclasses.asdict(row) for name, row in rows.items()}))
     else:
@@ -72,13 +77,19 @@ def _git(*words: str) -> str:
     return subprocess.check_output(["git", *words], cwd=ROOT, text=True).strip()
 
 
-def _write_measurements(runner: Runner, stage: Stage) -> None:
-    outputs = [runner.log(stage, step).read_text(errors="replace") for step in stage.steps]
-    cores = len(os.sched_getaffinity(0))
-    host = f"a host with {cores} {platform.machine()} cores and Python {platform.python_version()}"
-    page = runner.directory / "measurements.md"
-    page.write_text(measurements.page(outputs, runner.commit, host))
-    runner.report(f"benchmarks: copy {page} to the documentation")
+def _save_measurements(runner: Runner, stage: Stage) -> Result:
+    try:
+        publishing.save(runner, stage)
+    except (OSError, ValueError) as error:
+        runner.fail(stage, f"{error}: repeat the stage with --again")
+    return runner.result(stage)
+
+
+def _publish(runner: Runner, known: dict[str, Stage]) -> None:
+    try:
+        publishing.publish(runner, known["benchmarks"], known["conformance"])
+    except (OSError, ValueError) as error:
+        raise click.ClickException(f"failed to publish the measurements: {error}") from None
 
 
 if __name__ == "__main__":

@@ -1,91 +1,151 @@
-"""Writes the page of measurements from the output of the benchmarks. This module does no I/O."""
+"""Writes the page of measurements and the README's summary. This module does no I/O."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+import statistics
+from collections.abc import Iterable, Sequence
 
-_CONDITIONS = ("clients", "watchers", "nodes", "pods")
-
-
-class Benchmark(NamedTuple):
-    title: str
-    command: str
-    method: str
-    peer: str = ""
-
-
-BENCHMARKS = (
-    Benchmark(
-        "Default cluster",
-        "scripts/bench startup",
-        "starts 3 store members, an API server and 3 nodes. Results are medians of five starts.",
-    ),
-    Benchmark(
-        "API server",
-        "scripts/bench api --peer KUBECONFIG --rounds 5",
-        "sends the same load to both servers in turn, with TLS and RBAC. Results are medians. A "
-        "raykube API server uses one core, while kube-apiserver can use all cores.",
-        "kube-apiserver",
-    ),
-    Benchmark(
-        "Store",
-        "scripts/bench store --rounds 5 gateway",
-        "sends requests over etcd's protocol to three members with fsync on. Results are medians.",
-        "etcd",
-    ),
-    Benchmark(
-        "Scheduler",
-        "scripts/bench scheduler --only cluster --nodes 1000 --peer KUBECONFIG --rounds 5",
-        "measures from the first pod's creation to the last binding. Results are medians.",
-        "kube-scheduler",
-    ),
-    Benchmark(
-        "Without root",
-        "scripts/bench profiles",
-        "sends Redis GET requests from a Ray task to a pod on another emulated host.",
-        "as root",
-    ),
-    Benchmark(
-        "Capacity",
-        "scripts/bench capacity",
-        "fills 5,000 simulated nodes with pods, once for each size.",
-    ),
+from release.benchmarks import (
+    API,
+    BENCHMARKS,
+    CAPACITY,
+    PROFILES,
+    SCHEDULER,
+    STARTUP,
+    STORE,
+    Benchmark,
+    Results,
+    Row,
+    is_compared,
+    speed,
 )
+from release.runner import FAILED, NOT_RUN, PASSED
+
+PAGE = "docs/reference/measurements.md"
+BEGIN, END = "<!-- measurements -->", "<!-- /measurements -->"
+LOADS_SHOWN = 8
+_UPSTREAM = (API, SCHEDULER, STORE)
+_CONFORMANCE = {
+    PASSED: "All 446 conformance tests of Kubernetes 1.36 pass on a two-node cluster, as root.",
+    FAILED: "Kubernetes' conformance tests do not all pass at this commit.",
+    NOT_RUN: "Kubernetes' conformance tests were not run at this commit.",
+}
+_UNITS = {"per_s": "per s", "pods_per_s": "pods/s", "us an object": "µs per object"}
 
 
-def page(outputs: Sequence[str], commit: str, host: str) -> str:
-    """Return Markdown. `outputs` has the output of each of `BENCHMARKS`."""
-    sections, rates = [], []
-    for benchmark, output in zip(BENCHMARKS, outputs, strict=True):
-        rows = [json.loads(line) for line in output.splitlines() if line.startswith('{"figure"')]
-        sections.append(_section(benchmark, rows))
-        rates += [
-            (row["ratio"], f"{_name(row)} ({benchmark.title})")
-            for row in rows
-            if row["ratio"] is not None and row["unit"].endswith(("per_s", "/s"))
-        ]
-    introduction = (
-        f"# Measurements\n`scripts/release-check benchmarks` generated this page at commit "
-        f"{commit[:8]}, on {host}. The cluster and the load generator shared the host."
+def page(results: Results, conformance: str) -> str:
+    """Return Markdown. `conformance` is the status of that stage at the same commit."""
+    host = (
+        "The host had {cores} cores ({cpu}), {memory_gb} GB of memory, Python {python} and Ray "
+        "{ray}. It was idle before each benchmark, and also ran the load generator. The peers were "
+        "Kubernetes {kubernetes} and, for the store, etcd {etcd}."
+    ).format_map(results.host)
+    paragraphs = [
+        "# Measurements",
+        f"`scripts/release-check` generated this page at commit {results.commit[:8]}. {host}",
+        "A speed above 1x means that raykube is faster. [The raw results](measurements.json) have "
+        "all loads, with CPU time and memory. `scripts/bench` lists further benchmarks.",
+        "## Conformance",
+        f"{_CONFORMANCE[conformance]} The command is `scripts/release-check conformance`.",
+    ]
+    for benchmark in BENCHMARKS:
+        paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]
+        paragraphs.append(_results(benchmark, results.rows[benchmark.title]))
+    return "\n\n".join(paragraphs) + "\n"
+
+
+def readme(text: str, results: Results, conformance: str) -> str:
+    """Replace the README's summary. Raises ValueError if its markers are missing."""
+    before, _, rest = text.partition(BEGIN)
+    _, marker, after = rest.partition(END)
+    if not marker:
+        raise ValueError(f"README.md has no place for the results: add {BEGIN} and {END}")
+    rows = results.rows
+    summaries = {
+        STARTUP: "; ".join(f"{row['figure']}: {_value(row)}" for row in rows[STARTUP.title]),
+        CAPACITY: "; ".join(map(": ".join, _verdicts(rows[CAPACITY.title]).items())),
+        **{each: f"{_range(rows[each.title])} the speed of {each.peer}" for each in _UPSTREAM},
+        PROFILES: f"{_range(rows[PROFILES.title])} of root's network throughput",
+    }
+    worst, peer = min(
+        ((_slowest_first(rows[each.title])[0], each.peer) for each in _UPSTREAM),
+        key=lambda pair: speed(pair[0]),
     )
-    if rates:
-        introduction += " The lowest throughput ratio is {}x, for {}.".format(*min(rates))
-    return "\n\n".join([introduction, *sections]) + "\n"
+    paragraphs = [
+        f"These results are from commit {results.commit[:8]}, on {results.host['cores']} cores "
+        f"that also ran the load generator. {_CONFORMANCE[conformance]}",
+        _table(["measurement", "result"], ([_link(b), cell] for b, cell in summaries.items())),
+        f'Compared with upstream, raykube does worst on "{_name(worst)}", with '
+        f"{_times(speed(worst))} the speed of {peer}.",
+    ]
+    return "\n\n".join([before + BEGIN, *paragraphs, END + after])
 
 
-def _section(benchmark: Benchmark, rows: Sequence[dict[str, Any]]) -> str:
-    columns = {"raykube": "raykube"}
-    if benchmark.peer:
-        columns |= {"peer": benchmark.peer, "ratio": "ratio"}
-    table = [["measurement", "unit", *columns.values()], ["---"] * (2 + len(columns))]
-    for row in rows:
-        values = ["" if row[key] is None else f"{row[key]:,.10g}" for key in columns]
-        table.append([_name(row), row["unit"].replace("_", " "), *values])
-    lines = [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}", ""]
-    return "\n".join([*lines, *(f"| {' | '.join(cells)} |" for cells in table)])
+def _results(benchmark: Benchmark, rows: Sequence[Row]) -> str:
+    if benchmark is CAPACITY:
+        return _capacity(rows)
+    if not benchmark.peer:
+        return _table(["measurement", "result"], ([_name(row), _value(row)] for row in rows))
+    loads = _slowest_first(rows)
+    cells = [[_name(row), _value(row), _value(row, "peer"), _times(speed(row))] for row in loads]
+    table = _table(["load", "raykube", benchmark.peer, "speed"], cells[:LOADS_SHOWN])
+    if len(loads) <= LOADS_SHOWN:
+        return table
+    return (
+        f"Over {len(loads)} loads, the median speed is "
+        f"{_times(statistics.median(map(speed, loads)))} and the highest is "
+        f"{_times(speed(loads[-1]))}. raykube does worst on these:\n\n{table}"
+    )
 
 
-def _name(row: dict[str, Any]) -> str:
-    return ", ".join([row["figure"], *(f"{row[key]} {key}" for key in _CONDITIONS if key in row)])
+def _capacity(rows: Sequence[Row]) -> str:
+    verdicts = _verdicts(rows)
+    values = {(row["figure"], _size(row)): _value(row) for row in rows}
+    cells = [
+        [name, *(values.get((name, size), "not measured") for size in verdicts)]
+        for name in dict.fromkeys(row["figure"] for row in rows)
+    ]
+    return _table(["measurement", *verdicts], [*cells, ["verdict", *verdicts.values()]])
+
+
+def _verdicts(rows: Sequence[Row]) -> dict[str, str]:
+    return {_size(row): row["verdict"] for row in rows}
+
+
+def _size(row: Row) -> str:
+    return f"{row['pods']:,} pods on {row['nodes']:,} simulated nodes"
+
+
+def _slowest_first(rows: Sequence[Row]) -> list[Row]:
+    return sorted(filter(is_compared, rows), key=speed)
+
+
+def _range(rows: Sequence[Row]) -> str:
+    loads = _slowest_first(rows)
+    return f"{_times(speed(loads[0]))} to {_times(speed(loads[-1]))}"
+
+
+def _name(row: Row) -> str:
+    conditions = (f"{row[key]:,} {key}" for key in ("clients", "keys") if key in row)
+    return ", ".join([row["figure"].removeprefix("cluster: "), *conditions])
+
+
+def _value(row: Row, side: str = "raykube") -> str:
+    return f"{_rounded(row[side], 3)} {_UNITS.get(row['unit'], row['unit'])}"
+
+
+def _times(ratio: float) -> str:
+    return f"{_rounded(ratio, 2)}x"
+
+
+def _rounded(value: float, digits: int) -> str:
+    return f"{float(f'{value:.{digits}g}'):,.10g}"
+
+
+def _link(benchmark: Benchmark) -> str:
+    return f"[{benchmark.title}]({PAGE}#{benchmark.title.lower().replace(' ', '-')})"
+
+
+def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    first, *others = (f"| {' | '.join(cells)} |" for cells in (head, *rows))
+    return "\n".join([first, "|---" * len(head) + "|", *others])

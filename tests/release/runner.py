@@ -9,7 +9,7 @@ import re
 import subprocess
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 PASSED, FAILED, NOT_RUN = "passed", "failed", "not run"
@@ -55,6 +55,11 @@ class Runner:
         except FileNotFoundError:
             return Result(detail=stage.missing)
 
+    def status(self, stage: Stage) -> str:
+        """Return a stage's status at this commit."""
+        result = self.result(stage)
+        return result.status if result.commit == self.commit else NOT_RUN
+
     def log(self, stage: Stage, step: Step) -> Path:
         digest = hashlib.sha256(step.command.encode()).hexdigest()[:8]
         return self.directory / f"{stage.name}-{digest}.log"
@@ -81,6 +86,10 @@ class Runner:
             result.status, result.detail = PASSED, f"{sum(result.passed_steps.values()):.0f} s"
         self._save(stage, result)
         return result
+
+    def fail(self, stage: Stage, detail: str) -> None:
+        """Record that a stage has failed although its steps have passed."""
+        self._save(stage, replace(self.result(stage), status=FAILED, detail=detail))
 
     def _run_step(self, step: Step, log: Path) -> str:
         """Return why the step failed, or ""."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 
-from release.measurements import BENCHMARKS
+from release.benchmarks import BENCHMARKS
 from release.runner import Stage, Step
 
 ROOT = Path(__file__).parents[2]
@@ -57,7 +57,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         Stage("differential", [Step(f"scripts/fuzz differential --peer {peer}")], needs_peer),
         Stage(
             "benchmarks",
-            [Step(each.command.replace("KUBECONFIG", peer), '"figure"') for each in BENCHMARKS],
+            [_benchmark(each.command, peer) for each in BENCHMARKS],
             needs_root or needs_peer,
         ),
         *_upstream(inputs, needs_root),
@@ -66,6 +66,13 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
 
 def _test(path: str, variables: str = "") -> Step:
     return Step(f"{variables}scripts/test {path}", _NONE_SKIPPED)
+
+
+def _benchmark(command: str, peer: str) -> Step:
+    """Describe the host in each step, because a check may be resumed on another host."""
+    host = ".venv/bin/python -P tests/release/host.py"
+    command = f"{host} wait; {command}; {host} describe KUBECONFIG"
+    return Step(command.replace("KUBECONFIG", peer), '"figure"')
 
 
 def _simulations(count: int, commit: str) -> list[Step]:

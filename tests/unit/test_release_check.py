@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import re
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
-from release import measurements
 from release.__main__ import main
 from release.runner import FAILED, NOT_RUN, PASSED, Runner, Stage, Step
 from release.stages import ROOT, Inputs, stages
@@ -70,16 +68,3 @@ def test_a_stage_without_its_input_is_not_run_and_a_typo_is_rejected(tmp_path: P
     assert done.exit_code == 1
     assert re.search("conformance +not run +needs --e2e", done.output)
     assert "choose from tests, seeds" in CliRunner().invoke(main, ["seed"]).output
-
-
-def test_the_measurements_name_the_worst_throughput() -> None:
-    rows = [
-        {"figure": "puts", "unit": "per_s", "raykube": 2e3, "peer": 1e3, "ratio": 2.0},
-        {"figure": "gets", "unit": "per_s", "raykube": 1, "peer": 2, "ratio": 0.5, "clients": 64},
-        {"figure": "p99", "unit": "ms", "raykube": 1, "peer": 10, "ratio": 0.1},
-    ]
-    output = "\n".join(["round 1", *map(json.dumps, rows)])
-    outputs = [output * (each.title == "Store") for each in measurements.BENCHMARKS]
-    page = measurements.page(outputs, "abc", "a host")
-    assert "lowest throughput ratio is 0.5x, for gets, 64 clients (Store)" in page
-    assert "| puts | per s | 2,000 | 1,000 | 2 |" in page

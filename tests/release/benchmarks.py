@@ -1,0 +1,102 @@
+"""The benchmarks of a release, and the results in their output. This module does no I/O."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+Row = dict[str, Any]
+
+
+class Benchmark(NamedTuple):
+    title: str
+    command: str
+    method: str
+    peer: str = ""
+
+
+class Results(NamedTuple):
+    commit: str
+    host: Row
+    rows: dict[str, list[Row]]
+    """The lines of `figures.tell`, by the title of their benchmark."""
+
+
+STARTUP = Benchmark(
+    "Default cluster",
+    "scripts/bench startup",
+    "starts 3 store members, an API server and 3 nodes. Results are medians of five starts.",
+)
+CAPACITY = Benchmark(
+    "Capacity",
+    "scripts/bench capacity pods",
+    "fills simulated nodes with pods, and then replaces 20 pods per second for a minute, once for "
+    "each size. The verdict is that of a [stress test](../guides/stress.md).",
+)
+PROFILES = Benchmark(
+    "Without root",
+    "scripts/bench profiles",
+    "sends Redis GET requests from a Ray task to a pod on another emulated host. `user` has user "
+    "namespaces and `restricted` has none. Both relay traffic that stays in the kernel for root. "
+    "Results are medians of five rounds.",
+    "as root",
+)
+STORE = Benchmark(
+    "Store",
+    "scripts/bench store --rounds 5 gateway etcdctl keys",
+    "compares three members with fsync on. Both stores get the same requests in etcd's protocol, "
+    "except where each has its own client. The gateway's results are medians, and the others are "
+    "from one run. etcdctl limits its request rate.",
+    "etcd",
+)
+SCHEDULER = Benchmark(
+    "Scheduler",
+    "scripts/bench scheduler --only cluster --nodes 1000 --pods 1000 --peer KUBECONFIG --rounds 5",
+    "measures from the first pod's creation to the last binding. Results are medians.",
+    "kube-scheduler",
+)
+API = Benchmark(
+    "API server",
+    "scripts/bench api --peer KUBECONFIG --rounds 5",
+    "sends the same load to both servers in turn, with TLS and RBAC. Rates are for concurrent "
+    "clients and times for a single client. Results are medians. A raykube API server uses one "
+    "core, while kube-apiserver can use all cores.",
+    "kube-apiserver",
+)
+BENCHMARKS = (STARTUP, CAPACITY, PROFILES, STORE, SCHEDULER, API)
+"""`API` is last, because it leaves thousands of pods in the peer."""
+
+
+def read(outputs: Sequence[str], commit: str) -> Results:
+    """Parse the output of each of `BENCHMARKS`. Raises ValueError unless they form one run."""
+    hosts, rows = [], {}
+    for benchmark, output in zip(BENCHMARKS, outputs, strict=True):
+        hosts.append(_lines(output, "host"))
+        rows[benchmark.title] = _lines(output, "figure")
+        if not (hosts[-1] and rows[benchmark.title]):
+            raise ValueError(f"the output of `{benchmark.command}` is incomplete")
+        if hosts[-1] != hosts[0]:
+            raise ValueError(f"the benchmarks ran on different hosts: {hosts[0]} and {hosts[-1]}")
+        if benchmark.peer and not any(map(is_compared, rows[benchmark.title])):
+            raise ValueError(f"`{benchmark.command}` has no results for its peer")
+    return Results(commit, hosts[0][0]["host"], rows)
+
+
+def _lines(output: str, first_key: str) -> list[Row]:
+    return [json.loads(line) for line in output.splitlines() if line.startswith(f'{{"{first_key}"')]
+
+
+def is_compared(row: Row) -> bool:
+    """Whether the row has a rate or a duration for both sides, rather than a resource usage."""
+    is_duration = row["unit"].split()[0] in ("s", "ms", "us") and "CPU" not in row["figure"]
+    return bool(row["peer"]) and (_is_rate(row) or is_duration)
+
+
+def speed(row: Row) -> float:
+    """Return how many times as fast as the peer raykube is."""
+    return float(row["raykube"] / row["peer"] if _is_rate(row) else row["peer"] / row["raykube"])
+
+
+def _is_rate(row: Row) -> bool:
+    return bool(row["unit"].endswith(("per s", "per_s", "/s")))

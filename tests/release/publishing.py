@@ -1,0 +1,36 @@
+"""Keeps the results of the benchmarks stage, and writes them to the documentation."""
+
+from __future__ import annotations
+
+import json
+
+from release import benchmarks, measurements
+from release.runner import PASSED, Runner, Stage
+
+RESULTS = "measurements.json"
+
+
+def save(runner: Runner, stage: Stage) -> None:
+    """Collect the results from the logs, whose names depend on the options of this check."""
+    path = runner.directory / RESULTS
+    path.unlink(missing_ok=True)
+    outputs = [runner.log(stage, step).read_text(errors="replace") for step in stage.steps]
+    path.write_text(json.dumps(benchmarks.read(outputs, runner.commit)._asdict(), indent=1) + "\n")
+
+
+def publish(runner: Runner, stage: Stage, conformance_stage: Stage) -> None:
+    """Rewrite the page and the README. Raises ValueError without results for this commit."""
+    path = runner.directory / RESULTS
+    results = benchmarks.Results(**json.loads(path.read_bytes())) if path.exists() else None
+    if runner.status(stage) != PASSED or results is None or results.commit != runner.commit:
+        raise ValueError(f"there are no results for {runner.commit[:8]}: run the stage benchmarks")
+    conformance = runner.status(conformance_stage)
+    readme, page = runner.root / "README.md", runner.root / measurements.PAGE
+    texts = {
+        readme: measurements.readme(readme.read_text(), results, conformance),
+        page: measurements.page(results, conformance),
+        page.with_name(RESULTS): path.read_text(),
+    }
+    for target, text in texts.items():
+        target.write_text(text)
+        runner.report(f"wrote {target}")

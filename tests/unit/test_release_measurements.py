@@ -1,0 +1,106 @@
+"""The published measurements come from one run, and show where raykube is slowest."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from release import benchmarks, measurements, publishing
+from release.benchmarks import API, BENCHMARKS, CAPACITY
+from release.runner import Runner, Stage, Step
+from release.stages import ROOT
+
+HOST = dict.fromkeys(["cpu", "cores", "memory_gb", "python", "ray", "etcd", "kubernetes"], 2)
+CONFORMANCE = Stage("conformance", [Step("true")])
+
+
+def row(name: str, unit: str, own: float, peer: float | None, **facts: Any) -> dict[str, Any]:
+    return {"figure": name, "unit": unit, "raykube": own, "peer": peer, **facts}
+
+
+def outputs(*api_rows: dict[str, Any]) -> list[str]:
+    rows = {each: [row("puts", "per_s", 2004, 1000)] for each in BENCHMARKS}
+    rows[API] += api_rows
+    rows[CAPACITY] = [
+        row("p99", "s", 0.5, None, nodes=5, pods=10, verdict="Passed"),
+        row("failed requests", "%", 9, None, nodes=5, pods=1000, verdict="Failed"),
+    ]
+    return ["\n".join(["a log", *map(json.dumps, [*own, {"host": HOST}])]) for own in rows.values()]
+
+
+def run_benchmarks(runner: Runner, *api_rows: dict[str, Any]) -> Stage:
+    texts = enumerate(outputs(*api_rows))
+    stage = Stage("benchmarks", [Step(f"echo {shlex.quote(text)} # {n}") for n, text in texts])
+    runner.run(stage)
+    publishing.save(runner, stage)
+    return stage
+
+
+def publish(runner: Runner, stage: Stage) -> tuple[str, str]:
+    publishing.publish(runner, stage, CONFORMANCE)
+    return (runner.root / "README.md").read_text(), (runner.root / measurements.PAGE).read_text()
+
+
+@pytest.fixture
+def runner(tmp_path: Path) -> Runner:
+    (tmp_path / measurements.PAGE).parent.mkdir(parents=True)
+    (tmp_path / "README.md").write_text((ROOT / "README.md").read_text())
+    return Runner(tmp_path, tmp_path / "results", "abc", print)
+
+
+@pytest.mark.parametrize("slow", [row("slow", "per s", 1, 4), row("slow", "us an object", 4, 1)])
+def test_the_slowest_load_is_shown_among_many(runner: Runner, slow: dict[str, Any]) -> None:
+    others = [row("gets", "ms", 1, 10), row("CPU of gets", "ms each", 9, 1), row("m", "MB", 1, 9)]
+    readme, page = publish(runner, run_benchmarks(runner, *others * 50, slow))
+    assert 'worst on "slow", with 0.25x the speed of kube-apiserver' in readme
+    assert "0.25x to 10x" in readme
+    assert re.search(r"\| slow \|.*\| 0.25x \|\n\| puts \| 2,000 per s \| 1,000 per s \| 2x", page)
+    assert "Over 52 loads" in page
+    assert len(page.split()) < 1000
+
+
+def test_a_failed_stress_test_is_published(runner: Runner) -> None:
+    readme, page = publish(runner, run_benchmarks(runner))
+    assert "1,000 pods on 5 simulated nodes: Failed" in readme
+    assert "| p99 | 0.5 s | not measured |" in page
+
+
+def test_only_results_of_this_commit_are_published(runner: Runner) -> None:
+    other, stage = Runner(runner.root, runner.directory, "def", print), run_benchmarks(runner)
+    with pytest.raises(ValueError, match="no results for def"):
+        publish(other, stage)
+    other.run(CONFORMANCE)
+    assert "446" not in "".join(publish(runner, stage))
+    runner.run(CONFORMANCE)
+    assert [text.count("All 446") for text in publish(runner, stage)] == [1, 1]
+    runner.fail(stage, "a repetition failed")
+    with pytest.raises(ValueError, match="no results for abc"):
+        publish(runner, stage)
+
+
+def test_the_generated_page_has_the_sections_that_the_manual_links_to(runner: Runner) -> None:
+    readme, page = publish(runner, run_benchmarks(runner))
+    manual = readme + "".join(path.read_text() for path in (ROOT / "docs").rglob("*.md"))
+    sections = {title.lower().replace(" ", "-") for title in re.findall("## (.+)", page)}
+    assert set(re.findall(r"measurements\.md#([\w-]+)", manual)) == sections - {"conformance"}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "error"),
+    [
+        ('"cores": 2', '"cores": 4', "different hosts"),
+        ('{"host"', "", "incomplete"),
+        ('"peer": 1000', '"peer": null', "no results for its peer"),
+    ],
+)
+def test_results_that_are_not_from_one_whole_run_are_rejected(
+    old: str, new: str, error: str
+) -> None:
+    *others, last = outputs()
+    with pytest.raises(ValueError, match=error):
+        benchmarks.read([*others, last.replace(old, new)], "abc")
