@@ -3,7 +3,7 @@
 Within one Ray cluster, a supervisor holds a lease: it acts only while Ray's head has recently
 confirmed that its host is alive, and a successor waits for the lease to expire. Across Ray
 clusters, for example after an old head has returned, the supervisor with the higher term wins. See
-docs/internals/design-control-plane.md.
+docs/internals/design.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Pod networks without namespaces: see docs/internals/design-nodes.md.
+"""Pod networks without namespaces: see docs/internals/design.md.
 
 `translator` executes the socket calls of containers, with the mapping in `addresses`.
 It runs in the runtime's helper processes, so it and its imports use only the standard library.

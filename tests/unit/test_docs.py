@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import runpy
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,7 +23,14 @@ from cluster.operator_tests import definition_file
 from cluster.stress import profile
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+WORDS_MAX = 45_000
+GENERATED = {
+    ROOT / "docs/reference/component-settings.md",  # tests/unit/test_settings.py
+    ROOT / "docs/reference/fields.md",  # this file
+    ROOT / "tests/behaviour/nodes/ROWS.md",  # tests/behaviour/nodes/test_rows.py
+}
+"""The pages of generated tables, each with the test that compares it with its generator."""
 FENCED = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`([^`]+)`")
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
@@ -88,6 +96,35 @@ def anchors(page: Path) -> set[str]:
     """The names that GitHub gives to the headings of a page."""
     headings = re.findall(r"^#+ (.+)$", FENCED.sub("", page.read_text()), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def counted_words(page: Path) -> int:
+    lines = page.read_text().splitlines()
+    return sum(len(line.split()) for line in lines if not (page in GENERATED and line[:1] == "|"))
+
+
+def test_the_manual_is_short() -> None:
+    """Count all Markdown as `wc -w` does, except the table rows of the `GENERATED` pages."""
+    tops = (".github", "actors", "cluster", "examples", "raftstore", "raykube", "scripts", "tests")
+    pages = [*PAGES, *(page for top in tops for page in (ROOT / top).rglob("*.md"))]
+    assert sum(map(counted_words, pages)) <= WORDS_MAX
+
+
+def test_the_page_of_fields_is_the_one_that_is_generated() -> None:
+    generator = runpy.run_path(str(ROOT / "scripts/generate-fields"))
+    assert generator["PAGE"].read_text() == generator["page"](), "run scripts/generate-fields"
+
+
+def test_the_index_links_to_every_page() -> None:
+    index = ROOT / "docs/README.md"
+    linked = {index.parent / link for link in LINK.findall(index.read_text())}
+    assert set(index.parent.rglob("*.md")) - linked == {index}
+
+
+def test_the_source_names_pages_that_exist() -> None:
+    names = set(re.findall(r"(?<![\w/])docs/[\w/-]+\.md", SOURCES))
+    assert names
+    assert [name for name in names if not (ROOT / name).exists()] == []
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))

@@ -91,7 +91,7 @@ class TargetContainer:
                     return groups.tree, f"{parent}/{name}"
         raise ActorError(
             f"{self} has no cgroup that the kubelet manages; run the cluster as root, or in a "
-            "delegated cgroup v2 (see docs/operations/clusters.md)"
+            "delegated cgroup v2 (see docs/guides/without-root.md)"
         )
 
     def require_mount_namespace(self) -> None:

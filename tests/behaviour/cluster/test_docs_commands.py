@@ -49,10 +49,7 @@ ELSEWHERE = {
     ],
     "tests/behaviour/cluster/test_faults.py": [
         "raykube chaos run store-leader-killed --writes 50/s",
-        "raykube chaos run mine.yaml --report page.html",
         "raykube chaos list-runs",
-        "raykube chaos enable",
-        "raykube chaos disable",
         "raykube stress --nodes 1000 --pods 10000 --churn 20/s --watchers 100 --duration 10m "
         "--report stress.html",
     ],
@@ -62,9 +59,7 @@ ELSEWHERE = {
         "raykube dashboard --port 8001",
     ],
     "tests/behaviour/cluster/test_verdicts.py": [
-        "raykube chaos stop",
         "raykube chaos explore mine.yaml -f app.yaml",
-        "raykube chaos run mine.yaml --dry-run",
         "raykube chaos run mine.yaml --baseline",
         "raykube chaos run mine.yaml --repeat 5 --junit results.xml -o json",
         "kubectl apply -f examples/shop/shop.yaml",
@@ -96,7 +91,9 @@ ELSEWHERE = {
         "source <(raykube completion bash)",
         "raykube completion fish | source",
     ],
-    "tests/behaviour/cluster/test_kubectl.py": ["scripts/run", "kubectl describe node node-0"],
+    "tests/behaviour/cluster/test_kubectl.py": [
+        "scripts/run",
+    ],
     "tests/behaviour/cluster/test_lifecycle.py": [
         "raykube up --name test --members 1 --nodes 1",
         "raykube up --name restored --restore backup.db",
@@ -108,18 +105,15 @@ ELSEWHERE = {
         ". ~/.raykube/default/etcd.env",
         "etcdctl member list",
     ],
-    "tests/behaviour/cluster/test_metrics.py": ["kubectl top nodes"],
     "tests/behaviour/cluster/test_start_stop.py": [
         "raykube list",
         "raykube stop",
-        "raykube start",
     ],
     "tests/behaviour/cluster/test_aux_store.py": [
         "raykube up --aux-store events --aux-store leases",
         "raykube store status --aux",
     ],
     "tests/behaviour/cluster/test_store_repair.py": [
-        "raykube kill store-0",
         "raykube store status",
         "raykube store list-members",
         "raykube store replace-member store-1",
@@ -129,7 +123,6 @@ ELSEWHERE = {
         "ray start --address=A:6379",
         "raykube up --ray-address auto --nodes auto",
         "raykube kubeconfig --ray-address auto > ~/.kube/config",
-        "raykube kill node-1 --power-off",
     ],
     "tests/behaviour/containers/test_image_sources.py": [
         "raykube images load docker:app:1 containerd:db:2"
@@ -151,7 +144,6 @@ ELSEWHERE = {
     ],
     "tests/behaviour/control/test_controllers_simulation.py": [
         "raykube chaos simulate mine.yaml",
-        "scripts/simulate controllers --seeds 1..20",
         "scripts/simulate controllers --seeds 42 --verbose",
         'scripts/simulate controllers-planted --only "surge"',
     ],
@@ -166,13 +158,11 @@ ELSEWHERE = {
     ],
     "tests/behaviour/raftstore/test_simulation.py": [
         "scripts/simulate store --seeds 1..20",
-        "scripts/simulate store --seeds 42",
         "scripts/simulate store --seeds 42 --members 3",
         "scripts/simulate store --seeds 1..30 --without all",
         'scripts/simulate planted --only "watch"',
     ],
     "tests/unit/chaos/test_comparison.py": ["raykube chaos compare RUN OTHER_RUN"],
-    "tests/unit/cli/test_cli.py": ["raykube up --controllers '*,-pod-count'"],
     "tests/unit/cli/test_cli_images.py": [
         "raykube images load rootfs --as app:1",
         "raykube images list",

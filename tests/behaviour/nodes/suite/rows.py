@@ -17,18 +17,18 @@ API = "any"
 REASONS = {
     "process-user": {
         "root": "needs root: the node runs as another user",
-        "image": "containers run on the machine's own files: there is no image",
+        "image": "containers run on the host's files: there is no image",
         "cgroups": "needs root: no cgroup may be written",
     },
     "process-root": {
-        "image": "containers run on the machine's own files: the suite loads no image",
+        "image": "containers run on the host's files: the suite loads no image",
     },
     "cri": {
         "grpc": "the suite's image has no gRPC server",
     },
     "simulated": {
-        "processes": "nothing runs: what containers print and answer is data",
-        "init": "the data says how a pod's own containers end: init containers end well",
+        "processes": "simulated pods run no processes",
+        "init": "simulated init containers always succeed",
     },
 }
 """The features that each runtime lacks, with the reasons."""

@@ -31,13 +31,12 @@ ELSEWHERE = {
 }  # fmt: skip
 """API rows that are covered by tests in other directories."""
 
-HEAD = """# The behaviour of nodes, row by row
+HEAD = """# Node features by runtime
 
-Behaviours are named as upstream's conformance names them; what has no such name there is ours. The
-four runtimes: `process` as a user who is not root, `process` as root, `cri` (containerd), and
-simulated nodes. Of rows that are about the API and its controllers there is one run, which stands
-for all. Written by `suite/table.py` from the marks of the tests; `test_rows.py` compares. A number
-says why there is no "yes"; what "fails" must fail, or its test does.
+`suite/table.py` generates this table from the marks of the tests. Most rows have the name of one of
+upstream's tests. The columns are the `process` runtime with and without root, containerd, and
+simulated nodes. A row that concerns only the API is tested once for all of them. A number refers to
+the reason, below the table, why the test is skipped or must fail.
 
 """
 
@@ -81,7 +80,7 @@ def page(rows: Mapping[tuple[str, str], Cells]) -> str:
         for runtime in RUNTIMES
     )
     notes = [f"{number}. {reason}" for number, reason in enumerate(reasons, 1)]
-    total = f"{len(rows)} rows; that pass: {counts}.\n"
+    total = f"Passing rows, of {len(rows)}: {counts}.\n"
     return HEAD + total + "\n" + "\n".join(lines) + "\n\n" + "\n".join(notes) + "\n"
 
 
