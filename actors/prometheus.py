@@ -70,17 +70,19 @@ class Histogram:
         self._counts = [0] * (len(bounds_s) + 1)
         self._sum_s = 0.0
 
-    def observe(self, duration_s: float) -> None:
-        self._counts[bisect_left(self._bounds_s, duration_s)] += 1
-        self._sum_s += duration_s
+    def observe(self, duration_s: float, weight: int = 1) -> None:
+        self._counts[bisect_left(self._bounds_s, duration_s)] += weight
+        self._sum_s += duration_s * weight
 
     def lines(self, name: str, labels: Labels) -> Iterator[str]:
         """Yield the cumulative buckets, the sum and the count."""
         bounds = [*(f"{bound:g}" for bound in self._bounds_s), "+Inf"]
+        common = label_set(labels)
+        bucket = f"{name}_bucket{common[:-1]}," if common else f"{name}_bucket{{"
         for bound, total in zip(bounds, accumulate(self._counts), strict=True):
-            yield sample(f"{name}_bucket", {**labels, "le": bound}, total)
-        yield sample(f"{name}_sum", labels, f"{self._sum_s:g}")
-        yield sample(f"{name}_count", labels, sum(self._counts))
+            yield f'{bucket}le="{bound}"}} {total}'
+        yield f"{name}_sum{common} {self._sum_s:.12g}"
+        yield f"{name}_count{common} {sum(self._counts)}"
 
 
 def _escape(text: str) -> str:

@@ -181,12 +181,13 @@ class App:
     ) -> Response | None:
         if not self._context.feed.loaded and not request.path.startswith(ALWAYS):
             raise _starting()
-        user, asked = await self._permitted(request, target, scope)
-        if target is not None and target.subresource in CONNECTS:
-            return await self._served(request, target, user, FREE)
-        ticket = await self._turn(request, target, asked)
+        user, asked = await self._authenticate(request, target, scope)
+        connects = target is not None and target.subresource in CONNECTS
+        ticket = FREE if connects else await self._turn(request, target, asked)
         request.answer_headers.update(ticket.headers)
         try:
+            # Authorization takes a seat, so that one flow cannot flood an authorization webhook.
+            await self._authorize(request, asked)
             return await self._served(request, target, user, ticket)
         finally:
             ticket.leave()
@@ -231,10 +232,10 @@ class App:
                 return await self._deadlines.within(allowed_s, answer)
         return await self._resource(request, target, user, ticket)
 
-    async def _permitted(
+    async def _authenticate(
         self, request: Request, target: Target | None, scope: offload.Scope
     ) -> tuple[User, attributes.Attributes]:
-        """Authenticate, impersonate and authorize. Raises a 401 or 403."""
+        """Authenticate and impersonate. Raises a 401 or 403."""
         security = self._security
         started_s = self._context.seams.clock.now()
         user = await self._identified(request, target)
@@ -248,13 +249,15 @@ class App:
             if request.audit is not None:
                 request.audit.acting_as(user, constraint)
             asked = await _attributes(user, request, target)
+        return user, asked
+
+    async def _authorize(self, request: Request, asked: attributes.Attributes) -> None:
         for demanded in attributes.demanded(asked):
-            decision = await security.authorizer.decide(demanded)
+            decision = await self._security.authorizer.decide(demanded)
             if request.audit is not None:
                 request.audit.decided(decision)
             if not decision.allowed:
                 raise attributes.refusal(demanded, decision.reason)
-        return user, asked
 
     async def _identified(self, request: Request, target: Target | None) -> User:
         try:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from actors import prometheus
@@ -47,19 +48,18 @@ class Overloaded(status.ApiError):
 class Ticket:
     """The seats that a request holds. `leave` is idempotent."""
 
-    __slots__ = ("_level", "_seats", "headers")
+    __slots__ = ("_release", "headers")
 
-    def __init__(self, level: Level | None, seats: int, headers: Mapping[str, str]) -> None:
-        self._level = level
-        self._seats, self.headers = seats, headers
+    def __init__(self, release: Callable[[], None] | None, headers: Mapping[str, str]) -> None:
+        self._release, self.headers = release, headers
 
     def leave(self) -> None:
-        level, self._level = self._level, None
-        if level is not None:
-            level.leave(self._seats)
+        release, self._release = self._release, None
+        if release is not None:
+            release()
 
 
-FREE = Ticket(None, 0, {})
+FREE = Ticket(None, {})
 """The ticket of requests that take no seats."""
 
 
@@ -91,6 +91,7 @@ class Fairness:
         self._known: dict[Any, Classification] = {}
         self._outcomes = Counter[tuple[tuple[str, str], str]]()
         """Requests by classification and reason for rejection, which is "" if dispatched."""
+        self._executions = defaultdict[tuple[str, str], prometheus.Histogram](prometheus.Histogram)
         self._follows = CacheCursors(
             CacheCursor(flow_schemas, self._put_schema, self._drop_schema, self._schemas.clear),
             CacheCursor(levels, self._put_level, self._drop_level, self._configured.clear),
@@ -108,7 +109,11 @@ class Fairness:
             text = "too many requests, please try again later."
             raise Overloaded(status.too_many_requests(text, RETRY_AFTER_S).status) from None
         self._outcomes[place.names, ""] += 1
-        return Ticket(place.level, seats, place.headers)
+        return Ticket(partial(self._release, place, seats, self._clock.now()), place.headers)
+
+    def _release(self, place: Classification, seats: int, entered_s: float) -> None:
+        self._executions[place.names].observe(self._clock.now() - entered_s)
+        place.level.leave(seats)
 
     async def run(self) -> None:
         """Redistribute seats between levels once per period."""
@@ -141,7 +146,20 @@ class Fairness:
             lines += prometheus.family(
                 f"apiserver_flowcontrol_{name}_requests_total", "counter", samples
             )
-        return lines
+        lines += prometheus.histograms(
+            "apiserver_flowcontrol_request_execution_seconds",
+            [
+                ({"flow_schema": s, "priority_level": n}, h)
+                for (s, n), h in self._executions.items()
+            ],
+        )
+        return lines + prometheus.histograms(
+            "apiserver_flowcontrol_priority_level_seat_utilization",
+            [
+                ({"phase": "executing", "priority_level": name}, level.utilization())
+                for name, level in self.levels.items()
+            ],
+        )
 
     # -- which place ---------------------------------------------------------------------------
 
@@ -195,6 +213,8 @@ class Fairness:
         self._known.clear()
         current = {(schema.name, schema.level) for schema in self._ordered}
         self._outcomes = Counter({k: n for k, n in self._outcomes.items() if k[0] in current})
+        for names in self._executions.keys() - current:
+            del self._executions[names]
         total = sum(_shares(obj) for obj in self._configured.values()) or 1
         levels: dict[str, Level] = {}
         for name, obj in self._configured.items():

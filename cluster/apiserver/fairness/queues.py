@@ -13,11 +13,13 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from actors.prometheus import Histogram
 from actors.seams.clock import Clock
 from cluster.apiserver.fairness.borrowing import Demand
 
 QUEUE_WAIT_S = 15.0
 """A quarter of the request timeout, as in Kubernetes."""
+UTILIZATION_BOUNDS = (0, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.95, 0.99, 1)
 
 
 class Rejected(Exception):
@@ -67,13 +69,19 @@ class Level:
         self._seats_waited_for = 0
         self._queues = [_Queue() for _ in range(shape.queues)]
         self._virtual = 0.0
+        self._utilization, self._observed_s = Histogram(UTILIZATION_BOUNDS), clock.now()
+
+    def utilization(self) -> Histogram:
+        """Return the share of the seats in use, with one observation for each nanosecond."""
+        self._account()
+        return self._utilization
 
     async def enter(self, flow: int, seats: int) -> int:
         """Wait for seats and return their number. `flow` is a 64-bit hash. Raises Rejected."""
         if self.shape.seats is not None:
             seats = min(seats, self.shape.seats)
         if not self.waiting and self._fits(seats):
-            self._take(seats)
+            self._account(seats)
             return seats
         if not self._queues:
             self.rejected += 1
@@ -83,11 +91,12 @@ class Level:
 
     def leave(self, seats: int) -> None:
         """Release seats and dispatch waiting requests."""
-        self._take(-seats)
+        self._account(-seats)
         self._dispatch()
 
     def adjust(self, limit: int) -> None:
         """Change the number of seats. Running requests keep theirs."""
+        self._account()
         self.limit = limit
         self._dispatch()
 
@@ -98,12 +107,15 @@ class Level:
         """
         return self.limit is None or not self.seats_used or self.seats_used + seats <= self.limit
 
-    def _take(self, seats: int) -> None:
+    def _account(self, seats: int = 0) -> None:
+        """Update the statistics, and add `seats` to the seats in use."""
+        now_s = self._clock.now()
+        if self.limit:
+            elapsed_ns = round((now_s - self._observed_s) * 1e9)
+            self._utilization.observe(self.seats_used / self.limit, elapsed_ns)
+        self._observed_s = now_s
         self.seats_used += seats
-        self._note()
-
-    def _note(self) -> None:
-        self.demand.set(self.seats_used + self._seats_waited_for, self._clock.now())
+        self.demand.set(self.seats_used + self._seats_waited_for, now_s)
 
     def _queue_of(self, flow: int) -> _Queue:
         hand = [self._queues[at] for at in dealt(flow, len(self._queues), self.shape.hand_size)]
@@ -120,7 +132,7 @@ class Level:
         queue.waiting.append(entry)
         self.waiting += 1
         self._seats_waited_for += seats
-        self._note()
+        self._account()
         timer = self._clock.call_later(QUEUE_WAIT_S, _expire, turn)
         try:
             await turn
@@ -137,7 +149,7 @@ class Level:
             queue.waiting.remove(entry)
             self.waiting -= 1
             self._seats_waited_for -= seats
-            self._note()
+            self._account()
         elif turn.done() and not turn.cancelled() and turn.exception() is None:
             self.leave(seats)
         if turn.done() and not turn.cancelled() and isinstance(turn.exception(), Rejected):
@@ -153,11 +165,11 @@ class Level:
             self.waiting -= 1
             self._seats_waited_for -= seats
             if turn.done():
-                self._note()
+                self._account()
                 continue
             self._virtual = queue.start
             queue.start += seats
-            self._take(seats)
+            self._account(seats)
             turn.set_result(None)
 
 

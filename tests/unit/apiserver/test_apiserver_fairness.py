@@ -1,9 +1,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import Counter
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from api_fixture import RunningApi
@@ -194,6 +196,28 @@ def test_the_bootstrap_objects_exist_and_are_valid(tmp_path: Path) -> None:
                 assert api.json("PUT", path, obj)[0] == 200
     finally:
         api.close()
+
+
+def test_authorization_takes_a_seat(tmp_path: Path) -> None:
+    with contextlib.closing(RunningApi(tmp_path)) as api:
+        user, path = api.authority.issue("stranger"), "/api/v1/secrets"
+        eventually(lambda: "x-kubernetes-pf-flowschema-uid" in api.raw("GET", path, user=user)[1])
+        assert api.raw("GET", path, user=user)[0] == 403
+        metrics = api.raw("GET", "/metrics")[2].decode()
+        assert 'request_execution_seconds_count{flow_schema="global-default"' in metrics
+        assert 'current_executing_seats{priority_level="global-default"} 0' in metrics
+
+
+def test_seat_utilization_is_weighted_by_time() -> None:
+    clock = mock.Mock()
+    clock.now.return_value = 0.0
+    level = Level(Shape(4), clock)
+    asyncio.run(level.enter(0, 2))
+    clock.now.return_value = 1.0
+    level.leave(2)
+    clock.now.return_value = 4.0
+    *_, total, count = (float(line.split()[1]) for line in level.utilization().lines("u", {}))
+    assert total / count == 2 / 4 * 1 / 4
 
 
 # -- borrowing ---------------------------------------------------------------------------------
