@@ -32,8 +32,10 @@ def fields(text: str) -> Fields:
 
 @lru_cache(1024)
 def labels(text: str) -> Labels:
-    """Parse a label selector into requirements."""
-    return _or_nothing(lambda: selectors.parse_labels(text).requirements)
+    """Parse a label selector into requirements with sorted keys and values."""
+    parsed = _or_nothing(lambda: selectors.parse_labels(text).requirements)
+    ordered = sorted(parsed, key=lambda each: each.key)
+    return tuple(Requirement(r.key, r.operator, tuple(sorted({*r.values}))) for r in ordered)
 
 
 def _or_nothing(parse: Callable[[], tuple[_Any, ...]]) -> tuple[_Any, ...]:

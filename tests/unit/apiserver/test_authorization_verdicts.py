@@ -18,3 +18,4 @@ def test_a_denial_takes_precedence(allowed: bool, denied: bool, outcome: str) ->
 
 def test_field_selectors_are_sorted() -> None:
     assert [each.path for each in selecting.fields("b=1,a=2")] == ["a", "b"]
+    assert [each.values for each in selecting.labels("z in (b,a,b),y=c")] == [("c",), ("a", "b")]
