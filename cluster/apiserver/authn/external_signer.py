@@ -56,7 +56,8 @@ class ExternalSigner:
         try:
             while True:
                 try:
-                    await self._learn()
+                    async with self._lock:
+                        await self._learn()
                     wait_s = self.fresh_s
                 except SignerError as error:
                     log.error("the token signer at %s failed: %s", self._endpoint, error)
@@ -80,22 +81,31 @@ class ExternalSigner:
         return token
 
     async def _check(self, token: str) -> None:
-        """Verify a newly signed token, so that an invalid one is never issued."""
+        """Check a new token's header. Its key may be newer than the keys that were fetched."""
         header = jwt.header_unverified(token)
-        key_id = header.get("kid")
-        if header.get("typ") != "JWT" or not isinstance(key_id, str) or not _is_id(key_id):
-            raise SignerError("the header of a token must have typ JWT, and a kid")
-        if header.get("alg") not in ALGORITHMS or header.keys() - {"alg", "kid", "typ"}:
-            known = ", ".join(sorted(ALGORITHMS))
-            raise SignerError(f"the header must have an alg of {known}, and nothing else")
-        await self.look_for(key_id)
-        if key_id not in [key.key_id for key in self.published]:
-            raise SignerError(f"key {key_id} is not among the published keys")
+        if not (problem := _header_problem(header)):
+            key_id = header["kid"]
+            if not _has(self.keys, key_id):
+                await self._clock.sleep(max(0, self._looked_s + LEAST_APART_S - self._clock.now()))
+            await self._refresh_unless_known(key_id)
+            if _has(self.published, key_id):
+                return
+            if not _has(self.keys, key_id):
+                log.warning("tokens of key %s are invalid until the signer lists that key", key_id)
+                return
+            problem = (
+                f"key used for signing JWT (kid: {key_id}) is excluded from OIDC discovery docs"
+            )
+        raise SignerError(f"while validating header: {problem}")
 
     async def look_for(self, key_id: str) -> None:
+        if not _has(self.keys, key_id):
+            await self._refresh_unless_known(key_id)
+
+    async def _refresh_unless_known(self, key_id: str) -> None:
+        """Wait for a fetch that is in progress, and fetch again if the key is still unknown."""
         async with self._lock:
-            known = key_id in [key.key_id for key in self.keys]
-            if known or self._clock.now() - self._looked_s < LEAST_APART_S:
+            if _has(self.keys, key_id) or self._clock.now() - self._looked_s < LEAST_APART_S:
                 return
             try:
                 await self._learn()
@@ -146,6 +156,20 @@ class ExternalSigner:
             for (name, code), count in sorted(self._calls.items())
             if name in names
         ]
+
+
+def _has(keys: Sequence[VerifyingKey], key_id: str) -> bool:
+    return any(key.key_id == key_id for key in keys)
+
+
+def _header_problem(header: Mapping[str, Any]) -> str:
+    if header.get("typ") != "JWT":
+        return "bad type: typ must be JWT"
+    if not isinstance(key_id := header.get("kid"), str) or not _is_id(key_id):
+        return f"kid must have 1 to {MAX_ID_CHARS} characters"
+    if (algorithm := header.get("alg")) not in ALGORITHMS:
+        return f'bad signing algorithm "{algorithm}": use {", ".join(sorted(ALGORITHMS))}'
+    return "only alg, kid and typ are allowed" if header.keys() - {"alg", "kid", "typ"} else ""
 
 
 def _is_id(text: str) -> bool:

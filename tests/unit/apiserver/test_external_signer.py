@@ -131,9 +131,17 @@ def test_an_unverifiable_token_is_not_issued(api: Any, program: Program) -> None
 
     def refused() -> Any:
         code, _, answer = ask(api)
-        return code == 500 and "key two is not among the published keys" in answer["message"]
+        return code == 500 and "(kid: two) is excluded from OIDC discovery" in answer["message"]
 
     eventually(refused)
+
+
+def test_a_token_becomes_valid_when_its_key_is_listed(api: Any, program: Program) -> None:
+    program.key_id = "two"
+    token = eventually(lambda: ask(api)[2]["status"]["token"])
+    assert who(api, token) == 401
+    program.known = ["one", "two"]
+    eventually(lambda: who(api, token) == "system:serviceaccount:default:robot")
 
 
 def test_withdrawing_a_key_invalidates_its_tokens(tmp_path: Path, program: Program) -> None:
