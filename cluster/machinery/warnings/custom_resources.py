@@ -8,6 +8,7 @@ from cluster.machinery.structural import formats
 from cluster.machinery.validators.metadata import STANDARD_FINALIZERS
 from cluster.machinery.warnings.found import MAX_WARNINGS, Object, WarningList
 
+_RULES = "x-kubernetes-validations"
 _NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
 
 
@@ -28,13 +29,12 @@ def of_finalizers(new: Object, old: Object | None) -> list[str]:
 
 
 def of_definition(new: Object, old: Object | None) -> list[str]:
-    """Warn about formats that validation ignores."""
-    known = set(_unrecognized_formats(old or {}))
-    names = [name for name in dict.fromkeys(_unrecognized_formats(new)) if name not in known]
-    return [f'unrecognized format "{name}"' for name in names[:MAX_WARNINGS]]
+    """Warn about the parts of a schema that validation ignores."""
+    known = set(_ignored_parts(old or {}))
+    return [text for text in dict.fromkeys(_ignored_parts(new)) if text not in known][:MAX_WARNINGS]
 
 
-def _unrecognized_formats(definition: Object) -> Iterator[str]:
+def _ignored_parts(definition: Object) -> Iterator[str]:
     versions = (definition.get("spec") or {}).get("versions") or ()
     pending = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
     while pending:
@@ -47,7 +47,9 @@ def _unrecognized_formats(definition: Object) -> Iterator[str]:
             and name
             and not _is_recognized(name, node.get("type") or "string")
         ):
-            yield name
+            yield f'unrecognized format "{name}"'
+        if node.get("type") == "object" and _RULES in repr(node.get("items")):
+            yield f"Kubernetes rejects resources with {_RULES} under an object's items"
         pending += [node.get(keyword) for keyword in ("items", "additionalProperties", "not")]
         pending += (node.get("properties") or {}).values()
         for keyword in ("allOf", "anyOf", "oneOf"):

@@ -340,6 +340,15 @@ def test_an_unrecognized_format_gets_a_warning(api: RunningApi) -> None:
     assert headers["warning"] == '299 - "unrecognized format \\"uint32\\""'
 
 
+def test_rules_that_never_run_get_a_warning(api: RunningApi) -> None:
+    items = INTEGER | {"x-kubernetes-validations": [{"rule": "self > 0"}]}
+    body = json.dumps(box_definition("foxes", a={"type": "object", "items": items})).encode()
+    assert (
+        "under an object's items"
+        in api.raw("POST", f"{DEFINITIONS}?dryRun=All", body)[1]["warning"]
+    )
+
+
 def test_a_list_of_custom_resources_has_an_empty_continue_token(api: RunningApi) -> None:
     assert api.json("GET", "/apis/ex.test/v1/boxes")[1]["metadata"]["continue"] == ""
 
