@@ -17,6 +17,7 @@ from cluster.http.messages import Response, chunk
 from cluster.http.pieces import LazyParts, Part
 from cluster.machinery import printing, resources, status
 from cluster.machinery.codec import json_codec, protobuf
+from cluster.machinery.codec import partial as metadata_codec
 from cluster.machinery.resources import Resource
 from cluster.storage import encoding, offload
 from cluster.storage.entry import Entry
@@ -71,10 +72,11 @@ class ResponseEncoder:
         return not self.wanted.shape and self.wanted.encoding == PROTOBUF
 
     def _message(self, entry: Entry) -> bytes:
-        if entry.message is None:
-            resource = self.resource
-            entry.message = protobuf.message_of(entry.decode(), resource.api_version, resource.kind)
-        return entry.message
+        message, resource = entry.message, self.resource
+        if type(message) is not bytes:
+            message = protobuf.message_of(entry.decode(), resource.api_version, resource.kind)
+            entry.message = message
+        return message
 
     def _row_printer(self) -> printing.Printer:
         return self._printer or printing.printer(self.resource)
@@ -89,7 +91,7 @@ class ResponseEncoder:
         """Encode an object from the watch cache."""
         if not self._caches_messages:
             return await self.one(entry.data)
-        large = entry.message is None and offload.is_large(entry.data)
+        large = type(entry.message) is not bytes and offload.is_large(entry.data)
         message = await offload.compute_if(large, self._message, entry)
         data = protobuf.envelope(self.resource.api_version, self.resource.kind, message)
         return Response(200, data, self.wanted.encoding)
@@ -104,6 +106,10 @@ class ResponseEncoder:
         if self._caches_rows and size <= JOINED_INLINE_BYTES:
             size = table_rows.uncached_bytes(page.entries, self._row_printer())
         elif self._caches_messages and size <= JOINED_INLINE_BYTES:
+            size = sum(
+                [len(entry.data) for entry in page.entries if type(entry.message) is not bytes]
+            )
+        elif self.wanted.encoding == PROTOBUF and size <= JOINED_INLINE_BYTES:
             size = sum([len(entry.data) for entry in page.entries if entry.message is None])
         return await offload.compute_if(size > offload.LARGE_BYTES // 4, self._many, page)
 
@@ -126,7 +132,7 @@ class ResponseEncoder:
             return Response(200, head, self.wanted.encoding, rest=[*rows, _END])
         if self._caches_messages:
             version, kind = self.resource.api_version, self.resource.list_kind
-            messages = [entry.message or self._message(entry) for entry in page.entries]
+            messages = [self._message(entry) for entry in page.entries]
             head, *rest = protobuf.list_pieces(version, kind, list_meta, messages)
             return Response(200, head, self.wanted.encoding, rest=rest)
         if self.wanted.shape == TABLE:
@@ -138,6 +144,10 @@ class ResponseEncoder:
                 for at, entry in enumerate(page.entries)
             ]
             return Response(200, head, JSON, rest=[*items, _END])
+        if self.wanted.encoding == PROTOBUF:
+            messages = [entry.message or _metadata_message(entry) for entry in page.entries]
+            data = metadata_codec.encode_list(self._meta_version, list_meta, messages)
+            return Response(200, data, PROTOBUF)
         if self.wanted.shape:
             return self._encoded(200, self._partial_list(page.entries, list_meta))
         parts = _item_parts(page.entries, self._omitted_prefix())
@@ -290,6 +300,11 @@ class ResponseEncoder:
             "columnDefinitions": None,
             "rows": [{"cells": [], "object": obj}],
         }
+
+
+def _metadata_message(entry: Entry) -> bytes:
+    entry.message = message = metadata_codec.message_of(entry.decode())
+    return message
 
 
 def _list_meta(page: Page) -> dict[str, Any]:

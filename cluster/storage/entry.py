@@ -20,7 +20,7 @@ class Entry:
     """One version of an object. `data` is what clients receive.
 
     The API server caches other encodings here when a client first asks for them: `row` is the
-    object's row of a Table, and `message` its protobuf message.
+    object's row of a Table, and `message` its protobuf message, or only the metadata of it.
     """
 
     __slots__ = ("data", "fields", "key", "labels", "message", "revision", "row")

@@ -6,35 +6,45 @@ The schema tables do not include these types. The field numbers are from apimach
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from cluster.machinery import schema
 from cluster.machinery.codec import protobuf, wire
 
 GROUP = "meta.k8s.io"
-KINDS = ("PartialObjectMetadata", "PartialObjectMetadataList")
+KIND = "PartialObjectMetadata"
 _LIST_NUMBERS = {"v1": (1, 2), "v1beta1": (2, 1)}
 """Field numbers of a list's metadata and items."""
 
 
 def is_partial(obj: dict[str, Any]) -> bool:
-    """Return whether the object is a PartialObjectMetadata or a list of them."""
-    return obj.get("kind") in KINDS and str(obj.get("apiVersion")).startswith(f"{GROUP}/")
+    """Return whether the object is a PartialObjectMetadata."""
+    return obj.get("kind") == KIND and str(obj.get("apiVersion")).startswith(f"{GROUP}/")
 
 
 def encode(obj: dict[str, Any]) -> bytes:
     """Encode the object with its envelope. Raises BadRequest for an invalid value."""
-    version = str(obj["apiVersion"]).rpartition("/")[2]
-    message = _list(obj, version) if obj["kind"] == KINDS[1] else _one(obj)
-    return protobuf.envelope(obj["apiVersion"], obj["kind"], message)
+    return protobuf.envelope(obj["apiVersion"], obj["kind"], message_of(obj))
 
 
-def _one(obj: dict[str, Any]) -> bytes:
-    return wire.delimited(1, protobuf.encode_message(obj["metadata"], schema.OBJECT_META))
+class MetadataMessage(bytes):
+    """An object's message without the fields that follow its metadata."""
+
+    __slots__ = ()
 
 
-def _list(obj: dict[str, Any], version: str) -> bytes:
-    own, item = _LIST_NUMBERS[version]
-    metadata = protobuf.encode_message(obj["metadata"], schema.LIST_META)
-    items = [wire.delimited(item, _one(each)) for each in obj["items"]]
-    return b"".join([wire.delimited(own, metadata), *items])
+def message_of(obj: dict[str, Any]) -> MetadataMessage:
+    metadata = protobuf.encode_message(obj["metadata"], schema.OBJECT_META)
+    return MetadataMessage(wire.delimited(1, metadata))
+
+
+def encode_list(api_version: str, metadata: dict[str, Any], messages: Iterable[bytes]) -> bytes:
+    """Encode the metadata of objects as a list. It must be the first field of each message."""
+    own, item = _LIST_NUMBERS[api_version.rpartition("/")[2]]
+    parts = [wire.delimited(own, protobuf.encode_message(metadata, schema.LIST_META))]
+    tag = wire.tag(item, wire.BYTES)
+    for message in messages:
+        end = sum(wire.read_varint(message, 1))
+        parts += tag, wire.varint(end), message[:end]
+    return protobuf.envelope(api_version, f"{KIND}List", b"".join(parts))

@@ -84,6 +84,8 @@ def varint(value: int) -> bytes:
     """Encode a varint. As in Go, a negative number takes ten bytes."""
     if 0 <= value < 0x80:
         return _ONE_BYTE[value]
+    if 0 <= value < 0x4000:
+        return bytes((value & 0x7F | 0x80, value >> 7))
     value &= 0xFFFF_FFFF_FFFF_FFFF
     out = bytearray()
     while value > 0x7F:

@@ -200,6 +200,14 @@ def test_lists_of_metadata_have_the_field_numbers_of_their_version(
     assert f"listed-{version}" in [metadata(part)["name"] for part in parts]  # type: ignore[arg-type]
 
 
+def test_lists_of_metadata_and_of_whole_objects_do_not_affect_each_other(api: Any) -> None:
+    ask(api, "POST", MAPS, config_map("both") | {"data": {"key": "value"}})
+    path = f"{MAPS}?fieldSelector=metadata.name%3Dboth"
+    before = message(ask(api, "GET", path, accept=PARTIAL_LIST % "v1")[2])[1][2]
+    assert decoded(api, "GET", path)[1]["items"][0]["data"] == {"key": "value"}
+    assert message(ask(api, "GET", path, accept=PARTIAL_LIST % "v1")[2])[1][2] == before
+
+
 def test_discovery_is_served_in_protobuf(api: Any) -> None:
     paths = [p for p in api.json("GET", "/")[1]["paths"] if p.startswith("/api")]
     assert {"/api", "/apis", "/api/v1", "/apis/apps", "/apis/apps/v1"} <= set(paths)
