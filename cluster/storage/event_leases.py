@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from actors.seams import Seams
 from raftstore.types import Store
 
@@ -21,18 +23,22 @@ class SharedLeases:
         self._reuse_s = min(REUSE_S, max(ttl_s * 0.05, 1.0))
         self._lease_id = 0
         self._until_s = 0.0
+        self._granting = asyncio.Lock()
         self._left = 0
 
     async def current(self) -> int:
         """Return the ID of the lease to attach a new object to, and grant a new lease if needed."""
-        now_s = self._seams.clock.now()
-        if now_s >= self._until_s or self._left <= 0:
-            lease = await self._store.lease_grant(round(self._ttl_s + self._reuse_s))
-            self._lease_id = lease.id
-            self._until_s = now_s + self._reuse_s
-            self._left = REUSE_OBJECTS
+        if self._is_used_up():
+            async with self._granting:  # Concurrent writes share one new lease.
+                if self._is_used_up():
+                    until_s = self._seams.clock.now() + self._reuse_s
+                    lease = await self._store.lease_grant(round(self._ttl_s + self._reuse_s))
+                    self._lease_id, self._until_s, self._left = lease.id, until_s, REUSE_OBJECTS
         self._left -= 1
         return self._lease_id
+
+    def _is_used_up(self) -> bool:
+        return self._left <= 0 or self._seams.clock.now() >= self._until_s
 
     def forget(self) -> None:
         """Discard the current lease, because it has expired."""

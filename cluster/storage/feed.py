@@ -34,6 +34,9 @@ WAIT_S = 3.0
 RETRY_S = (0.05, 2.0)
 REST, SHORT_REST_S = 10, 0.01
 """The pause after notifying watchers is REST times the time taken, capped at SHORT_REST_S."""
+HEARTBEATS = f"{keys.ROOT}coordination.k8s.io/leases/kube-node-lease/".encode()
+HEARTBEAT_BATCH_S = 0.2
+"""Node Leases reach watchers in batches, because a message costs more than an event in it."""
 
 
 Stored = tuple[str, bytes, int]
@@ -57,7 +60,7 @@ class Follower(Protocol):
     def expire(self, revision: int) -> None: ...
 
 
-async def _prepare(cache: Follower, stored: Sequence[Stored]) -> None:
+async def prepare_in_steps(cache: Follower, stored: Sequence[Stored]) -> None:
     """Decode many objects in steps, so that the server keeps responding to health checks."""
     if len(stored) > PREPARED_AT_ONCE:
         for start in range(0, len(stored), PREPARED_AT_ONCE):
@@ -99,6 +102,7 @@ class Feed:
         self.ready = asyncio.Event()
         self._untold: dict[Follower, None] = {}
         self._telling: TimerHandle | None = None
+        self._heartbeats: TimerHandle | None = None
         self._rested_s = 0.0
         self._tasks = Tasks(seams.clock)
         self._waiting: list[tuple[int, asyncio.Future[None]]] = []
@@ -110,8 +114,8 @@ class Feed:
         self._tasks.keep("watch history", self._expire_history)
 
     async def stop(self) -> None:
-        if self._telling is not None:
-            self._telling.cancel()
+        for timer in filter(None, (self._telling, self._heartbeats)):
+            timer.cancel()
         await self._tasks.stop()
 
     # -- resources that come and go ------------------------------------------------------------
@@ -126,7 +130,7 @@ class Feed:
         self._caches[prefix] = cache
         try:
             stored, revision = await self.read(prefix)
-            await _prepare(cache, stored)
+            await prepare_in_steps(cache, stored)
         except BaseException:
             self.remove(prefix)
             raise
@@ -192,7 +196,7 @@ class Feed:
         groups = self._by_prefix(found)
         for prefix, stored in groups.items():
             if (cache := self._caches.get(prefix)) is not None:
-                await _prepare(cache, stored)
+                await prepare_in_steps(cache, stored)
         self._loading.clear()
         self._loaded.clear()
         if groups.keys() != self._caches.keys():  # A cache was added or removed meanwhile.
@@ -239,16 +243,27 @@ class Feed:
         watch = self._store.watch(b"\0", ALL_FROM, start_revision=self.revision + 1)
         try:
             async for batch in watch:
-                # Keep the order, so that a simulation notifies the watchers deterministically.
-                touched = dict.fromkeys(map(self._apply, batch.events))
+                for event in batch.events:
+                    if (cache := self._apply(event)) is None:
+                        continue
+                    if not event.kv.key.startswith(HEARTBEATS):
+                        self._untold[cache] = None
+                    elif self._heartbeats is None:
+                        self._heartbeats = self._seams.clock.call_later(
+                            HEARTBEAT_BATCH_S, self._notify_of_heartbeats, cache
+                        )
                 self._advance(batch.revision)
-                self._untold.update((cache, None) for cache in touched if cache is not None)
                 self._tell_soon()
         finally:
             close: Callable[[], object] | None = getattr(watch, "aclose", None)
             if close is not None:
                 with contextlib.suppress(RuntimeError):
                     await close()  # type: ignore[misc]
+
+    def _notify_of_heartbeats(self, cache: Follower) -> None:
+        self._heartbeats = None
+        self._untold[cache] = None
+        self._tell_soon()
 
     def _tell_soon(self) -> None:
         """Notify the watchers now, or when the pause after the last notification has elapsed.

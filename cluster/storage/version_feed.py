@@ -16,7 +16,7 @@ from actors.tasks import Tasks
 from cluster.machinery import status
 from cluster.machinery.status import ApiError
 from cluster.storage.cache import ResourceCache
-from cluster.storage.feed import WAIT_S, Progress, Stored
+from cluster.storage.feed import WAIT_S, Progress, Stored, prepare_in_steps
 from cluster.storage.stored_form import StoredForm
 from raftstore.errors import StoreError
 
@@ -48,6 +48,7 @@ class VersionFeed:
         self._task: asyncio.Task[None] | None = None
         self._readers: dict[asyncio.Future[None], int] = {}
         self._from = 0
+        self._prepared: dict[tuple[str, int], bytes] = {}
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -55,11 +56,13 @@ class VersionFeed:
     # -- fed by the feed ---------------------------------------------------------------------
 
     def prepare(self, stored: Sequence[Stored]) -> None:
-        loaded = ((key, self._form.load_now(value), rev) for key, value, rev in stored)
-        self._cache.prepare([(k, v, r) for k, v, r in loaded if v is not None])
+        loaded = [(k, data, r) for k, value, r in stored if (data := self._form.load_now(value))]
+        self._prepared.update({(key, revision): data for key, data, revision in loaded})
+        self._cache.prepare(loaded)
 
     def replace(self, stored: Sequence[Stored], revision: int) -> None:
-        loaded = [(key, self._form.load_now(value), rev) for key, value, rev in stored]
+        prepared, self._prepared = self._prepared, {}
+        loaded = [(k, prepared.get((k, r)) or self._form.load_now(v), r) for k, v, r in stored]
         self._waiting.clear()
         self._anew = any(value is None for _, value, _ in loaded)
         if self._anew:
@@ -124,6 +127,8 @@ class VersionFeed:
         try:
             stored, revision = await self._read()
             loaded = await self._form.load([value for _, value, _ in stored])
+            rows = [(k, data, r) for (k, _, r), data in zip(stored, loaded, strict=True)]
+            await prepare_in_steps(self._cache, rows)
         except BaseException:
             self._from = 0
             self._waiting.clear()
@@ -133,7 +138,6 @@ class VersionFeed:
         self._from, self._anew = 0, False
         while self._waiting and self._waiting[0][2] <= revision:
             self._waiting.popleft()
-        rows = [(k, data, r) for (k, _, r), data in zip(stored, loaded, strict=True)]
         self._cache.replace(rows, revision)
 
     async def _convert(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from actors.seams import system_seams
@@ -24,8 +25,8 @@ class Clock:
     def now(self) -> float:
         return self.time_s
 
-    def call_later(self, delay_s: float, callback: Callable[[], None]) -> Any:
-        self.timers.append((self.time_s + delay_s, callback))
+    def call_later(self, delay_s: float, callback: Callable[..., None], *args: object) -> Any:
+        self.timers.append((self.time_s + delay_s, partial(callback, *args)))
         return self
 
 
@@ -89,3 +90,30 @@ def test_short_rounds_take_a_tenth_of_the_time_and_long_ones_half_of_it() -> Non
     assert rest_s(0.0001) == 0.001
     assert rest_s(0.002) == 0.01
     assert rest_s(0.02) == 0.02
+
+
+def test_node_leases_are_readable_at_once_and_reach_watchers_in_one_batch() -> None:
+    async def main() -> None:
+        clock, store, prefix = Clock(), MemoryStore(), "/registry/coordination.k8s.io/leases/"
+        cache = Slow(clock)
+        feed = Feed(store, dataclasses.replace(system_seams(), clock=clock), {prefix: cache})
+        feed.start()
+        await feed.ready.wait()
+
+        async def write(*keys: str) -> None:
+            for key in keys:
+                revision = (await store.put(f"{prefix}{key}".encode(), b"x")).revision
+                while feed.revision < revision:
+                    await asyncio.sleep(0)
+
+        await write("kube-node-lease/a", "kube-system/leader")
+        assert cache.told == [2], "leader election is not delayed"
+        clock.time_s = 10.0
+        await write("kube-node-lease/a", "kube-node-lease/b", "kube-node-lease/c")
+        assert (cache.told, cache.untold) == ([2], 3)
+        [(_, deliver)] = clock.timers
+        deliver()
+        assert cache.told == [2, 3]
+        await feed.stop()
+
+    asyncio.run(main())
