@@ -68,36 +68,43 @@ class _Row:
     started_at_s: float = 0.0
 
 
-def measured(samples: Iterable[exposition.Sample], now_s: float) -> dict[str, NodeSamples]:
-    """Group samples by their `node` label, using "" for samples that have none.
+class ScrapedPage:
+    """Groups the samples of one response by their `node` label, which is "" if it is missing."""
 
-    `now_s` is the timestamp for samples without one.
-    """
-    rows: dict[tuple[str, str, str, str], _Row] = {}
-    by_labels: dict[bool, dict[str, _Row]] = {True: {}, False: {}}  # Metrics repeat their labels.
-    for name, label_text, value, at_s in samples:
-        if name not in _METRICS:
-            continue
-        is_container, attribute = _METRICS[name]
-        if (row := by_labels[is_container].get(label_text)) is None:
-            get = exposition.labels(label_text).get
-            key = (get("node", ""), get("namespace", ""), get("pod", ""), get("container", ""))
-            row = rows.setdefault(key if is_container else (key[0], "", "", ""), _Row())
-            by_labels[is_container][label_text] = row
-        setattr(row, attribute, value)
-        if attribute == "cpu_s":
-            row.at_s = at_s
-    result: defaultdict[str, NodeSamples] = defaultdict(NodeSamples)
-    for (node, namespace, pod, container), row in rows.items():
-        own = result[node]
-        if row.cpu_s is None or row.memory_bytes is None:
-            continue
-        point = Point(row.at_s or now_s, row.cpu_s, row.memory_bytes, row.started_at_s)
-        if container:
-            own.containers.setdefault((namespace, pod), {})[container] = point
-        else:
-            own.node = point
-    return dict(result)
+    def __init__(self) -> None:
+        self._rows = defaultdict[str, dict[tuple[str, str, str], _Row]](dict)
+        self._by_labels: dict[bool, dict[str, _Row]] = {True: {}, False: {}}
+        """Saves parsing the labels, which all metrics of a container repeat."""
+
+    def add(self, samples: Iterable[exposition.Sample]) -> None:
+        for name, label_text, value, at_s in samples:
+            if name not in _METRICS:
+                continue
+            is_container, attribute = _METRICS[name]
+            if (row := self._by_labels[is_container].get(label_text)) is None:
+                get = exposition.labels(label_text).get
+                key = get("namespace", ""), get("pod", ""), get("container", "")
+                rows = self._rows[get("node", "")]
+                row = rows.setdefault(key if is_container else ("", "", ""), _Row())
+                self._by_labels[is_container][label_text] = row
+            setattr(row, attribute, value)
+            if attribute == "cpu_s":
+                row.at_s = at_s
+
+    def of(self, node: str, now_s: float) -> NodeSamples | None:
+        """Return a node's samples. `now_s` is the timestamp for samples without one."""
+        if node not in self._rows:
+            return None
+        samples = NodeSamples()
+        for (namespace, pod, container), row in self._rows[node].items():
+            if row.cpu_s is None or row.memory_bytes is None:
+                continue
+            point = Point(row.at_s or now_s, row.cpu_s, row.memory_bytes, row.started_at_s)
+            if container:
+                samples.containers.setdefault((namespace, pod), {})[container] = point
+            else:
+                samples.node = point
+        return samples
 
 
 def used(last: Point, before: Point | None) -> WindowUsage | None:

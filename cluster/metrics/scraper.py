@@ -8,6 +8,7 @@ import logging
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from actors.backoff import exponential_s
 from actors.seams import Seams
@@ -20,7 +21,7 @@ from cluster.client.timeouts import timeout
 from cluster.client.transport import Request, Transport
 from cluster.machinery import meta
 from cluster.metrics import exposition
-from cluster.metrics.samples import NodeSamples, Samples, measured
+from cluster.metrics.samples import Samples, ScrapedPage
 
 log = logging.getLogger(__name__)
 
@@ -40,6 +41,8 @@ BACKOFF_MAX_S = 300.0
 MAX_BYTES = 64 << 20
 LARGE_BYTES, SELDOM_ROUNDS = 1 << 20, 4
 """Scrape large responses (thousands of nodes) less often: skip one round per LARGE_BYTES."""
+SAMPLES_PER_STEP, STEP_PAUSE_S = 1000, 0.02
+"""A large response is parsed with pauses, which leave the CPU to the controllers and the API."""
 
 
 @dataclass(frozen=True)
@@ -161,11 +164,16 @@ class Scraper:
                 return
         rounds = min(SELDOM_ROUNDS, len(text) // LARGE_BYTES)
         self._pauses[place] = _Pause(again_s=now_s + (rounds - 0.5) * self._resolution_s)
-        # Parsing the samples of thousands of nodes would block the event loop.
-        found = await asyncio.to_thread(_measured, text, self._seams.clock.wall())
+        page, samples = ScrapedPage(), exposition.parse(text)
+        while step := list(islice(samples, SAMPLES_PER_STEP)):
+            page.add(step)
+            if len(step) == SAMPLES_PER_STEP:
+                await self._seams.clock.sleep(STEP_PAUSE_S)
         for name in names:
-            if (own := found.get(name) or found.get("")) is not None:
+            wall_s = self._seams.clock.wall()
+            if (own := page.of(name, wall_s) or page.of("", wall_s)) is not None:
                 self._samples.put(name, own)
+            await asyncio.sleep(0)
 
     async def _get(self, place: _ScrapeTarget, timeout_s: float) -> str:
         url = f"https://{place.host}:{place.port}"
@@ -181,10 +189,6 @@ class Scraper:
 
 class _NoMetricsError(Exception):
     """The response does not contain metrics."""
-
-
-def _measured(text: str, now_s: float) -> dict[str, NodeSamples]:
-    return measured(exposition.parse(text), now_s)
 
 
 def _place(node: meta.Object) -> _ScrapeTarget | None:

@@ -115,7 +115,8 @@ class UsageMonitor:
         pods = (await client.list("pods", namespace, label_selector=selector))["items"]
         for node in {pod["spec"].get("nodeName") for pod in pods} - {None}:
             text = await _text(client, f"/api/v1/nodes/{node}/proxy/metrics/resource")
-            for scraped in samples.measured(exposition.parse(text), time.time()).values():
+            (page := samples.ScrapedPage()).add(exposition.parse(text))
+            if scraped := page.of("", time.time()):
                 for pod in pods:
                     self._add(of, pod, scraped.containers.get((namespace, meta.name(pod)), {}))
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 
@@ -17,6 +16,8 @@ from cluster.kubelet.simulated.nodes import USAGE_OF_ALL, USAGE_OF_ONE
 from cluster.kubelet.simulated.pods import NODES_PER_TURN, Pods
 from cluster.kubelet.stats.pages import Page
 
+PAUSE_S = 0.01
+"""The pause between the steps of a scrape, which would otherwise occupy a core for seconds."""
 _BEFORE, _AFTER = USAGE_OF_ONE.split("{node}")
 
 
@@ -43,7 +44,7 @@ class SimulatedServer(KubeletServer):
             if (used := self._usage(name, now_s)) is not None:
                 page.add(used)
             if count % NODES_PER_TURN == 0:
-                await asyncio.sleep(0)
+                await self._clock.sleep(PAUSE_S)
         return page.body(), prometheus.CONTENT_TYPE
 
     def _printed(

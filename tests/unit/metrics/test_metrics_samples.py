@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster.metrics import exposition, kinds
-from cluster.metrics.samples import NodeSamples, Point, Samples, measured, used
+from cluster.metrics.samples import NodeSamples, Point, Samples, ScrapedPage, used
 
 TEXT = """
 # HELP node_cpu_usage_seconds_total Cumulative cpu time
@@ -30,7 +30,8 @@ def test_lines_of_prometheus_text_are_read() -> None:
 
 
 def test_node_and_container_samples_are_parsed_from_kubelet_metrics() -> None:
-    (found,) = measured(exposition.parse(TEXT), 7.0).values()
+    (page := ScrapedPage()).add(exposition.parse(TEXT))
+    found = page.of("", 7.0)
     assert found.node == Point(1000.0, 100.5, 2048000.0)
     assert found.containers == {("n", "p"): {"c": Point(1000.0, 1.5, 1048576.0, 400.0)}}
 
@@ -44,9 +45,12 @@ node_memory_working_set_bytes{node="b"} 4 1000
 container_cpu_usage_seconds_total{container="c",namespace="n",node="b",pod="p"} 5 1000
 container_memory_working_set_bytes{container="c",namespace="n",node="b",pod="p"} 6 1000
 """
-    found = measured(exposition.parse(text), 7.0)
-    assert found["a"] == NodeSamples(Point(1.0, 1.0, 2.0))
-    assert found["b"] == NodeSamples(
+    page = ScrapedPage()
+    for sample in exposition.parse(text):
+        page.add([sample])
+    assert page.of("c", 7.0) is None
+    assert page.of("a", 7.0) == NodeSamples(Point(1.0, 1.0, 2.0))
+    assert page.of("b", 7.0) == NodeSamples(
         Point(1.0, 3.0, 4.0), {("n", "p"): {"c": Point(1.0, 5.0, 6.0)}}
     )
 
