@@ -134,13 +134,19 @@ class Side:
         return answered
 
     async def watch(
-        self, name: str, target: str, watchers: int, objects: int, change: Callable[[], object]
+        self,
+        name: str,
+        target: str,
+        watchers: int,
+        objects: int,
+        change: Callable[[], object],
+        accept: str = JSON,
     ) -> None:
         """Record the rate of events that reach the watchers of some objects during `change`."""
         user = {"cert": f"{self.folder}/bench.crt", "key": f"{self.folder}/bench.key"}
         Path(user["cert"]).write_text(_pem(self.config.cert))
         Path(user["key"]).write_text(_pem(self.config.key))
-        async with watching(self.folder, *self.place, user, target, watchers) as reader:
+        async with watching(self.folder, *self.place, user, target, watchers, accept) as reader:
             await reader.wait(watchers * objects)
             begun, loop = reader.events, asyncio.get_running_loop()
             begun_s = loop.time()

@@ -1,4 +1,4 @@
-"""Requests of the common groups that `scripts/bench recorded` finds, except for watches.
+"""Requests of the common groups that `scripts/bench recorded` finds.
 
 `scripts/bench api` sends them to raykube and to its peer, and `scripts/bench requests` measures
 their CPU time in one process. As in requests.lua, "@" is the number of an object, "#" the number of
@@ -143,6 +143,14 @@ SHAPES = {
     "metadata-list": Shape("GET", PODS, accept=JSON + METADATA),
     "protobuf-metadata-list": Shape("GET", PODS, accept=PROTOBUF + METADATA),
 }
+WATCHES = {
+    "watch": ("", JSON),
+    "field-watch": ("&fieldSelector=spec.nodeName%21%3Dother", JSON),
+    "metadata-watch": ("", JSON + METADATA.replace("List", "")),
+    "protobuf-watch": ("", PROTOBUF),
+    "protobuf-metadata-watch": ("", PROTOBUF + METADATA.replace("List", "")),
+}
+"""The selector and the Accept header of watches of the pods."""
 TEARDOWN = {
     "delete": Shape("DELETE", f"{PODS}/pod-@", NOW),
     "protobuf-delete": _protobuf("DELETE", f"{LEASES}/lease-@", NOW),

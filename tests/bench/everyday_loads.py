@@ -22,7 +22,7 @@ from typing import Any
 import orjson
 import uvloop
 from api_sides import CONNECTIONS, Side, named
-from client_requests import APPLY, CHANGE, OBJECTS, PROTOBUF, SETUP, SHAPES, TABLE, Shape
+from client_requests import APPLY, CHANGE, OBJECTS, PROTOBUF, SETUP, SHAPES, TABLE, WATCHES, Shape
 from pods import POD_SPEC, pod
 
 from actors.seams import system_seams
@@ -49,7 +49,7 @@ GROUPS = (
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 ADMISSION = "admissionregistration.k8s.io"
-WATCHED, DEFINITIONS, CHANGES_PER_S = 50, 50, 50
+WATCHERS, WATCHED, DEFINITIONS, CHANGES_PER_S = 10, 50, 50, 50
 SETTLE_S = 3.0
 """Neither server reports when a webhook or policy takes effect."""
 Load = Callable[[Side, float], Awaitable[None]]
@@ -162,7 +162,7 @@ async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds
     version = f"{group}/{'v2' if hook else 'v1'}"
     async with _client(side.config) as client:
         await _install(client, _definition(group, "works", pod_template, hook))
-    await asyncio.sleep(SETTLE_S)  # kube-apiserver delays creates just after an installation.
+    await asyncio.sleep(5)  # kube-apiserver delays creates for this long after an installation.
     path, head = (
         f"/apis/{version}/namespaces/{side.namespace}/works",
         named(version, "Works", "w-@"),
@@ -270,6 +270,16 @@ async def _recorded(side: Side, seconds: float) -> None:
                     shape.body, limit=OBJECTS, kind=shape.kind, accept=shape.accept,
                     gzip=shape.gzip, connections=8 if shape.is_list else CONNECTIONS,
                 )  # fmt: skip
+        for name, (selector, accept) in WATCHES.items():
+            version = (await client.list("pods", side.namespace, limit=1))["metadata"][
+                "resourceVersion"
+            ]
+            target = f"/api/v1/namespaces/{side.namespace}/pods?watch=1&resourceVersion={version}"
+            patch = {"status": {"message": f"{name} #"}}
+            load = partial(
+                side.load, "", seconds, "PATCH", "pods/pod-@/status", patch, limit=OBJECTS
+            )
+            await side.watch(f"{name} events", target + selector, WATCHERS, 0, load, accept)
         await client.delete_collection("secrets", side.namespace)
 
 

@@ -1,8 +1,11 @@
-/* Opens many watches over TLS and counts their events: watch_reader HOST PORT CERT KEY COUNT PATH
+/* Opens many watches over TLS and counts their events.
  *
- * Nothing is parsed: an event is a line that ends with a brace. Prints "open" once every watch has
- * been answered, then every 50 ms the number of events and bytes so far, and at last, when standard
- * input ends, nothing. Exits with status 1 if a watch ends. */
+ * usage: watch_reader HOST PORT CERT KEY COUNT PATH ACCEPT
+ *
+ * Nothing is parsed: an event is a line that ends with a brace, or protobuf's magic number. Prints
+ * "open" once every watch has a response, then every 50 ms the number of events and bytes so far,
+ * until standard input is closed. Exits with status 1 if a watch is closed. */
+#define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -22,7 +25,7 @@ struct watch {
 };
 
 static unsigned long long events, bytes;
-static int opened;
+static int opened, is_protobuf;
 
 static void fail(const char *what)
 {
@@ -43,11 +46,11 @@ static int dial(const char *host, const char *port)
 }
 
 static void begin(struct watch *watch, SSL_CTX *context, const char *host, const char *port,
-                  const char *path)
+                  const char *path, const char *media_type)
 {
     char request[2048];
     int size = snprintf(request, sizeof request,
-                        "GET %s HTTP/1.1\r\nHost: bench\r\nAccept: application/json\r\n\r\n", path);
+                        "GET %s HTTP/1.1\r\nHost: bench\r\nAccept: %s\r\n\r\n", path, media_type);
     int descriptor = dial(host, port);
     watch->tls = SSL_new(context);
     SSL_set_fd(watch->tls, descriptor);
@@ -59,7 +62,9 @@ static void begin(struct watch *watch, SSL_CTX *context, const char *host, const
 static void count(struct watch *watch, const char *data, int size)
 {
     const char *end = data + size;
-    for (const char *at = data; (at = memchr(at, '\n', end - at)); at++)
+    for (const char *at = data; is_protobuf && (at = memmem(at, end - at, "k8s", 4)); at++)
+        events++;
+    for (const char *at = data; !is_protobuf && (at = memchr(at, '\n', end - at)); at++)
         events += (at > data ? at[-1] : watch->last) == '}';
     watch->last = end[-1];
     bytes += size;
@@ -81,8 +86,9 @@ static void take(struct watch *watch)
 
 int main(int argc, char **argv)
 {
-    if (argc != 7)
+    if (argc != 8)
         return 2;
+    is_protobuf = strstr(argv[7], "protobuf") != NULL;
     int number = atoi(argv[5]), queue = epoll_create1(0), told = 0;
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     if (SSL_CTX_use_certificate_file(context, argv[3], SSL_FILETYPE_PEM) != 1 ||
@@ -93,7 +99,7 @@ int main(int argc, char **argv)
 
     struct watch *watches = calloc(number, sizeof *watches);
     for (int at = 0; at < number; at++) {
-        begin(&watches[at], context, argv[1], argv[2], argv[6]);
+        begin(&watches[at], context, argv[1], argv[2], argv[6], argv[7]);
         struct epoll_event wanted = {.events = EPOLLIN, .data.ptr = &watches[at]};
         epoll_ctl(queue, EPOLL_CTL_ADD, SSL_get_fd(watches[at].tls), &wanted);
     }

@@ -41,12 +41,18 @@ def compile_reader(folder: pathlib.Path) -> None:
 
 @contextlib.asynccontextmanager
 async def watching(
-    folder: pathlib.Path, host: str, port: str, user: Mapping[str, str], target: str, number: int
+    folder: pathlib.Path,
+    host: str,
+    port: str,
+    user: Mapping[str, str],
+    target: str,
+    number: int,
+    accept: str = "application/json",
 ) -> AsyncIterator[Reader]:
     """Open `number` watches of one target, and yield once all are established."""
     command = [str(folder / READER), host, port, user["cert"], user["key"], str(number), target]
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe)
+    process = await asyncio.create_subprocess_exec(*command, accept, stdin=pipe, stdout=pipe)
     assert process.stdout is not None
     assert await process.stdout.readline() == b"open\n"
     reader = Reader(process.stdout)
