@@ -1,4 +1,4 @@
-"""Measures the disk I/O of containers.
+"""Measures the disk I/O of containers and of the host.
 
 cgroup v2 counts bytes and operations for each device. cgroup v1 misses buffered writes, and an
 ordinary user may have no cgroups, so there the bytes are summed over the container's processes.
@@ -14,8 +14,21 @@ from pathlib import Path
 
 from cluster.kubelet.runtimes.process_usage import descendants
 
+SECTOR_BYTES = 512
 DiskIo = Mapping[str, Mapping[str, int]]
 """Counters by device, and then by the names in `io.stat`: rbytes, wbytes, rios and wios."""
+
+
+def of_host(directory: str = "/sys/block") -> DiskIo:
+    """Read the counters of the host's disks, without their partitions."""
+    disks = {}
+    for file in Path(directory).glob("*/stat"):
+        with contextlib.suppress(OSError):  # The disk was removed.
+            rios, _, read, _, wios, _, written, *_ = map(int, file.read_bytes().split())
+            if rios or wios:
+                sizes = {"rbytes": read * SECTOR_BYTES, "wbytes": written * SECTOR_BYTES}
+                disks[f"/dev/{file.parent.name}"] = sizes | {"rios": rios, "wios": wios}
+    return disks
 
 
 def of_cgroup(directory: str) -> DiskIo | None:

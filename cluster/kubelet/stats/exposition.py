@@ -156,7 +156,7 @@ def _disk(disk: FileSystem) -> Iterator[Family]:
         yield Family(f"container_fs_{name}", "gauge", about, [({"id": "/"}, value)])
 
 
-def disk_io(now: Snapshot, counters: Mapping[str, DiskIo]) -> Iterator[Family]:
+def disk_io(now: Snapshot, counters: Mapping[str, DiskIo], host: DiskIo) -> Iterator[Family]:
     """Yield the disk I/O families of /metrics/cadvisor. `counters` is keyed by container ID."""
     for name, field, about in (
         ("reads_bytes", "rbytes", "Bytes read from the device."),
@@ -170,6 +170,7 @@ def disk_io(now: Snapshot, counters: Mapping[str, DiskIo]) -> Iterator[Family]:
             for device, values in counters.get(each.container.container_id, {}).items()
             if field in values
         ]
+        samples += [({"id": "/", "device": device}, each[field]) for device, each in host.items()]
         yield Family(f"container_fs_{name}_total", "counter", about, samples)
 
 

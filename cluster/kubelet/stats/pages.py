@@ -92,7 +92,7 @@ class StatsPages:
             for pod in now.pods
             for each in pod.containers
         }
-        families = *exposition.cadvisor(now), *exposition.disk_io(now, counters)
+        families = *exposition.cadvisor(now), *exposition.disk_io(now, counters, disk_io.of_host())
         return exposition.text(families, now.at_s), prometheus.CONTENT_TYPE
 
     async def _disk_io(self, uid: str, container_id: str) -> DiskIo:

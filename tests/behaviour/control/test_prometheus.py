@@ -81,11 +81,11 @@ def test_prometheus_jobs_find_nodes_pods_and_api_servers_and_scrape_all_of_them(
                 for metric, job in {
                     "kubelet_running_pods": "nodes",
                     "container_memory_rss": "containers",
-                    "container_fs_writes_bytes_total": "containers",
                     "node_cpu_usage_seconds_total": "resources",
                     "apiserver_request_total": "api-servers",
                 }.items():
                     assert await found.query(f'count({metric}{{job="{job}"}})'), metric
+                assert await found.query('count(container_fs_writes_bytes_total{pod="shop"})')
                 ((labels, value),) = await found.query("shop_orders_total")
                 assert (labels["pod"], value) == ("shop", 42)
 

@@ -252,12 +252,20 @@ def test_cgroup_v2_reports_pod_and_container_stats(tmp_path: Path) -> None:
     assert pressure.of_pod(groups, "another", ["id1"]) == ({}, {})
 
 
+def test_the_hosts_disks_are_reported_in_bytes(tmp_path: Path) -> None:
+    for name, counters in {"sda": "1 0 2 0 3 0 4 0", "loop0": "0 0 0 0 0 0 0 0"}.items():
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "stat").write_text(counters)
+    expected = {"rios": 1, "rbytes": 1024, "wios": 3, "wbytes": 2048}
+    assert disk_io.of_host(str(tmp_path)) == {"/dev/sda": expected}
+
+
 def test_disk_io_of_a_cgroup_is_reported_for_each_device(tmp_path: Path) -> None:
     assert disk_io.of_cgroup(str(tmp_path)) is None
     (tmp_path / "io.stat").write_text("0:7 rbytes=4096 wbytes=8192 rios=1 wios=2 depth=max\n0:8 \n")
     now = at(0, 10)
     container_id = now.pods[0].containers[0].container.container_id
-    families = exposition.disk_io(now, {container_id: disk_io.of_cgroup(str(tmp_path))})
+    families = exposition.disk_io(now, {container_id: disk_io.of_cgroup(str(tmp_path))}, {})
     assert {f.name: [(labels["device"], n) for labels, n in f.samples] for f in families} == {
         "container_fs_reads_bytes_total": [("0:7", 4096)],
         "container_fs_writes_bytes_total": [("0:7", 8192)],
