@@ -308,7 +308,10 @@ class App:
         if isinstance(served.form, CustomKind) and served.form.is_expensive(request.body):
             offload.mark_large()
         allowed_s = deadlines.allowed_s(request)
-        answer = _accounted(request, handler, call) if request.body else handler(call)
+        opaque = offload.is_opaque(served.resource)
+        answer = (
+            _accounted(request, handler, call, opaque=opaque) if request.body else handler(call)
+        )
         return await self._deadlines.within(allowed_s, answer)
 
     async def _forward(
@@ -381,9 +384,12 @@ async def _attributes(user: User, request: Request, target: Target | None) -> at
 
 
 async def _accounted(
-    request: Request, handler: Callable[..., Awaitable[Response | None]], *args: object
+    request: Request,
+    handler: Callable[..., Awaitable[Response | None]],
+    *args: object,
+    opaque: bool = False,
 ) -> Response | None:
-    await bodies.account(request)
+    await bodies.account(request, opaque=opaque)
     return await handler(*args)
 
 

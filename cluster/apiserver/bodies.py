@@ -17,8 +17,8 @@ Object = dict[str, Any]
 
 IGNORE, WARN, STRICT = "Ignore", "Warn", "Strict"
 MAX_WARNINGS = 20
-DENSE_BYTES = 4096
-"""YAML, protobuf and CEL cost more per byte than JSON, so such bodies are large from this size."""
+DENSE_BYTES, DENSE_VALUES = 4096, 2048
+"""YAML, protobuf and CEL cost more per byte than JSON, so lower limits apply to them."""
 CEL_GROUPS = (
     "/apis/apiextensions.k8s.io/", "/apis/admissionregistration.k8s.io/", "/apis/resource.k8s.io/"
 )  # fmt: skip
@@ -28,15 +28,27 @@ class SchemaMismatch(Exception):
     """An object does not match its kind's schema. The message is that of Go's decoder."""
 
 
-async def account(request: Request) -> None:
-    """Mark the request as large if its body is expensive to process."""
+async def account(request: Request, *, opaque: bool = False) -> None:
+    """Mark the request as large if its body is expensive to process. See `offload.is_opaque`."""
     body = request.body
-    await offload.account(body)
-    is_json = body[:1] in (b"{", b"[") and "yaml" not in request.headers.get("content-type", "")
-    has_aliases = not is_json and b"*" in body and b"&" in body
-    has_cel = request.path.startswith(CEL_GROUPS)
-    if has_aliases or ((has_cel or not is_json) and len(body) > DENSE_BYTES):
+    await offload.account(body, opaque=opaque)
+    if len(body) <= offload.inline_bytes(opaque) and _is_dense(request):
         offload.mark_large()
+
+
+def _is_dense(request: Request) -> bool:
+    body, media_type = request.body, request.headers.get("content-type", "")
+    is_long = len(body) > DENSE_BYTES
+    if is_long and request.path.startswith(CEL_GROUPS):
+        return True
+    if media_type == PROTOBUF:
+        return is_long and protobuf.may_exceed(body, DENSE_VALUES)
+    if body[:1] in (b"{", b"[") and "yaml" not in media_type:
+        return False
+    has_aliases = b"*" in body and b"&" in body
+    return has_aliases or (
+        is_long and ("yaml" not in media_type or yaml_codec.tokens(body) > DENSE_VALUES)
+    )
 
 
 def field_validation(request: Request) -> str:
@@ -126,14 +138,17 @@ def conform(
     parts: frozenset[str] | None = None,
     *,
     applied: bool = False,
+    is_checked: bool = False,
 ) -> Object:
     """Check an object against its schema, prune unknown fields and apply defaults.
 
     Raises SchemaMismatch. If `parts` is given, it lists the only top-level fields that can differ
-    from the stored object.
+    from the stored object. Set `is_checked` if its types and field names are known to be valid.
     """
     managers = _without_managers(obj)
-    if parts is None or form is not None:
+    if is_checked:
+        _prune(request, obj, form or _built_in(obj), known=True).default(obj, applied=applied)
+    elif parts is None or form is not None:
         checked(request, obj, doubles, form).default(obj, applied=applied)
     else:
         _conform_parts(request, obj, doubles, parts)
@@ -203,10 +218,14 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
     if findings and form.merge_type and request.method != "PATCH" and _is_json(request):
         findings = strict.in_document_order(obj, doubles, unknown)
     report(request, findings)
+    return _prune(request, obj, form, known=not unknown)
+
+
+def _prune(request: Request, obj: Object, form: Kind, *, known: bool) -> Kind:
     if form.merge_type:
         is_status = request.path.endswith("/status")  # Such a write discards the spec.
         request.warnings += leniency.of({**obj, "spec": None} if is_status else obj)
-    form.prune(obj, known=not unknown)
+    form.prune(obj, known=known)
     return form
 
 
@@ -214,12 +233,16 @@ def _is_json(request: Request) -> bool:
     return request.body.lstrip()[:1] == b"{"
 
 
+def _built_in(obj: Object) -> Kind:
+    api_version, kind = obj["apiVersion"], obj["kind"]
+    if (form := kinds.built_in(api_version, kind)) is None:
+        raise status.bad_request(f'no kind "{kind}" is registered for version "{api_version}"')
+    return form
+
+
 def typed(obj: Object, form: Kind | None = None) -> Kind:
     """Check an object's value types and return its kind. Raises SchemaMismatch."""
-    api_version, kind = obj["apiVersion"], obj["kind"]
-    form = form or kinds.built_in(api_version, kind)
-    if form is None:
-        raise status.bad_request(f'no kind "{kind}" is registered for version "{api_version}"')
+    form = form or _built_in(obj)
     wrong = form.check_types(obj)
     if wrong:
         raise SchemaMismatch(wrong[0])

@@ -85,7 +85,10 @@ class ResponseEncoder:
         """Encode one object."""
         if not self.transcodes:
             return Response(code, data, self.wanted.encoding)
-        return await offload.compute_if(offload.is_large(data), self._one, data, code)
+        large = offload.is_large(
+            data, opaque=self._caches_messages and offload.is_opaque(self.resource)
+        )
+        return await offload.compute_if(large, self._one, data, code)
 
     async def entry(self, entry: Entry) -> Response:
         """Encode an object from the watch cache."""
@@ -103,15 +106,20 @@ class ResponseEncoder:
         if len(page.entries) > INLINE_ENTRIES:
             return await offload.in_thread(lambda: self._many(page))
         size = sum([len(entry.data) for entry in page.entries])
-        if self._caches_rows and size <= JOINED_INLINE_BYTES:
-            size = table_rows.uncached_bytes(page.entries, self._row_printer())
-        elif self._caches_messages and size <= JOINED_INLINE_BYTES:
-            size = sum(
-                [len(entry.data) for entry in page.entries if type(entry.message) is not bytes]
-            )
-        elif self.wanted.encoding == PROTOBUF and size <= JOINED_INLINE_BYTES:
-            size = sum([len(entry.data) for entry in page.entries if entry.message is None])
+        if size <= JOINED_INLINE_BYTES:
+            size = self._bytes_to_parse(page.entries)
         return await offload.compute_if(size > offload.LARGE_BYTES // 4, self._many, page)
+
+    def _bytes_to_parse(self, entries: Sequence[Entry]) -> int:
+        if self._caches_rows:
+            return table_rows.uncached_bytes(entries, self._row_printer())
+        if self._caches_messages:
+            entries = [entry for entry in entries if type(entry.message) is not bytes]
+        elif self.wanted.encoding == PROTOBUF:
+            entries = [entry for entry in entries if entry.message is None]
+        elif self.wanted.encoding == JSON and self.wanted.shape != TABLE:
+            entries = [entry for entry in entries if not entry.metadata_bytes]
+        return sum([len(entry.data) for entry in entries])
 
     def _one(self, data: bytes, code: int) -> Response:
         if self.wanted.shape == TABLE:
@@ -139,10 +147,9 @@ class ResponseEncoder:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape and self.wanted.encoding == JSON:
             head = json_codec.encode(self._partial_list((), list_meta)).removesuffix(b"]}")
-            items = [
-                b"," * bool(at) + self._partial_json(entry.data)
-                for at, entry in enumerate(page.entries)
-            ]
+            item = b"," + self._partial_json(b"%b")
+            if items := [item % entry.metadata() for entry in page.entries]:
+                items[0] = items[0].removeprefix(b",")
             return Response(200, head, JSON, rest=[*items, _END])
         if self.wanted.encoding == PROTOBUF:
             messages = [entry.message or _metadata_message(entry) for entry in page.entries]
@@ -211,8 +218,8 @@ class ResponseEncoder:
     def _partial(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"kind": PARTIAL, "apiVersion": self._meta_version, "metadata": obj["metadata"]}
 
-    def _partial_json(self, stored: bytes) -> bytes:
-        parts = PARTIAL.encode(), self._meta_version.encode(), encoding.metadata_of(stored)
+    def _partial_json(self, metadata: bytes) -> bytes:
+        parts = PARTIAL.encode(), self._meta_version.encode(), metadata
         return b'{"kind":"%b","apiVersion":"%b","metadata":%b}' % parts
 
     def _partial_list(self, entries: Sequence[Entry], list_meta: Any) -> dict[str, Any]:
@@ -247,7 +254,7 @@ class ResponseEncoder:
     def frame(self, type_: str, data: bytes) -> bytes:
         """Encode one event as a chunk. Only a table's first event describes the columns."""
         if self.wanted.shape != TABLE and self.wanted.encoding != PROTOBUF:
-            data = self._partial_json(data) if self.wanted.shape else data
+            data = self._partial_json(encoding.metadata_of(data)) if self.wanted.shape else data
             return chunk(b'{"type":"%b","object":%b}\n' % (type_.encode(), data))
         return self._event(type_, self._shown(json_codec.decode(data)))
 

@@ -310,6 +310,7 @@ class HttpConnection(asyncio.Protocol):
         elif stream is not None:
             stream.finish()
         elif response is not None:
+            await asyncio.sleep(0)  # Writes cost less in a row than between other requests.
             self._write(response, keep_alive, request.method == "HEAD")
             if response.rest and request.method != "HEAD":
                 await self._write_rest(response.rest)

@@ -80,9 +80,12 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
     return decode(text.encode())
 
 
-def metadata_of(data: bytes) -> bytes:
-    """Return the JSON of an encoded object's metadata, without decoding the object."""
-    text = data[data.index(_METADATA) + len(_METADATA) - 1 :].decode()
+def metadata_of(data: bytes, size_bytes: int = 0) -> bytes:
+    """Cut the metadata out of an encoded object. `size_bytes` is its length, if that is known."""
+    start = data.index(_METADATA) + len(_METADATA) - 1
+    if size_bytes:
+        return data[start : start + size_bytes]
+    text = data[start:].decode()
     return text[: _end_of_value(text, 0)].encode()
 
 

@@ -23,13 +23,20 @@ class Entry:
     object's row of a Table, and `message` its protobuf message, or only the metadata of it.
     """
 
-    __slots__ = ("data", "fields", "key", "labels", "message", "revision", "row")
+    __slots__ = ("data", "fields", "key", "labels", "message", "metadata_bytes", "revision", "row")
 
     def __init__(self, key: str, revision: int, data: bytes, labels: Fields, fields: Fields):
         self.key, self.revision, self.data = key, revision, data
         self.labels, self.fields = labels, fields
         self.row: Any = None
         self.message: bytes | None = None
+        self.metadata_bytes = 0
+
+    def metadata(self) -> bytes:
+        """Return the JSON of the object's metadata."""
+        metadata = encoding.metadata_of(self.data, self.metadata_bytes)
+        self.metadata_bytes = len(metadata)
+        return metadata
 
     def decode(self) -> Object:
         """Decode a new copy of the object, which the caller may modify."""

@@ -13,7 +13,7 @@ from itertools import islice
 
 import orjson
 
-from cluster.machinery import status
+from cluster.machinery import keys, status
 from cluster.machinery.keys import prefix_end
 from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
@@ -150,7 +150,10 @@ class Lister:
 
     async def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
         selection = asked.selection
-        found = self._cache.entries_at(revision, selection.prefix, after)
+        prefix, resource = selection.prefix, self._cache.resource
+        if not after and (not resource.namespaced or prefix != keys.prefix(resource)):
+            prefix += selection.name
+        found = self._cache.entries_at(revision, prefix, after)
         if self._form.uses_webhook:
             return await self._converted(asked, revision, [*found])
         entries = await matching(selection, found, asked.limit + 1 if asked.limit else None)

@@ -22,6 +22,7 @@ from weakref import WeakValueDictionary
 from actors.computation import Computation, ComputeThreads
 from cluster.machinery.cel.time_slice import TimeSlice, TimeSliceExceeded
 from cluster.machinery.codec import json_codec
+from cluster.machinery.resources import Resource
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -80,11 +81,20 @@ class Scope:
 _scope: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("offload", default=None)
 
 
-def is_large(data: bytes) -> bool:
+def is_opaque(resource: Resource) -> bool:
+    """Return whether the long strings in a resource's objects are only copied or scanned."""
+    return not resource.group and resource.plural in ("configmaps", "secrets")
+
+
+def is_large(data: bytes, *, opaque: bool = False) -> bool:
     """Return whether processing this JSON text could block the event loop noticeably."""
     if len(data) <= LARGE_TOKENS:
         return False
-    return len(data) > LARGE_BYTES or json_codec.tokens(data) > LARGE_TOKENS
+    return len(data) > inline_bytes(opaque) or json_codec.tokens(data) > LARGE_TOKENS
+
+
+def inline_bytes(opaque: bool) -> int:
+    return HUGE_BYTES if opaque else LARGE_BYTES
 
 
 def mark_large() -> None:
@@ -93,12 +103,12 @@ def mark_large() -> None:
         scope.large = True
 
 
-async def account(data: bytes) -> None:
+async def account(data: bytes, *, opaque: bool = False) -> None:
     """Mark the current write request as large if the JSON that it is about to decode is large.
 
     If the JSON exceeds HUGE_BYTES, also wait for the user's other huge writes to finish.
     """
-    if is_large(data) and (scope := _scope.get()) is not None:
+    if is_large(data, opaque=opaque) and (scope := _scope.get()) is not None:
         scope.large = True
         if len(data) > HUGE_BYTES:
             await scope.reserve()

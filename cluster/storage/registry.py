@@ -241,7 +241,7 @@ class Registry:
         """Decode a stored object in this resource's API version. The caller may modify the
         result.
         """
-        await offload.account(current.stored)
+        await offload.account(current.stored, opaque=offload.is_opaque(self.resource))
         if not current.is_cached:
             (data,) = await self.form.load([current.stored])
             current = Stored(current.revision, data)

@@ -27,7 +27,7 @@ class Rounds:
     kept: dict[str, Any] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Review:
     """A write request as admission plugins see it.
 

@@ -12,7 +12,7 @@ from cluster.apiserver.negotiation import YAML
 from cluster.http.messages import Request, Response
 from cluster.machinery import apply, equality, status
 from cluster.machinery.apply import ApplyConflict, Versions, Writer, atomic_lists
-from cluster.machinery.codec import json_codec, yaml_codec
+from cluster.machinery.codec import json_codec, yaml_codec, yaml_simple
 from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
@@ -114,12 +114,15 @@ async def _create(call: Call, config: Object, writer: Writer) -> Written:
         raise status.conflict(call.resource, call.target.name, text + "existing object was found")
     bodies.require_name(config, call.target.name)
     new = await offload.compute(onto, call, None, config, writer, call.served.versions)
-    obj = await offload.compute(_conformed, call, new)
+    # `read` has checked the configuration, and nothing was merged into it.
+    obj = await offload.compute(_conformed, call, new, is_checked=True)
     return await call.create_missing(obj)
 
 
-def _conformed(call: Call, merged: Object) -> Object:
-    return bodies.conform(call.request, merged, [], call.served.form, applied=True)
+def _conformed(call: Call, merged: Object, *, is_checked: bool = False) -> Object:
+    return bodies.conform(
+        call.request, merged, [], call.served.form, applied=True, is_checked=is_checked
+    )
 
 
 def onto(
@@ -265,7 +268,7 @@ def document(request: Request, *, strict: bool = False) -> dict[str, Any]:
         text = "Required value: is required for apply patch"
         raise field_managers.refused("FieldValueRequired", text, "fieldManager")
     is_json = request.body.lstrip()[:1] == b"{"
-    simple = None if is_json else yaml_codec.decode_simple(request.body)
+    simple = None if is_json else yaml_simple.decode(request.body)
     config = simple or yaml_codec.decode(request.body)
     if strict and bodies.field_validation(request) != bodies.IGNORE and not simple:
         _refuse_doubles(request, config)

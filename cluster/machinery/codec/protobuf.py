@@ -2,8 +2,9 @@ r"""Converts between Kubernetes protobuf (a message in the `k8s\0` envelope) and
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
+from itertools import accumulate, islice
 from typing import Any
 
 import orjson
@@ -24,6 +25,7 @@ MAGIC = b"k8s\x00"
 _SCHEMA_PROPS = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 MAX_DEPTH = 64
 """Maximum nesting of messages. Only JSON schemas are recursive."""
+_SHORT_BYTES = 64
 _ENVELOPE_END = wire.delimited(3, b"") + wire.delimited(4, b"")
 _ITEM = wire.tag(2, wire.BYTES)
 """The tag of `items` in every list type."""
@@ -38,6 +40,42 @@ def decode(body: bytes) -> dict[str, Any]:
     if type_name is None:
         raise BadRequest(f'no kind "{kind}" is registered for version "{api_version}"')
     return {"apiVersion": api_version, "kind": kind} | decode_message(raw, type_name)
+
+
+def may_exceed(body: bytes, values: int) -> bool:
+    """Return False if an envelope certainly has at most this many values. The work is bounded."""
+    try:
+        parts = list(islice(wire.fields(body.removeprefix(MAGIC)), _SHORT_BYTES))
+        if len(parts) == _SHORT_BYTES or any(
+            n == 1 and len(_bytes(v)) > values for n, _, v in parts
+        ):
+            return True
+        api_version, kind, raw = _open(body)
+        counts = _count_values(raw, schema.type_for(api_version, kind) or "", 0)
+        return any(total > values for total in accumulate(counts))
+    except BadRequest:
+        return True
+
+
+def _count_values(data: bytes, name: str, depth: int) -> Iterator[int]:
+    """Yield an upper estimate of the values in each part of a field of the given type."""
+    if name in ("string", "bytes"):
+        yield 1
+    elif len(data) < _SHORT_BYTES or depth > MAX_DEPTH:
+        yield 1 + len(data) // 2
+    elif name in ("map<string, string>", "map<string, bytes>"):
+        yield from (1 for _ in wire.fields(data))
+    elif name == schema.FIELDS_V1 and MAGIC not in data:
+        yield from (1 + json_codec.tokens(_bytes(value)) // 2 for _, _, value in wire.fields(data))
+    elif name in SPECIAL or schema.find(name) is None:
+        yield len(data)
+    else:
+        slots = layout(name).slots
+        for number, _, value in wire.fields(data):
+            if number in slots and isinstance(value, bytes):
+                yield from _count_values(value, slots[number].wire, depth + 1)
+            else:
+                yield 1
 
 
 def encode(obj: dict[str, Any]) -> bytes:

@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import io
-import math
 from typing import Any
 
 import yaml
 
 from cluster.machinery import limits
-from cluster.machinery.codec import json_codec
-from cluster.machinery.codec.yaml_scalars import Dumper, Loader
+from cluster.machinery.codec import json_codec, yaml_simple
+from cluster.machinery.codec.yaml_scalars import Dumper, Loader, to_json
 from cluster.machinery.errors import BadRequest
 
 MAX_EXPANSION, FREE_NODES = 100, 1000
 """Aliases may multiply the number of nodes by 100, as in kube-apiserver, or expand to 1000."""
 MAX_TAG_DIRECTIVES = 1000
 """libyaml compares each %TAG directive with all earlier ones in a single call."""
-SIMPLE_BYTES, SIMPLE_DEPTH = 64 * 1024, 50
-"""Without aliases, YAML within these bounds cannot exceed any limit."""
 _OPENERS = (b"[", b"{", b"-", b":", b"?")
 
 
@@ -31,50 +28,16 @@ def decode(body: bytes) -> dict[str, Any]:
     if body.lstrip()[:1] == b"{":
         with contextlib.suppress(BadRequest):
             return json_codec.decode(body)
-    documents = [simple] if (simple := decode_simple(body)) else decode_all(body)
+    documents = [simple] if (simple := yaml_simple.decode(body)) else decode_all(body)
     if not documents or not isinstance(documents[0], dict):
         raise BadRequest("the body must be a YAML mapping")
     first: dict[str, Any] = documents[0]
     return first
 
 
-def decode_simple(body: bytes) -> dict[str, Any] | None:
-    """Decode a typical manifest directly from the parser's events, without a tree of nodes.
-
-    Returns None unless the body is one valid mapping with unique string keys, and without anchors
-    or tags. `decode_all` and `duplicate_fields` handle all other bodies.
-    """
-    if len(body) > SIMPLE_BYTES or b"%TAG" in body or b"\0" in body:
-        return None
-    try:
-        loader = Loader(body)
-        *_, first = (loader.get_event() for _ in range(3))  # The stream and the document start.
-        value = _simple_value(loader, first, SIMPLE_DEPTH)
-        *_, last = (loader.get_event() for _ in range(2))
-    except (yaml.YAMLError, ValueError, BadRequest):
-        return None
-    return value if isinstance(value, dict) and isinstance(last, yaml.StreamEndEvent) else None
-
-
-def _simple_value(loader: Any, event: Any, depth_left: int) -> Any:
-    """Build the value that begins with `event`. Raises ValueError if it is not simple."""
-    if event is None or event.anchor or event.tag or not depth_left:
-        raise ValueError
-    if type(event) is yaml.ScalarEvent:
-        if event.implicit[0]:
-            for tag, pattern in Loader.yaml_implicit_resolvers.get(event.value[:1], ()):
-                if pattern.match(event.value):
-                    return _json_keys(loader.construct_object(yaml.ScalarNode(tag, event.value)))
-        return event.value
-    items, next_event = [], loader.get_event
-    while not isinstance(inner := next_event(), yaml.CollectionEndEvent):
-        items.append(_simple_value(loader, inner, depth_left - 1))
-    if type(event) is yaml.SequenceStartEvent:
-        return items
-    keys = items[::2]
-    if not {*map(type, keys)} <= {str} or "<<" in keys or len({*keys}) < len(keys):
-        raise ValueError
-    return dict(zip(keys, items[1::2], strict=True))
+def tokens(body: bytes) -> int:
+    """Estimate the number of entries in YAML text without aliases. It is never too low."""
+    return sum(map(body.count, (*_OPENERS, b",")))
 
 
 def decode_all(body: bytes) -> list[Any]:
@@ -82,7 +45,7 @@ def decode_all(body: bytes) -> list[Any]:
     try:
         _check_limits(body)
         loaded = list(yaml.load_all(body, Loader=Loader))
-        return [_json_keys(document) for document in loaded if document is not None]
+        return [to_json(document) for document in loaded if document is not None]
     except (yaml.YAMLError, ValueError) as error:
         raise BadRequest(f"error converting YAML to JSON: {error}") from error
     except RecursionError:
@@ -91,7 +54,7 @@ def decode_all(body: bytes) -> list[Any]:
 
 def duplicate_fields(body: bytes) -> list[str]:
     """Return `line 3: key "a" already set in map` for each duplicate key."""
-    if decode_simple(body):
+    if yaml_simple.decode(body):
         return []
     found: list[str] = []
     try:
@@ -188,37 +151,6 @@ class _Expansion:
                 f"the YAML has excessive aliasing: its first {self._written} nodes expand to "
                 f"{self._nodes} nodes and {self._chars} characters; use fewer aliases"
             )
-
-
-def _json_keys(value: Any) -> Any:
-    """Convert all mapping keys to strings, as JSON requires: `1: x` becomes `"1": "x"`."""
-    if isinstance(value, dict):
-        return {_key(key): _json_keys(item) for key, item in value.items()}
-    if isinstance(value, list):
-        return [_json_keys(item) for item in value]
-    if isinstance(value, bytes):
-        raise BadRequest("binary YAML values are not supported")
-    if isinstance(value, set):
-        raise BadRequest("YAML sets are not supported; use a mapping or a sequence")
-    if isinstance(value, int) and not -(2**63) <= value < 2**64:
-        value = _float(value)
-    if isinstance(value, float) and not math.isfinite(value):
-        raise BadRequest(f"error converting YAML to JSON: unsupported value: {value}")
-    return value
-
-
-def _float(value: int) -> float:
-    """Convert an integer beyond 64 bits to a float, as the JSON decoder does."""
-    try:
-        return float(value)
-    except OverflowError:
-        return math.inf if value > 0 else -math.inf
-
-
-def _key(key: Any) -> str:
-    if isinstance(key, bool):
-        return "true" if key else "false"
-    return "null" if key is None else str(key)
 
 
 def encode(obj: Any, *, sort_keys: bool = True) -> bytes:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Any, ClassVar
 
 import yaml
+
+from cluster.machinery.errors import BadRequest
 
 _BaseLoader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _BaseDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 _TAG = "tag:yaml.org,2002:"
 _TRUE = {"y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"}
 _FALSE = {"n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"}
+KEYWORDS = {*_TRUE, *_FALSE, "null", "Null", "NULL"}
+"""The only plain scalars that start with a letter and are not strings."""
 _PLAIN = {
     "bool": ("yYnNtTfFoO", re.compile(f"^(?:{'|'.join(_TRUE | _FALSE)})$")),
     "int": (
@@ -66,6 +71,7 @@ def _number(_loader: Any, node: Any) -> float | int:
 
 for _kind, _construct in {"bool": _bool, "int": _int, "float": _number}.items():
     Loader.add_constructor(_TAG + _kind, _construct)
+Loader.add_constructor(f"{_TAG}null", lambda _loader, _node: None)
 Loader.add_constructor(f"{_TAG}merge", lambda _loader, node: node.value)
 
 
@@ -76,3 +82,42 @@ class Dumper(_BaseDumper):  # type: ignore[misc]
 for _kind, (_firsts, _pattern) in _PLAIN.items():
     Dumper.add_implicit_resolver(_TAG + _kind, _pattern, list(_firsts))
 Dumper.add_implicit_resolver(f"{_TAG}float", _NUMBER_ELSEWHERE, list("+-0123456789"))
+
+
+def to_json(value: Any) -> Any:
+    """Convert all mapping keys to strings, as JSON requires: `1: x` becomes `"1": "x"`."""
+    if isinstance(value, dict):
+        return {_key(key): to_json(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [to_json(item) for item in value]
+    if isinstance(value, bytes):
+        raise BadRequest("binary YAML values are not supported")
+    if isinstance(value, set):
+        raise BadRequest("YAML sets are not supported; use a mapping or a sequence")
+    if isinstance(value, int) and not -(2**63) <= value < 2**64:
+        value = _float(value)
+    if isinstance(value, float) and not math.isfinite(value):
+        raise BadRequest(f"error converting YAML to JSON: unsupported value: {value}")
+    return value
+
+
+def _float(value: int) -> float:
+    """Convert an integer beyond 64 bits to a float, as the JSON decoder does."""
+    try:
+        return float(value)
+    except OverflowError:
+        return math.inf if value > 0 else -math.inf
+
+
+def _key(key: Any) -> str:
+    if isinstance(key, bool):
+        return "true" if key else "false"
+    return "null" if key is None else str(key)
+
+
+def plain(text: str) -> Any:
+    """Return the value of an unquoted scalar. Raises ValueError or BadRequest."""
+    for tag, pattern in Loader.yaml_implicit_resolvers.get(text[:1], ()):
+        if pattern.match(text):
+            return to_json(Loader.yaml_constructors[tag](None, yaml.ScalarNode(tag, text)))
+    return text

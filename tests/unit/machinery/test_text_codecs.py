@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from cluster.machinery.codec import json_codec, yaml_codec
+from cluster.machinery.codec import json_codec, yaml_codec, yaml_simple
 from cluster.machinery.errors import BadRequest
 
 
@@ -27,12 +27,28 @@ def test_the_decoder_for_simple_yaml_agrees_with_the_general_one() -> None:
     choose, decoded = random.Random(1).choice, 0
     for _ in range(2000):
         lines = (f"{choose(starts)}{choose(words[:10])}: {choose(words)}\n" for _ in range(2))
-        if simple := yaml_codec.decode_simple(body := "".join(lines).encode()):
+        if simple := yaml_simple.decode(body := "".join(lines).encode()):
             assert repr([simple]) == repr(yaml_codec.decode_all(body)), body
             decoded += 1
     assert decoded > 10
     for body in (b"", b"a: 1\n'a': 2", b"<<: {a: 1}", b"a: " + b"[" * 999 + b"]" * 999):
-        assert yaml_codec.decode_simple(body) is None
+        assert yaml_simple.decode(body) is None
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_edited_block_yaml_is_read_as_libyaml_reads_it(seed: int) -> None:
+    manifest = "a:\n  b: 1\n  c:\n  - d: x:1\n    e:\n      - 'f'\n      - --g\n"
+    manifest += '  - h\ni: []\nj:\nk: ""\n'
+    edits = [*" \n-:#'\"|>?,[]{}&*!%\\\t~", "", "", "  ", "- ", ": ", " #", "on", "---", "...", "a"]
+    rng, decoded = random.Random(seed), 0
+    for _ in range(1500):
+        text = manifest
+        for at in rng.sample(range(len(text)), rng.randint(1, 3)):
+            text = text[:at] + rng.choice(edits) + text[at + rng.randrange(3) :]
+        if simple := yaml_simple.decode(text.encode()):
+            assert repr([simple]) == repr(yaml_codec.decode_all(text.encode())), text
+            decoded += 1
+    assert decoded > 100
 
 
 def test_yaml_is_read_with_the_types_of_json() -> None:
