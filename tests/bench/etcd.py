@@ -61,7 +61,7 @@ class Etcd:
             log = (self._folder / f"{name}.log").open("ab")
             self._processes.append(subprocess.Popen(command, stdout=log, stderr=log))
             log.close()
-        while self._etcdctl("get", KEY.decode()) is None:
+        while self._etcdctl("get", "--keys-only", KEY.decode()) is None:
             time.sleep(0.05)
 
     def stop(self) -> None:
