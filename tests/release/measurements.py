@@ -65,7 +65,7 @@ def readme(text: str, results: Results, conformance: str) -> str:
         STARTUP: "; ".join(f"{row['figure']}: {_value(row)}" for row in rows[STARTUP.title]),
         CAPACITY: "; ".join(map(": ".join, _verdicts(rows[CAPACITY.title]).items())),
         **{each: f"{_range(rows[each.title])} the speed of {each.peer}" for each in _UPSTREAM},
-        PROFILES: f"{_range(rows[PROFILES.title])} of root's network throughput",
+        PROFILES: f"{_range(rows[PROFILES.title])} of root's throughput to a Redis pod",
     }
     worst, peer = min(
         ((_slowest_first(rows[each.title])[0], each.peer) for each in _UPSTREAM),
