@@ -57,7 +57,7 @@ class Record:
     """The API activity during one run.
 
     `requests` counts the operator's requests, `old_lists` counts its lists that accept cached data,
-    and `watches` counts the starts and ends of its watches.
+    and `watches` counts how often one of its watches was opened or closed.
     """
 
     def __init__(self, operator: str) -> None:

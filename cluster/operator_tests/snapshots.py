@@ -26,6 +26,8 @@ _BOOKKEEPING = re.compile(
 )
 """Matches the labels and annotations in which controllers record an object's history."""
 _ASSIGNED = ("spec.nodeName", "spec.volumeName")
+_FROM_NODE = "metadata.labels.topology.kubernetes.io/"
+"""The API server copies these labels to a pod from whichever node the scheduler chose."""
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,7 @@ def content(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> State:
             for path, value in fields.items()
             if value != TIME
             and path not in _ASSIGNED
+            and not (path.startswith(_FROM_NODE) and comparison.kind_of(name) == "Pod")
             and not comparison.is_ignored(ignore, name, path)
         }
         for name, fields in comparison.state(desired).items()

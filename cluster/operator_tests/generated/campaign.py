@@ -183,9 +183,10 @@ class Campaign:
         for number, symptom in [*examiner.symptoms(case, run)]:
             if symptom.name in self._usual_symptoms:
                 continue
+            instead: Sequence[str] = ()
             with self._confirming.setdefault(symptom.name, threading.Lock()):
                 if examiner.quiet_s == quiet_s and symptom.name not in self._results.findings:
-                    self._confirm(case, number, symptom)
+                    instead = self._confirm(case, number, symptom)
             is_confirmed = symptom.name in self._results.findings
             is_noise = symptom.name not in [each.name for _, each in examiner.symptoms(case, run)]
             if repeats and (is_noise or examiner.quiet_s > quiet_s):
@@ -197,6 +198,7 @@ class Campaign:
                 trial.notes += [
                     f"not confirmed by a second run: {symptom.name}",
                     *symptom.lines[:3],
+                    *(f"the second run showed instead: {name}" for name in instead),
                 ]
         rejection = next((each.rejection for each in run.snapshots if each.rejection), "")
         if trial.symptoms:
@@ -227,9 +229,12 @@ class Campaign:
         }
         trial.affected = ", ".join(sorted(kinds))
 
-    def _confirm(self, case: Case, last_step: int, symptom: Symptom) -> None:
-        """Shrink the case, and record a finding if a patient run shows the symptom again."""
-        examiner = self._examiner
+    def _confirm(self, case: Case, last_step: int, symptom: Symptom) -> list[str]:
+        """Shrink the case, and record a finding if a patient run shows the symptom again.
+
+        Return the names of the other symptoms that patient runs showed.
+        """
+        examiner, others = self._examiner, set[str]()
 
         def attempt(numbers: Sequence[int], phase: str) -> list[str]:
             nonlocal symptom
@@ -244,12 +249,17 @@ class Campaign:
                 s.name: s for _, s in examiner.symptoms(smaller, run, is_patient=is_patient)
             }
             symptom = observed.get(symptom.name, symptom)
+            if is_patient:
+                others.update(observed.keys() - {symptom.name})
             return [*observed]
 
         search = trials.Search(attempt, trials.Budget(time.monotonic, trials=SHRINK_RUNS_MAX))
         numbers = range(1, (len(case.steps) if case.plan else last_step) + 1)
         shrunk = search.examine(trials.Finding([*numbers], symptom.name), repeats=1)
+        if others and not shrunk.reproduced:  # Another, sporadic bug may have hidden this one.
+            shrunk = search.confirm(shrunk, repeats=1)
         if not shrunk.repeats:
             raise trials.Stopped
         if shrunk.reproduced and (smallest := case.keeping(shrunk.steps)):
             self._results.add_finding(symptom, smallest.steps, smallest.plan)
+        return sorted(others)

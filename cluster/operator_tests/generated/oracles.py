@@ -64,10 +64,12 @@ def _areas(differences: Sequence[Difference]) -> str:
     areas = set()
     for each in differences:
         kind, parts = kind_of(each.object), each.field.partition("[")[0].split(".")
-        is_opaque = parts[0] != "metadata" and (kind == "Pod" or parts[0] != "spec")
+        if kind == "Pod":
+            continue  # A pod is replaced as a whole, so all of its fields have the same cause.
+        is_opaque = parts[0] not in ("metadata", "spec")
         depth = 4 if parts[:2] == ["spec", "template"] else 1 if is_opaque else 2
         areas.add(f"{kind} {'.'.join(parts[:depth])}")
-    return ", ".join(sorted(areas))
+    return ", ".join(sorted(areas)) or "a Pod"
 
 
 def malfunction(found: Snapshot) -> Symptom | None:

@@ -16,6 +16,7 @@ from click.testing import CliRunner
 from cluster.cli.main import cli
 from cluster.machinery.patch import merge_patch
 from cluster.operator_tests import inputs, snapshots
+from cluster.operator_tests.generated import oracles
 from cluster.operator_tests.generated.changes import Generator
 from cluster.operator_tests.good_runs import Outcome
 from cluster.operator_tests.operator_log import Crash
@@ -181,6 +182,35 @@ def test_a_symptom_that_does_not_recur_is_undecided(model: ModelRunner) -> None:
     model.bug = "flaky"
     result = run("--field=spec.text")
     assert (result["verdict"], result["findings"]) == ("Undecided", [])
+
+
+@pytest.mark.parametrize(("crashes", "verdict"), [(1, "Found"), (9, "Undecided")])
+def test_a_crash_that_hides_a_symptom_gets_a_retry_and_is_named(
+    model: ModelRunner, crashes: int, verdict: str
+) -> None:
+    model.bug, perform, remaining = "merges", model.run, iter([True] * crashes)
+
+    def crashing(request: Request) -> Outcome:
+        if request.is_patient and len(request.test.steps) > 1 and next(remaining, False):
+            return Outcome(Record(""), {}, snapshots=[Snapshot(crash=Crash("", "race.go:1", ""))])
+        return perform(request)
+
+    model.run = crashing
+    Path("test.yaml").write_text(TEST + "  steps: [{set: {}}, {set: {spec: {text: null}}}]")
+    [trial] = run()["trials"]
+    assert (trial["verdict"], "race.go:1" in str(trial["notes"])) == (verdict, crashes > 1)
+
+
+def test_outdated_pods_are_one_symptom_and_their_zone_is_none() -> None:
+    def pod(image: str, **labels: str) -> Snapshot:
+        obj = {"kind": "Pod", "metadata": {"name": "a", "labels": labels}, "spec": {"image": image}}
+        return Snapshot(snapshots.content([obj], ()))
+
+    moved, *outdated = (
+        oracles.after_change(each, pod("a"), pod("a"), oracles.Noise())
+        for each in (pod("a", **{"topology.kubernetes.io/zone": "b"}), pod("b"), pod("a", app="b"))
+    )
+    assert (moved, len({symptom.name for symptom in outdated})) == (None, 1)
 
 
 def test_a_campaign_without_trials_is_undecided() -> None:
