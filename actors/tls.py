@@ -11,6 +11,7 @@ def server_context(files: Mapping[str, str], *, require_client: bool = True) -> 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _load(context, files)
     context.verify_mode = ssl.CERT_REQUIRED if require_client else ssl.CERT_OPTIONAL
+    context.num_tickets = 0  # Go and Python clients do not resume sessions by default.
     return context
 
 

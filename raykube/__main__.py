@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import os
 
 from raykube import _shadowing
 
 
 def main() -> None:
+    # A command's objects are mostly those of modules. Scanning them, also at exit, only takes time.
+    gc.set_threshold(50_000)
+    atexit.register(gc.freeze)
     _shadowing.prefer_own()
     from actors.hosts.ray_job import leave_ray_job
 

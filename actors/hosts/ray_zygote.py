@@ -115,7 +115,6 @@ def _load_ray(environment: dict[str, str]) -> bool:
     for name in ("actors.hosts.ray", *LATE):
         importlib.import_module(name)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the workers.
-    gc.collect()
     gc.freeze()
     gc.enable()
     return len(os.listdir("/proc/self/task")) == 1

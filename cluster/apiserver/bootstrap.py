@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -36,15 +37,18 @@ async def ensure(
 
     `cidr` and `name_servers` have one entry per IP family.
     """
-    for name in NAMESPACES:
-        await _ensure(served["v1/namespaces"], {"metadata": {"name": name}})
-    await _ensure_network(served["networking.k8s.io/v1/servicecidrs"], cidr)
+    classes = [
+        {"metadata": {"name": name}, "value": value, "description": DESCRIPTIONS[name]}
+        for name, value in SYSTEM_CLASSES.items()
+    ]
+    await asyncio.gather(
+        *(_ensure(served["v1/namespaces"], {"metadata": {"name": name}}) for name in NAMESPACES),
+        *(_ensure(served["scheduling.k8s.io/v1/priorityclasses"], each) for each in classes),
+        _ensure_network(served["networking.k8s.io/v1/servicecidrs"], cidr),
+    )
     await _ensure(served["v1/services"], _service(address, target_port))
     if name_servers:
         await _ensure_name_server(served["v1/services"], name_servers)
-    for name, value in SYSTEM_CLASSES.items():
-        wanted = {"metadata": {"name": name}, "value": value, "description": DESCRIPTIONS[name]}
-        await _ensure(served["scheduling.k8s.io/v1/priorityclasses"], wanted)
 
 
 async def ensure_runtime_classes(

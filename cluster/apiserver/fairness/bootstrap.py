@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 
 from cluster.apiserver.served_resource import ServedResource
@@ -158,13 +159,15 @@ PLURALS = {
 
 async def ensure(served: Mapping[str, ServedResource]) -> None:
     """Create missing default priority levels and FlowSchemas. Existing ones are left unchanged."""
-    for wanted in objects():
-        place = served[f"{API_VERSION}/{PLURALS[wanted['kind']]}"]
-        registry = place.registry
-        if registry.cache.get(registry.key("", wanted["metadata"]["name"])) is not None:
-            continue
+
+    async def create(obj: Object) -> None:
+        registry = served[f"{API_VERSION}/{PLURALS[obj['kind']]}"].registry
+        if registry.cache.get(registry.key("", obj["metadata"]["name"])) is not None:
+            return
         try:
-            await registry.create(wanted)
+            await registry.create(obj)
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise
+
+    await asyncio.gather(*map(create, objects()))
