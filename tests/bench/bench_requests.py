@@ -189,6 +189,8 @@ def main() -> None:
     parser.add_argument("--profile", default="", choices=ALL)
     parser.add_argument("--only", nargs="+", default=ALL, choices=ALL)
     asked = parser.parse_args()
+    if asked.requests > 1000:
+        parser.error("--requests must be at most 1000; raise --rounds instead")
     collector.calm()
     uvloop.install()
     with tempfile.TemporaryDirectory(prefix="rk-") as folder:

@@ -2,7 +2,8 @@
 
 `scripts/bench api` sends them to raykube and to its peer, and `scripts/bench requests` measures
 their CPU time in one process. As in requests.lua, "@" is the number of an object, "#" the number of
-the request, and "$" the object's resourceVersion.
+the request, and "$" the object's resourceVersion. "~~~" and "######" are the first two with a fixed
+width.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import base64
 import json
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import yaml
@@ -34,7 +35,7 @@ class Shape:
     method: str
     path: str
     body: Any = ""
-    """JSON data, text, or bytes without placeholders."""
+    """JSON data, text, or bytes, whose placeholders must have a fixed width."""
     kind: str = JSON
     accept: str = JSON
     gzip: bool = False
@@ -44,11 +45,15 @@ class Shape:
         return self.method == "GET" and "@" not in self.path
 
     def target(self, namespace: str, obj: int | str) -> str:
-        return self.path.format(namespace=namespace).replace("@", str(obj))
+        path = self.path.format(namespace=namespace)
+        return (
+            path if obj == "@" else path.replace("@", str(obj)).replace("~~~", f"{obj % 1000:03}")
+        )
 
     def content(self, obj: int, request: int, version: str = "") -> bytes:
         if isinstance(body := self.body, bytes):
-            return body
+            body = body.replace(b"~~~", b"%03d" % (obj % 1000))
+            return body.replace(b"######", b"%06d" % (request % 10**6))
         text = body if isinstance(body, str) else json.dumps(body)
         return text.replace("@", str(obj)).replace("#", str(request)).replace("$", version).encode()
 
@@ -88,6 +93,13 @@ def _deployment() -> Object:
     return json.loads(json.dumps(_object("apps/v1", "Deployment", "d-@", spec=spec)))
 
 
+def _template(containers: int) -> Object:
+    each = POD_SPEC["containers"][0] | {"ports": []}
+    spec = POD_SPEC | {"containers": [each | {"name": f"c{n}"} for n in range(containers)]}
+    template = {"metadata": {"annotations": {"request": "######"}}, "spec": spec}
+    return _object("v1", "PodTemplate", f"t{containers}-~~~", template=template)
+
+
 def _protobuf(method: str, path: str, obj: Object) -> Shape:
     return Shape(method, path, protobuf.encode(obj), PROTOBUF, PROTOBUF)
 
@@ -109,10 +121,13 @@ NOW = {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0}
 DRY_APPLY = "/apis/apps/v1/namespaces/{namespace}/deployments/d-@?fieldManager=bench&dryRun=All"
 SELECTED = f"{PODS}?labelSelector=app%3Dbench"
 EVENTS = "/api/v1/namespaces/default/events"
+TEMPLATES = f"{CORE}/podtemplates"
 
 SETUP = {
     "create": Shape("POST", PODS, pod("pod-@")),
     "lease-create": Shape("POST", LEASES, _lease()),
+    "template-create": _protobuf("POST", TEMPLATES, _template(1)),
+    "large-create": _protobuf("POST", TEMPLATES, _template(12)),
 }
 """Each is sent once for each object, before SHAPES."""
 CHANGE = Shape("PATCH", f"{PODS}/pod-@/status", {"status": {"message": "request #"}}, MERGE)
@@ -122,6 +137,12 @@ SHAPES = {
     "patch": CHANGE,
     "strategic-patch": Shape("PATCH", f"{PODS}/pod-@/status", CONDITION, STRATEGIC),
     "protobuf-patch": Shape("PATCH", f"{PODS}/pod-@/status", CONDITION, STRATEGIC, PROTOBUF),
+    "protobuf-merge-patch": replace(CHANGE, body={"status": {"reason": "R#"}}, accept=PROTOBUF),
+    "protobuf-update": _protobuf("PUT", f"{TEMPLATES}/t1-~~~", _template(1)),
+    "large-update": Shape("PUT", f"{TEMPLATES}/t12-~~~", json.dumps(_template(12)).encode()),
+    # Test suites clean up by deleting every kind, so most of these collections are empty.
+    "delete-collection": Shape("DELETE", f"{CORE}/limitranges", NOW),
+    "protobuf-delete-collection": _protobuf("DELETE", f"{CORE}/limitranges", NOW),
     "json-patch": Shape("PATCH", f"{PODS}/pod-@", LABEL, JSON_PATCH),
     "lease-update": Shape("PUT", f"{LEASES}/lease-@", _lease(resourceVersion="$")),
     "event": Shape("POST", EVENTS, EVENT),
@@ -153,5 +174,7 @@ WATCHES = {
 """The selector and the Accept header of watches of the pods."""
 TEARDOWN = {
     "delete": Shape("DELETE", f"{PODS}/pod-@", NOW),
+    "template-delete": Shape("DELETE", f"{TEMPLATES}/t1-~~~", NOW),
+    "large-delete": Shape("DELETE", f"{TEMPLATES}/t12-~~~", NOW),
     "protobuf-delete": _protobuf("DELETE", f"{LEASES}/lease-@", NOW),
 }

@@ -22,7 +22,18 @@ from typing import Any
 import orjson
 import uvloop
 from api_sides import CONNECTIONS, Side, named
-from client_requests import APPLY, CHANGE, OBJECTS, PROTOBUF, SETUP, SHAPES, TABLE, WATCHES, Shape
+from client_requests import (
+    APPLY,
+    CHANGE,
+    NOW,
+    OBJECTS,
+    PROTOBUF,
+    SETUP,
+    SHAPES,
+    TABLE,
+    WATCHES,
+    Shape,
+)
 from pods import POD_SPEC, pod
 
 from actors.seams import system_seams
@@ -245,6 +256,8 @@ async def _protobuf(side: Side, seconds: float) -> None:
     load("protobuf lists", seconds, "GET", "pods", connections=1, per=OBJECTS)
     body = protobuf.encode(pod("") | {"metadata": {"generateName": "generated-"}})
     load("protobuf creates", seconds, "POST", "pods", body)
+    created = side.load("", seconds + 2, "POST", "pods", pod("old-@")) - CONNECTIONS
+    load("protobuf deletes", seconds, "DELETE", "pods/old-@", protobuf.encode(NOW), limit=created)
 
 
 async def _recorded(side: Side, seconds: float) -> None:
@@ -262,7 +275,8 @@ async def _recorded(side: Side, seconds: float) -> None:
             await asyncio.gather(send(CHANGE, number % OBJECTS + 1, time.monotonic_ns()), pause)
 
     async with _client(side.config) as client:
-        await asyncio.gather(*(send(s, n + 1, 0) for s in SETUP.values() for n in range(OBJECTS)))
+        for shape in SETUP.values():
+            await asyncio.gather(*(send(shape, n + 1, 0) for n in range(OBJECTS)))
         for name, shape in SHAPES.items():
             async with alongside(*([change()] if shape.is_list else ())):
                 await asyncio.to_thread(

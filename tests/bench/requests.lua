@@ -1,7 +1,8 @@
 -- wrk -s requests.lua URL -- METHOD PATH BODY CONTENT_TYPE TOKEN LIMIT ACCEPT WARM_UP_SECONDS ACCEPT_ENCODING
 -- "@" in PATH and BODY is a number from 1 to LIMIT, "#" in BODY that of the request.
 -- "$" in BODY is the resourceVersion of the object's last response; a GET fetches the first one.
--- A BODY of "<FILE" sends that file unchanged. A DELETE load stops after LIMIT requests.
+-- A BODY of "<FILE" sends that file. "~~~" and "######" are the same numbers with a fixed width, for
+-- protobuf. A load that deletes single objects stops after LIMIT requests.
 local ffi = require("ffi")
 ffi.cdef("typedef struct { long s, ns; } moment; int clock_gettime(int, moment *);")
 local MONOTONIC, moment = 1, ffi.new("moment")
@@ -34,11 +35,15 @@ function request()
   local number = tostring(sent % limit + 1)
   sent = sent + 1
   if now_s() >= warm_s then timed = timed + 1 end -- Each response is followed by one request.
-  if method == "DELETE" and sent == limit then
+  if method == "DELETE" and sent == limit and path:find("@") then
     stopped_s = now_s()
     wrk.thread:stop()
   end
   local target, text = path:gsub("@", number), binary or body:gsub("@", number):gsub("#", sent)
+  if path:find("~~~") then
+    local padded = ("%03d"):format(number)
+    target, text = path:gsub("~~~", padded), text:gsub("~~~", padded):gsub("######", ("%06d"):format(sent))
+  end
   if versions then
     if not versions[number] then return wrk.format("GET", target, headers) end
     text, versions[number] = text:gsub("%$", versions[number]), nil
