@@ -105,6 +105,7 @@ class Side:
         load = ["wrk", "-t1", f"-c{connections}", duration, "--timeout=60s", "-s", str(SCRIPT)]
         load += [self._url, "--", method, target, text, kind, self._token]
         load += [str(limit), accept, str(warm_up_s), "gzip" if gzip else "identity"]
+        self._finish_backlog()
         with subprocess.Popen(load, stdout=subprocess.PIPE, text=True) as process:
             time.sleep(warm_up_s)
             used_s = self._cpu_s()
@@ -132,6 +133,14 @@ class Side:
             used = (self._cpu_s() - used_s) / max(1, found["timed"])
             self.figures[f"CPU of {name}", "ms each"].append(used * 1e3)
         return answered
+
+    def _finish_backlog(self) -> None:
+        """Wait up to 5 s until the server has finished requests that the last load abandoned."""
+        for _ in range(50):
+            used_s = self._cpu_s()
+            time.sleep(0.1)
+            if self._cpu_s() - used_s < 0.04:
+                return
 
     async def watch(
         self,

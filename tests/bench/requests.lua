@@ -6,6 +6,7 @@
 local ffi = require("ffi")
 ffi.cdef("typedef struct { long s, ns; } moment; int clock_gettime(int, moment *);")
 local MONOTONIC, moment = 1, ffi.new("moment")
+local LOADED_S = 0.2 -- Requests are sent in this last part of the warm-up.
 
 local function now_s()
   ffi.C.clock_gettime(MONOTONIC, moment)
@@ -29,6 +30,11 @@ function init(args)
   binary = body:sub(1, 1) == "<" and io.open(body:sub(2), "rb"):read("*a")
   sent = -1 -- wrk discards the result of its first call of request().
   warm_s, timed = now_s() + tonumber(args[8]), 0
+end
+
+-- A busy server would postpone some TLS handshakes into the measured time.
+function delay()
+  return math.max(0, (warm_s - LOADED_S - now_s()) * 1000)
 end
 
 function request()
