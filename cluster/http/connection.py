@@ -9,7 +9,7 @@ import math
 import re
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, cast
 from urllib.parse import unquote
 
@@ -310,6 +310,8 @@ class HttpConnection(asyncio.Protocol):
         elif stream is not None:
             stream.finish()
         elif response is not None:
+            if response.rest and response.size_bytes < PIECE_BYTES:
+                response = replace(response, body=response.whole, rest=())
             await asyncio.sleep(0)  # Writes cost less in a row than between other requests.
             self._write(response, keep_alive, request.method == "HEAD")
             if response.rest and request.method != "HEAD":

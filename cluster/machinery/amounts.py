@@ -113,7 +113,7 @@ def _respell(old: Object, new: Object, struct: _Struct) -> None:
         _take_over(before, after, _shared(before, after))
     for name, container, inner in struct.below:
         before, after = old.get(name), new.get(name)
-        if not before or not after:
+        if not before or not after or before == after:
             continue
         for one, other in _pairs(before, after, container):
             _respell(one, other, inner)

@@ -15,11 +15,11 @@ _TEMPLATE = "k8s.io.api.core.v1.PodTemplateSpec"
 _APART = {"kind", "apiVersion", "metadata", "status"}
 
 
-def settle(obj: Object) -> None:
+def settle(obj: Object, normal: Object | None = None) -> None:
     """Normalize a previously stored object in place, as it would be stored today."""
     type_name = schema.type_for(obj["apiVersion"], obj["kind"])
     if type_name is not None:
-        omitempty.drop(obj, type_name)
+        omitempty.drop(obj, type_name, normal=normal)
         defaulting.apply(obj)
         amounts.rewrite(obj, type_name)
 
@@ -32,9 +32,9 @@ def align(old: Object, new: Object) -> None:
     """
     if all(old.get(name) == new.get(name) for name in (old.keys() | new.keys()) - _APART):
         return
-    settle(old)
     type_name = schema.type_for(old["apiVersion"], old["kind"])
     if type_name is not None:
+        settle(old, new)
         amounts.respell(old, new, type_name)
         _align_empty_lists(old, new, type_name)
 

@@ -91,10 +91,16 @@ def zero_status(obj: dict[str, Any]) -> dict[str, Any]:
     return status
 
 
-def drop(obj: dict[str, Any], type_name: str, only: Container[str] | None = None) -> None:
+def drop(
+    obj: dict[str, Any],
+    type_name: str,
+    only: Container[str] | None = None,
+    normal: dict[str, Any] | None = None,
+) -> None:
     """Normalize an object in place. Its field types must already have been checked.
 
-    If `obj` is a partial object, `only` names the fields to consider.
+    If `obj` is a partial object, `only` names the fields to consider. Parts that equal those of
+    the normalized object `normal` are skipped.
     """
     struct = _struct(type_name)
     if not all(obj.values()):
@@ -112,8 +118,11 @@ def drop(obj: dict[str, Any], type_name: str, only: Container[str] | None = None
     for name, value in obj.items():
         if name in below and value is not None:
             container, inner = below[name]
+            other = normal.get(name) if normal else None
+            if value == other:
+                continue
             if not container:
-                drop(value, inner)
+                drop(value, inner, None, other)
                 continue
             for item in value if container == "[]" else value.values():
                 if item is not None:

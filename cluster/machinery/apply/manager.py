@@ -155,16 +155,18 @@ def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions)
     mine = managers.entry(
         writer.manager, UPDATE, writer.api_version, writer.time, changed, writer.subresource
     )
-    kept = []
+    kept, previous = [], None
     for each in entries:
         if managers.identity(each) == managers.identity(mine):
-            held = sets.difference(each["fieldsV1"], removed)
+            previous = each["fieldsV1"]
+            held = sets.difference(previous, removed)
             if not changed:
                 mine["time"] = each.get("time", writer.time)
             mine["fieldsV1"] = sets.union(held, changed)
         else:
             kept += _without(each, differences)
-    mine["fieldsV1"] = sets.in_order(mine["fieldsV1"])
+    fields = mine["fieldsV1"]
+    mine["fieldsV1"] = previous if fields == previous and entries is live else sets.in_order(fields)
     return managers.arranged([*kept, mine])
 
 

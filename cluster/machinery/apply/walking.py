@@ -55,7 +55,10 @@ def fields_of(value: dict[str, Any], kind: MapType, *, unique: bool = True) -> T
     """
     tree: Tree = {}
     for name, item in value.items():
-        node = _applied_node(item, kind.below(name), unique)
+        if (below := kind.below(name)) is LEAF_TYPE:
+            tree["f:" + name] = LEAF
+            continue
+        node = _applied_node(item, below, unique)
         if name not in kind.fields:
             node = {SELF: LEAF, **node} if node else LEAF
         if node is not None:
