@@ -70,6 +70,8 @@
   ours: <absent>
   peer: '"0"|0'
 - name: writes without a change
+  # Users rewrite these objects to migrate their storage version or encryption key.
+  url: (?!.*/(widgets|gadgets|secrets)/[^/]*(/status)?(\?|$)).*
   aspect: write
   ours: "False"
   peer: "True"
