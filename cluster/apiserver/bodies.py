@@ -223,8 +223,8 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
 
 def _prune(request: Request, obj: Object, form: Kind, *, known: bool) -> Kind:
     if form.merge_type:
-        is_status = request.path.endswith("/status")  # Such a write discards the spec.
-        request.warnings += leniency.of({**obj, "spec": None} if is_status else obj)
+        is_partial = request.path.endswith(("/status", "/resize"))  # The fields are discarded.
+        request.warnings += leniency.of({**obj, "spec": None} if is_partial else obj)
     form.prune(obj, known=known)
     return form
 

@@ -23,8 +23,10 @@ def begin(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float)
     metadata = obj["metadata"]
     before = (metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds"))
     finalizers = list(metadata.get("finalizers") or ())
-    _set_propagation(metadata, _propagation(metadata, strategy, options))
     grace_s = strategy.grace_s(obj, options.grace_s)
+    if before[0] and before[1] and 0 < before[1] <= grace_s:
+        return "keep"  # During its grace period, an object keeps its propagation policy.
+    _set_propagation(metadata, _propagation(metadata, strategy, options))
     held = any(True for _ in strategy.holders(obj))
     removes = grace_s == 0 and not held
     if removes and not strategy.is_graceful:

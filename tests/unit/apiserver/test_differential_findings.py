@@ -691,3 +691,25 @@ def test_an_invalid_selector_does_not_hide_a_stateful_sets_restart_policy(api: R
     selector = {"matchExpressions": [{"key": "a", "operator": ""}]}
     causes = Subject(api, "StatefulSet").create(spec=JOB | {"selector": selector}).causes
     assert "spec.template.spec.restartPolicy FieldValueNotSupported" in causes
+
+
+def test_a_repeated_deletion_keeps_the_propagation_policy(api: RunningApi) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    spec = {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}
+    assert api.json("POST", pods, {"metadata": {"name": "twice"}, "spec": spec})[0] == 201
+    for policy in ("Foreground", "Orphan"):
+        _, pod = api.json("DELETE", f"{pods}/twice?propagationPolicy={policy}")
+        assert pod["metadata"]["finalizers"] == ["foregroundDeletion"]
+
+
+@pytest.mark.parametrize(("admin_access", "code"), [(True, 422), (False, 200)])
+def test_allocating_admin_access_needs_the_namespace_label(
+    api: RunningApi, admin_access: bool, code: int
+) -> None:
+    claims = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
+    spec = {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu"}}]}}
+    _, claim = api.json("POST", claims, {"metadata": {"name": f"c{code}"}, "spec": spec})
+    result = {"request": "r", "driver": "d.example", "pool": "p", "device": "d"}
+    results = [result | {"adminAccess": admin_access}]
+    claim["status"] = {"allocation": {"devices": {"results": results}}}
+    assert api.json("PUT", f"{claims}/c{code}/status", claim)[0] == code
