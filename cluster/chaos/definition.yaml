@@ -261,7 +261,7 @@ spec:
                         kind:
                           description: Components of this kind.
                           type: string
-                          enum: [store, api-server, scheduler, controller-manager, node, fleet]
+                          enum: [store, aux-store, api-server, scheduler, controller-manager, node, fleet]
                         name:
                           description: One component, such as store-0.
                           type: string
@@ -339,7 +339,7 @@ spec:
                       properties:
                         kind:
                           type: string
-                          enum: [store, api-server, scheduler, controller-manager, node, fleet]
+                          enum: [store, aux-store, api-server, scheduler, controller-manager, node, fleet]
                         name: {type: string, minLength: 1}
                         zone: {type: string, minLength: 1}
                         leader: {type: boolean}
