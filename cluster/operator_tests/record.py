@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -66,6 +66,7 @@ class Record:
         self.writes: list[Write] = []
         self.created: Counter[str] = Counter()
         """How often each object was created, keyed as in `comparison.State`."""
+        self._deleted_owners: set[str] = set()
         self.owned: set[tuple[str, str, str]] = set()
         """The kind, namespace and name (or else name prefix) of what the operator created."""
         self.owned_resources: set[str] = set()
@@ -105,7 +106,7 @@ class Record:
         is_made = event["responseStatus"]["code"] == 201 or (verb == "create" and not answer)
         kind, space = answer.get("kind") or asked.get("kind", ""), about.get("namespace", "")
         is_made = is_made and "subresource" not in about and not is_of_cluster(kind, space, name)
-        if is_made and not _is_made_up(name, asked):
+        if is_made and not _is_made_up(name, asked) and not self._is_garbage(asked):
             self.created[f"{kind} {space}/{name}"] += 1
         if is_operator:
             resource = _resource(about)
@@ -118,6 +119,19 @@ class Record:
                 self.owned.add((kind, "" if kind == "Namespace" else space, name or prefix))
                 self.owned_resources.add(resource)
         return changes
+
+    def forget_owner(self, uid: str, remaining: Iterable[str]) -> None:
+        """Count creations from the start again, after a deletion that left these objects.
+
+        Until its cache shows the deletion, even a correct operator recreates the dependents that
+        the garbage collector removes.
+        """
+        self._deleted_owners.add(uid)
+        self.created = Counter(set(remaining))
+
+    def _is_garbage(self, obj: Object) -> bool:
+        owners = (obj.get("metadata") or {}).get("ownerReferences") or ()
+        return any(owner.get("uid") in self._deleted_owners for owner in owners)
 
     def _is_new(self, about: Object, name: str, answer: Object) -> bool:
         place = about["resource"], about.get("namespace", ""), name

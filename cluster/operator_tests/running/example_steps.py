@@ -24,7 +24,7 @@ CHURN_MIN = 5
 class ExampleSteps:
     def __init__(self, session: Session) -> None:
         self._session, self._kube, self._test = session, session.kube, session.request.test
-        example = self._test.example
+        example, self._deleted_uid = self._test.example, ""
         self._address = (
             meta.name(self._test.definition),
             meta.name(example),
@@ -41,6 +41,10 @@ class ExampleSteps:
             if number > 1 and step.verb != DELETE and self._is_terminating():
                 doubt = f"step {number} was not performed, because the object is being deleted"
                 break
+            if step.verb != DELETE and self._deleted_uid:
+                remaining = *taken[-1].objects, *taken[-1].claims
+                session.record.forget_owner(self._deleted_uid, remaining)
+                self._deleted_uid = ""
             taken.append(last := self._perform(number, step))
             if last.crash or last.churning or (last.rejection and number == 1):
                 break
@@ -77,8 +81,9 @@ class ExampleSteps:
             try:
                 if step.verb != DELETE:
                     self._kube.replace(merge_patch.apply(self._test.example, step.merge))
-                elif self._get():
+                elif obj := self._get():
                     self._kube.delete(*self._address)
+                    self._deleted_uid = obj["metadata"]["uid"]
             except ApiError as error:
                 rejection = str(error)
                 return error.code != 409 and "connection refused" not in rejection

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from cluster.operator_tests.operator_log import find_crash
+from cluster.operator_tests.record import Record
 from cluster.operator_tests.running.settling import Activity, LoadClock
 
 STACK = """goroutine 7 [running]:
@@ -71,3 +72,17 @@ def test_polling_and_heartbeats_are_not_progress() -> None:
     assert activity.is_quiet(9, 5, 5)
     activity.add(event("update", text="new"), True, 10)
     assert (activity.is_quiet(11, 5, 5), activity.longest_pause_s) == (False, 10)
+
+
+def test_dependents_of_a_deleted_owner_do_not_count_as_recreated() -> None:
+    record = Record("another user")
+
+    def create(owner: str) -> int:
+        request = {"metadata": {"ownerReferences": [{"uid": owner}]}}
+        record.add(event("create") | {"requestObject": request, "responseStatus": {"code": 201}})
+        return record.created["ConfigMap /a"]
+
+    create("old")
+    record.forget_owner("old", ["PersistentVolumeClaim /kept"])
+    assert [create("old"), create("new"), create("new")] == [0, 1, 2]
+    assert record.created["PersistentVolumeClaim /kept"] == 1
