@@ -20,6 +20,7 @@ from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.authn import external_signer_pb2 as pb
 from cluster.machinery import jwt, status
+from cluster.machinery.errors import BadRequest
 from cluster.machinery.jwt import VerifyingKey
 
 log = logging.getLogger(__name__)
@@ -83,29 +84,38 @@ class ExternalSigner:
     async def _check(self, token: str) -> None:
         """Check a new token's header. Its key may be newer than the keys that were fetched."""
         header = jwt.header_unverified(token)
-        if not (problem := _header_problem(header)):
-            key_id = header["kid"]
-            if not _has(self.keys, key_id):
-                await self._clock.sleep(max(0, self._looked_s + LEAST_APART_S - self._clock.now()))
-            await self._refresh_unless_known(key_id)
-            if _has(self.published, key_id):
-                return
-            if not _has(self.keys, key_id):
-                log.warning("tokens of key %s are invalid until the signer lists that key", key_id)
-                return
-            problem = (
-                f"key used for signing JWT (kid: {key_id}) is excluded from OIDC discovery docs"
+        if problem := _header_problem(header):
+            raise SignerError(f"while validating header: {problem}")
+        key_id = header["kid"]
+        if not self._verifies(token):
+            await self._clock.sleep(
+                max(0, self._looked_s + 1.1 * LEAST_APART_S - self._clock.now())
             )
-        raise SignerError(f"while validating header: {problem}")
+            await self._refresh()
+            if not self._verifies(token):
+                log.warning("tokens of key %s are invalid until the signer lists that key", key_id)
+        if _has(self.keys, key_id) and not _has(self.published, key_id):
+            raise SignerError(
+                f"while validating header: key used for signing JWT (kid: {key_id}) is excluded "
+                "from OIDC discovery docs"
+            )
+
+    def _verifies(self, token: str) -> bool:
+        try:
+            jwt.verify(token, self.keys)
+        except BadRequest:
+            return False
+        return True
 
     async def look_for(self, key_id: str) -> None:
         if not _has(self.keys, key_id):
-            await self._refresh_unless_known(key_id)
+            await self._refresh()
 
-    async def _refresh_unless_known(self, key_id: str) -> None:
-        """Wait for a fetch that is in progress, and fetch again if the key is still unknown."""
+    async def _refresh(self) -> None:
+        """Fetch the keys, unless a fetch has just finished or is in progress."""
+        previous = self.keys
         async with self._lock:
-            if _has(self.keys, key_id) or self._clock.now() - self._looked_s < LEAST_APART_S:
+            if self.keys is not previous or self._clock.now() - self._looked_s < LEAST_APART_S:
                 return
             try:
                 await self._learn()
