@@ -474,7 +474,7 @@ class ApiServer:
                     )
                     self.bootstrapped = True
                 await self._membership.refresh()
-                await dangling.refresh()
+                await dangling.refresh(self._seams.clock.now())
                 if not self._has_published_cas:
                     await authentication_info.ensure(self._served["v1/configmaps"], self._settings)
                     self._has_published_cas = True

@@ -11,24 +11,32 @@ from cluster.storage.entry import Entry
 
 SCHEMAS = "flowcontrol.apiserver.k8s.io/v1/flowschemas"
 LEVELS = "flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations"
+WRITE_INTERVAL_S = 10.0
+"""Limits the writes to one FlowSchema if another program keeps changing its condition."""
 
 
 class DanglingConditions:
     def __init__(self, served: Mapping[str, ServedResource]) -> None:
         self._schemas, self._levels = served[SCHEMAS], served[LEVELS]
         self._seen: tuple[list[tuple[str, int]], set[str]] | None = None
+        self._written_s: dict[str, float] = {}
 
-    async def refresh(self) -> None:
+    async def refresh(self, now_s: float) -> None:
         """Update outdated Dangling conditions. Several servers may do this concurrently."""
         schemas = _entries(self._schemas)
         levels = {entry.key.rpartition("/")[2] for entry in _entries(self._levels)}
         seen = [(entry.key, entry.revision) for entry in schemas], levels
         if seen == self._seen:
             return
-        for schema in (entry.decode() for entry in schemas):
-            if not _is_told(schema, condition(schema, levels)):
-                await self._write(meta.name(schema), levels)
-        self._seen = seen
+        recent = {n: at_s for n, at_s in self._written_s.items() if now_s - at_s < WRITE_INTERVAL_S}
+        self._written_s = recent
+        decoded = map(Entry.decode, schemas)
+        outdated = [meta.name(s) for s in decoded if not _is_told(s, condition(s, levels))]
+        for name in outdated:
+            if name not in recent:
+                await self._write(name, levels)
+                recent[name] = now_s
+        self._seen = None if outdated else seen
 
     async def _write(self, name: str, levels: set[str]) -> None:
         registry = self._schemas.registry

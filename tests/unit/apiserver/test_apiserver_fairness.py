@@ -18,6 +18,7 @@ from cluster.apiserver.authn.user import User
 from cluster.apiserver.authz.attributes import Attributes
 from cluster.apiserver.fairness import bootstrap, schemas
 from cluster.apiserver.fairness.borrowing import Demand, Share, allocate
+from cluster.apiserver.fairness.dangling import WRITE_INTERVAL_S, DanglingConditions
 from cluster.apiserver.fairness.dispatcher import width
 from cluster.apiserver.fairness.queues import Level, Rejected, Shape, dealt
 
@@ -206,6 +207,18 @@ def test_authorization_takes_a_seat(tmp_path: Path) -> None:
         metrics = api.raw("GET", "/metrics")[2].decode()
         assert 'request_execution_seconds_count{flow_schema="global-default"' in metrics
         assert 'current_executing_seats{priority_level="global-default"} 0' in metrics
+
+
+def test_a_disputed_condition_is_corrected_once_per_interval(tmp_path: Path) -> None:
+    path = f"/apis/{bootstrap.API_VERSION}/flowschemas/probes/status"
+    idle = mock.patch("cluster.apiserver.server.DanglingConditions", return_value=mock.AsyncMock())
+    with idle, contextlib.closing(RunningApi(tmp_path)) as api:
+        conditions = DanglingConditions(api.server._served)
+        for now_s, is_corrected in ((0, True), (1, False), (WRITE_INTERVAL_S, True)):
+            assert api.json("PUT", path, api.json("GET", path)[1] | {"status": {}})[0] == 200
+            assert not api.json("GET", path)[1]["status"]
+            api.call(conditions.refresh(now_s))
+            assert bool(api.json("GET", path)[1]["status"]) is is_corrected
 
 
 def test_seat_utilization_is_weighted_by_time() -> None:
