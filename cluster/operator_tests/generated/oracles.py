@@ -33,9 +33,11 @@ class Noise:
         self.randomly_named_kinds |= {*map(kind_of, extra)} & {*map(kind_of, missing)}
 
     def compare(self, expected: Snapshot, found: Snapshot) -> list[Difference]:
+        """Return the differences. Whole objects come first, because reports cut long lists."""
+        differences = comparison.differences(expected.objects, found.objects)
         return [
             each
-            for each in comparison.differences(expected.objects, found.objects)
+            for each in sorted(differences, key=lambda each: each.field != WHOLE)
             if (each.object, each.field) not in self.fields
             and not (each.field == WHOLE and kind_of(each.object) in self.randomly_named_kinds)
         ]

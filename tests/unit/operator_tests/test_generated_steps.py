@@ -213,6 +213,11 @@ def test_outdated_pods_are_one_symptom_and_their_zone_is_none() -> None:
     assert (moved, len({symptom.name for symptom in outdated})) == (None, 1)
 
 
+def test_a_leak_lists_the_leaked_object_first() -> None:
+    fresh, changed = Snapshot({"Pod /a": {"x": 1}}), Snapshot({"Pod /a": {"x": 2}, "Role /a": {}})
+    assert "Role /a" in oracles.after_change(changed, fresh, fresh, oracles.Noise()).lines[0]
+
+
 def test_a_campaign_without_trials_is_undecided() -> None:
     assert run("--budget=0s")["verdict"] == "Undecided"
 
