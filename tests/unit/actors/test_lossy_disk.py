@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pathlib
 import random
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -63,7 +64,9 @@ def test_unsynced_bytes_may_be_lost_torn_or_kept(tmp_path: pathlib.Path) -> None
         file = disk.open(path, create=True)
         disk.sync_folder(str(tmp_path))
         file.write_at(100, b"x" * 1100)
-        outcomes.add(_disk().open(path).read_at(0, 2000).count(b"x"))
+        with closing(file), closing(_disk().open(path)) as rebooted:
+            outcomes.add(rebooted.read_at(0, 2000).count(b"x"))
+            pathlib.Path(path).unlink()  # Otherwise the disk keeps a file with unsynced data open.
     assert {0, 412, 512, 1100} <= outcomes
     assert outcomes <= {0, 176, 412, 512, 588, 688, 924, 1100}, "sectors are whole or absent"
 
@@ -88,7 +91,9 @@ def test_an_interrupted_sync_persists_only_some_sectors(
             patch.setattr("os.fdatasync", cut)
             with pytest.raises(PowerCut):
                 file.sync()
-        found.add(_disk().open(path).read_at(0, 4096).count(b"x"))
+        with closing(file), closing(_disk().open(path)) as rebooted:
+            found.add(rebooted.read_at(0, 4096).count(b"x"))
+            pathlib.Path(path).unlink()
     assert {0, 512, 1024, 1536, 2048} == found
 
 
