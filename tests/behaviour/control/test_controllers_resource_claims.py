@@ -131,6 +131,8 @@ def test_pods_are_evicted_from_tainted_devices_unless_tolerated(control_plane):
         spec = {"driver": "d.example", "pool": pool, "allNodes": True, "devices": [{"name": "d0"}]}
         published = {**head, "kind": "ResourceSlice", "metadata": {"name": "s"}, "spec": spec}
         await plane.client.create(SLICES, published)
+        labels = {"resource.kubernetes.io/admin-access": "true"}
+        await plane.client.patch("namespaces", "default", {"metadata": {"labels": labels}})
         for name, tolerations in (("leaves", []), ("stays", [{"operator": "Exists"}])):
             metadata = {"name": name, "namespace": "default"}
             claim = {**head, "kind": "ResourceClaim", "metadata": metadata, "spec": REQUEST}
