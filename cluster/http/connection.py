@@ -28,7 +28,7 @@ from cluster.http.messages import (
     encode_head,
     parse_query,
 )
-from cluster.http.pieces import PIECE_BYTES, Part, joined, write_pieces
+from cluster.http.pieces import DOCUMENT_PIECE_BYTES, PIECE_BYTES, Part, joined, write_pieces
 from cluster.streaming.incoming import Incoming
 from cluster.streaming.link import Link
 
@@ -337,7 +337,7 @@ class HttpConnection(asyncio.Protocol):
             self._transport.write(head + body)
         else:
             self._transport.write(head)
-            write_pieces(self._transport, body)
+            write_pieces(self._transport, body, DOCUMENT_PIECE_BYTES)
 
     async def _write_rest(self, rest: Iterable[Part]) -> None:
         """Write a large body in pieces, and let other connections run in between.

@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from itertools import accumulate, islice
 
 PIECE_BYTES = 32 * 1024
+DOCUMENT_PIECE_BYTES = 3 * PIECE_BYTES
+"""Few connections get large single documents, such as OpenAPI's, so fewer writes matter more."""
 BATCH_PARTS = 1024
 
 Part = bytes | memoryview
@@ -29,14 +31,14 @@ class LazyParts:
         return self.produce()
 
 
-def write_pieces(transport: asyncio.Transport, data: bytes) -> None:
-    """Write contiguous data in pieces of at most `PIECE_BYTES`."""
-    if len(data) <= PIECE_BYTES:
+def write_pieces(transport: asyncio.Transport, data: bytes, piece_bytes: int = PIECE_BYTES) -> None:
+    """Write contiguous data in pieces of at most `piece_bytes`."""
+    if len(data) <= piece_bytes:
         transport.write(data)
         return
     view = memoryview(data)
-    for start in range(0, len(data), PIECE_BYTES):
-        transport.write(view[start : start + PIECE_BYTES])
+    for start in range(0, len(data), piece_bytes):
+        transport.write(view[start : start + piece_bytes])
 
 
 def joined(parts: Iterable[Part]) -> Iterator[bytes]:
