@@ -93,7 +93,7 @@ def decode_response(body: bytes) -> dict[str, Any]:
 def decode_any(body: bytes) -> Any:
     """Decode any JSON value, such as the list of a JSON patch. Raises BadRequest if invalid."""
     value = _parse(body)
-    if _may_be_too_deep(body) and limits.is_too_deep(value):
+    if _may_be_too_deep(body, value) and limits.is_too_deep(value):
         raise BadRequest(f"invalid JSON: nested more than {limits.MAX_DEPTH} deep")
     return value
 
@@ -111,8 +111,25 @@ def _as_object(value: Any) -> dict[str, Any]:
     return value
 
 
-def _may_be_too_deep(text: bytes) -> bool:
-    return len(text.translate(None, _NOT_OPENING)) >= limits.MAX_DEPTH
+def _may_be_too_deep(text: bytes, value: Any) -> bool:
+    """Rule out most values without walking them, with the help of orjson's own depth limit."""
+    if len(text.translate(None, _NOT_OPENING)) < limits.MAX_DEPTH:
+        return False
+    return not (_HAS_DEPTH_LIMIT and _is_encodable(value, _EXTRA_LEVELS))
+
+
+def _is_encodable(value: Any, extra_levels: int) -> bool:
+    for _ in range(extra_levels):
+        value = [value]
+    try:
+        orjson.dumps(value)
+    except orjson.JSONEncodeError:
+        return False
+    return True
+
+
+_EXTRA_LEVELS = 16
+_HAS_DEPTH_LIMIT = not _is_encodable(0, limits.MAX_DEPTH - 1 + _EXTRA_LEVELS)
 
 
 def escaped(text: bytes) -> bytes:

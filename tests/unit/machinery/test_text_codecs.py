@@ -19,6 +19,13 @@ def test_a_body_that_is_no_json_object_is_refused(body: bytes) -> None:
         json_codec.decode(body)
 
 
+@pytest.mark.parametrize(("opening", "closing"), [(b"[", b"]"), (b'{"a":', b"}")])
+def test_the_depth_limit_of_json_is_exact(opening: bytes, closing: bytes) -> None:
+    assert json_codec.decode_any(b"[%b1%b,[],[]]" % (opening * 248, closing * 248))
+    with pytest.raises(BadRequest, match="nested more than 250"):
+        json_codec.decode_any(b"[%b1%b]" % (opening * 249, closing * 249))
+
+
 def test_the_decoder_for_simple_yaml_agrees_with_the_general_one() -> None:
     scalars = (
         "a b 'a' y '1' 010 1.5 .inf ~ << &x *x !!str [a,1] {a,b} {a,a} |- 99999999999999999999"
