@@ -6,14 +6,16 @@ such objects in the version in which they are stored.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
 
 from cluster.machinery.status import ApiError
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.entry import Change, Entry
 from cluster.storage.selection import Selection
 from cluster.storage.stored_form import StoredForm
+from cluster.storage.watcher import Batch
 
 BATCH = 500
 
@@ -24,6 +26,7 @@ class RequestConverter:
     def __init__(self, cache: ResourceCache, form: StoredForm) -> None:
         self._cache, self._form = cache, form
         self._version = cache.resource.api_version.encode()
+        self._in_flight: dict[tuple[Batch, Selection], tuple[asyncio.Event, list[Batch]]] = {}
 
     def is_foreign(self, entry: Entry) -> bool:
         """Return whether an entry is in another version than the cache serves."""
@@ -49,7 +52,29 @@ class RequestConverter:
                 raise
         return await self._convert(labelled)
 
-    async def changes(self, selection: Selection, changes: Sequence[Change]) -> list[Change]:
+    async def select(self, selection: Selection, batch: Batch) -> Batch:
+        """Convert and filter a watch's batch. Watchers that need it at once share the work."""
+        if selection.is_costly:  # Even its hash is expensive.
+            return await self._select(selection, batch)
+        if shared := self._in_flight.get((batch, selection)):
+            finished, results = shared
+            await finished.wait()
+            return results[0] if results else await self._select(selection, batch)
+        finished, results = self._in_flight[batch, selection] = asyncio.Event(), list[Batch]()
+        try:
+            results.append(await self._select(selection, batch))
+        finally:
+            del self._in_flight[batch, selection]
+            finished.set()
+        await asyncio.sleep(0)  # Watchers that continue together also get the same next batch.
+        return results[0]
+
+    async def _select(self, selection: Selection, batch: Batch) -> Batch:
+        changes = await self._changes(selection, [change for _, change in batch.selected])
+        chosen = await offload.compute_if(selection.is_costly, selection.chosen, changes)
+        return Batch(chosen, batch.revision)
+
+    async def _changes(self, selection: Selection, changes: Sequence[Change]) -> list[Change]:
         """Convert the objects that a watch needs in order to classify and send changes."""
         needed = [change.entry or change.previous for change in changes]
         if selection.selective:
@@ -66,7 +91,9 @@ class RequestConverter:
         foreign = [*filter(self.is_foreign, entries)]
         for start in range(0, len(foreign), BATCH):
             batch = foreign[start : start + BATCH]
-            loaded = await self._form.load([encoding.unsplice(entry.data) for entry in batch])
+            loaded = await self._form.load_cached(
+                [encoding.unsplice(entry.data) for entry in batch]
+            )
             for entry, data in zip(batch, loaded, strict=True):
                 converted[entry] = self._cache.shown(entry.key, data, entry.revision)
         return converted

@@ -28,6 +28,10 @@ class StoredForm:
         """Convert stored objects to this version. Raises ApiError if conversion fails."""
         return list(stored)
 
+    async def load_cached(self, cached: Sequence[bytes]) -> list[bytes]:
+        """Like `load`, for objects that the watch cache has already pruned and defaulted."""
+        return await self.load(cached)
+
     async def dump(self, data: bytes) -> bytes:
         """Convert an object in this version to its stored form."""
         return data

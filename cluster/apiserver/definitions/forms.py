@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from actors.seams import Seams
 from cluster.apiserver.webhooks import WebhookClient, WebhookError
-from cluster.machinery import status
+from cluster.machinery import nulls, status
 from cluster.machinery.customresources import conversion
 from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.structural import defaulting, pruning
@@ -94,8 +94,14 @@ class VersionForm(StoredForm):
         return encoding.encode(obj)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
+        return await self._load(stored, self._read)
+
+    async def load_cached(self, cached: Sequence[bytes]) -> list[bytes]:
+        return await self._load(cached, encoding.decode)
+
+    async def _load(self, stored: Sequence[bytes], read: Callable[[bytes], Object]) -> list[bytes]:
         large = sum(map(len, stored)) > INLINE_BYTES or any(map(self._is_expensive, stored))
-        objects = await offload.compute_if(large, lambda: [self._read(each) for each in stored])
+        objects = await offload.compute_if(large, lambda: [*map(read, stored)])
         foreign = [at for at, obj in enumerate(objects) if obj["apiVersion"] != self._own]
         if foreign and self._converter is not None:
             converted = await self._converter.convert([objects[at] for at in foreign], self._own)
@@ -132,5 +138,6 @@ class VersionForm(StoredForm):
         """Prune a converted object. Only requests and reads from the store apply defaults."""
         schema = self._kinds[obj["apiVersion"]].structural
         pruning.prune(obj, schema)
-        defaulting.drop_nulls(obj, schema)
+        if nulls.contains_null(obj):
+            defaulting.drop_nulls(obj, schema)
         return obj

@@ -178,18 +178,13 @@ class Session:
         while True:
             batch = await self._large.get()
             if self._costly is not None:
-                changes = [change for _, change in batch.selected]
                 try:
-                    changes = await self.call.registry.converter.changes(self._costly, changes)
+                    batch = await self.call.registry.converter.select(self._costly, batch)
                 except ApiError as error:
                     self.end(error)
                     return
-                chosen = await offload.compute_if(
-                    self._costly.is_costly, self._costly.chosen, changes
-                )
-                batch = Batch(chosen, batch.revision)
             if batch.selected:
-                large = batch.size_bytes > INLINE_BYTES
+                large = self.encoder.transcodes and batch.size_bytes > INLINE_BYTES
                 self._stream.write_chunks(await offload.compute_if(large, self._frames, batch))
             self._encoding = False
             self._resume()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -90,6 +91,23 @@ def test_a_watch_converts_its_events_and_reports_a_failure(kits: Kits) -> None:
     events = [(event["type"], event["object"]["spec"]) for event in map(json.loads, lines)]
     assert events == [("MODIFIED", {"X": 2}), ("DELETED", {"X": 2})]
     assert b"cannot convert" in kits.api.raw("GET", path)[2]
+
+
+def test_watchers_share_the_conversion_of_an_event(kits: Kits) -> None:
+    revision = kits.apply("v1", "a", {"x": 1})[1]["metadata"]["resourceVersion"]
+    path = f"/apis/{kits.group}/v2/kits?watch=1&resourceVersion={revision}"
+    watches = kits.api.server._context.watches
+    with ThreadPoolExecutor(3) as pool:
+        responses = [pool.submit(kits.api.raw, "GET", path) for _ in range(3)]
+        eventually(lambda: sum(each.ready() for each in [*watches]) == 3)
+        kits.apply("v1", "a", {"x": 2, "y": 3})
+        eventually(lambda: kits.hooks.calls and all(each.ready() for each in watches))
+        calls = len(kits.hooks.calls)
+        kits.apply("v1", "z", {"bad": 1})  # The failure closes every watch.
+    assert calls == 1
+    for response in responses:
+        event, error = map(json.loads, response.result()[2].splitlines())
+        assert (event["object"]["spec"], error["type"]) == ({"X": 2, "Y": 3}, "ERROR")
 
 
 def test_the_result_of_a_faulty_webhook_is_forgotten_after_its_repair(kits: Kits) -> None:
