@@ -74,6 +74,14 @@ class Side:
         self._token = token["status"]["token"]
         await client.close()
 
+    async def count(self, path: str) -> int:
+        """Count the objects of a collection, including those of requests that wrk abandoned."""
+        client = Client(self.config, system_seams(), "bench")
+        try:
+            return len(json.loads((await client.raw("GET", path)).body)["items"])
+        finally:
+            await client.close()
+
     def load(
         self,
         name: str,

@@ -41,8 +41,9 @@ async def run(side: Side, seconds: float) -> None:
     made = side.load("creates", seconds, "POST", "pods", pod("pod-@")) - CONNECTIONS
     side.load("gets", seconds, "GET", "pods/pod-@", limit=made)
     side.load("gets alone", seconds / 2, "GET", "pods/pod-@", limit=made, connections=1)
+    count = await side.count(f"/api/v1/namespaces/{side.namespace}/pods")
     for name, query in (("lists", ""), ("lists at any revision", "?resourceVersion=0")):
-        side.load(name, seconds / 2, "GET", f"pods{query}", connections=1, per=made)
+        side.load(name, seconds / 2, "GET", f"pods{query}", connections=1, per=count)
     side.load("status patches", seconds, "PATCH", "pods/pod-@/status", STATUS, limit=made)
     for watchers in WATCHERS:
         await _watch(side, watchers, seconds)

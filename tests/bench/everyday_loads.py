@@ -25,6 +25,7 @@ from api_sides import CONNECTIONS, Side, named
 from client_requests import (
     APPLY,
     CHANGE,
+    MERGE,
     NOW,
     OBJECTS,
     PROTOBUF,
@@ -190,11 +191,14 @@ async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds
     }
     target = f"{path}/w-@/status?fieldManager=bench"
     side.load(f"{title} status applies", seconds, "PATCH", target, status, limit=made, kind=APPLY)
-    side.load(f"{title} lists", seconds, "GET", path, connections=1, per=made)
+    side.load(f"{title} lists", seconds, "GET", path, connections=1, per=await side.count(path))
     watched = min(made, WATCHED)
     mark = {"metadata": {"labels": {"watched": "yes", "round": "w#"}}}
     change = partial(side.load, "", seconds, "PATCH", f"{path}/w-@", mark, limit=watched)
-    change()
+    async with _client(side.config) as client:
+        body, headers = b'{"metadata":{"labels":{"watched":"yes"}}}', {"Content-Type": MERGE}
+        targets = (f"{path}/w-{number + 1}" for number in range(watched))
+        await asyncio.gather(*(client.raw("PATCH", t, body=body, headers=headers) for t in targets))
     target = f"{path}?watch=1&resourceVersion=0&labelSelector=watched"
     await side.watch(f"{title} deliveries to 100 watchers", target, 100, watched, change)
 
