@@ -108,7 +108,7 @@ class Side:
         text = body if isinstance(body, str) else json.dumps(body)
         kind = kind or (MERGE if method == "PATCH" else JSON)
         target = path if path.startswith("/") else f"/api/v1/namespaces/{self.namespace}/{path}"
-        warm_up_s = WARM_UP_S if name and connections > 1 else 0
+        warm_up_s = WARM_UP_S if connections > 1 else 0
         duration = f"-d{max(1, round(seconds)) + warm_up_s}s"
         load = ["wrk", "-t1", f"-c{connections}", duration, "--timeout=60s", "-s", str(SCRIPT)]
         load += [self._url, "--", method, target, text, kind, self._token]
@@ -165,9 +165,11 @@ class Side:
         Path(user["key"]).write_text(_pem(self.config.key))
         async with watching(self.folder, *self.place, user, target, watchers, accept) as reader:
             await reader.wait(watchers * objects)
-            begun, loop = reader.events, asyncio.get_running_loop()
-            begun_s = loop.time()
-            await asyncio.to_thread(change)
+            loop = asyncio.get_running_loop()
+            changing = loop.run_in_executor(None, change)
+            await reader.wait(reader.events + 1)  # The load first opens its connections.
+            begun, begun_s = reader.events, loop.time()
+            await changing
             last, last_s = -1, begun_s
             while reader.events != last:  # Wait until no more events arrive.
                 last, last_s = reader.events, loop.time()
