@@ -82,7 +82,7 @@ class OwnershipGraph:
         self._link(node.uid, old.owner_uids() if old else set(), node.owner_uids())
         self._nodes[node.uid] = node
         touched = set(self._waiting(node.owner_uids() | (old.owner_uids() if old else set())))
-        unknown = any(uid not in self._nodes for uid in node.owner_uids())
+        unknown = not all(self._is_visible(uid, node.namespace) for uid in node.owner_uids())
         if unknown or self._waiting(node.owner_uids()):
             touched.add(node.uid)
         if node.deletes_dependents:
@@ -97,6 +97,11 @@ class OwnershipGraph:
         owners = old.owner_uids() if old else set()
         self._link(uid, owners, set())
         return {*self._dependents.get(uid, ()), *self._waiting(owners)}
+
+    def _is_visible(self, owner_uid: str, namespace: str) -> bool:
+        """Return whether an owner is known. An owner in another namespace counts as absent."""
+        owner = self._nodes.get(owner_uid)
+        return owner is not None and (not namespace or owner.namespace in ("", namespace))
 
     def _waiting(self, owners: Iterable[str]) -> list[str]:
         found = (self._nodes.get(uid) for uid in owners)
