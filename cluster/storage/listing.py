@@ -151,8 +151,9 @@ class Lister:
     async def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
         selection = asked.selection
         prefix, resource = selection.prefix, self._cache.resource
-        if not after and (not resource.namespaced or prefix != keys.prefix(resource)):
-            prefix += selection.name
+        spans_namespaces = resource.namespaced and prefix == keys.prefix(resource)
+        if selection.fields is not None and not (after or spans_namespaces):
+            prefix += selection.fields.exact("metadata.name") or ""
         found = self._cache.entries_at(revision, prefix, after)
         if self._form.uses_webhook:
             return await self._converted(asked, revision, [*found])

@@ -84,12 +84,6 @@ class Selection:
         """Whether the selector is too expensive to evaluate on the event loop."""
         return len(self._by_label) > INLINE_LABELS_MAX
 
-    @property
-    def name(self) -> str:
-        """The name that the field selector requires, or ""."""
-        required = () if self.fields is None else self.fields.requirements
-        return next((r.value for r in required if r.equal and r.path == "metadata.name"), "")
-
     def matches(self, entry: Entry) -> bool:
         for path, constraint in self._by_field.items():
             if not constraint.accepts(entry.fields.get(path, "")):

@@ -7,7 +7,6 @@ create claims is not enough. This is upstream's DRAAdminAccess check, which cann
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
 
 from cluster.apiserver.admission.chain import Plugin, Review
 from cluster.machinery import status
@@ -63,8 +62,5 @@ def _allocated(claim: Object) -> list[int]:
 
 def _asked(obj: Object, path: tuple[str, ...]) -> list[int]:
     """Return the indexes of the requests with adminAccess."""
-    found: Any = obj
-    for part in path:
-        found = found.get(part) or {}
-    requests = found.get("requests") or ()
+    requests = at(obj, (*path, "requests")) or ()
     return [n for n, each in enumerate(requests) if (each.get("exactly") or {}).get("adminAccess")]

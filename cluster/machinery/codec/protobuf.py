@@ -25,7 +25,9 @@ MAGIC = b"k8s\x00"
 _SCHEMA_PROPS = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 MAX_DEPTH = 64
 """Maximum nesting of messages. Only JSON schemas are recursive."""
+_ENVELOPE_FIELDS_MAX = 64
 _SHORT_BYTES = 64
+"""The values in a shorter field are estimated from its length."""
 _ENVELOPE_END = wire.delimited(3, b"") + wire.delimited(4, b"")
 _ITEM = wire.tag(2, wire.BYTES)
 """The tag of `items` in every list type."""
@@ -45,10 +47,10 @@ def decode(body: bytes) -> dict[str, Any]:
 def may_exceed(body: bytes, values: int) -> bool:
     """Return False if an envelope certainly has at most this many values. The work is bounded."""
     try:
-        parts = list(islice(wire.fields(body.removeprefix(MAGIC)), _SHORT_BYTES))
-        if len(parts) == _SHORT_BYTES or any(
-            n == 1 and len(_bytes(v)) > values for n, _, v in parts
-        ):
+        # `_open` reads all fields of the envelope and of its TypeMeta, so limit those first.
+        parts = list(islice(wire.fields(body.removeprefix(MAGIC)), _ENVELOPE_FIELDS_MAX))
+        type_metas = [_bytes(value) for number, _, value in parts if number == 1]
+        if len(parts) == _ENVELOPE_FIELDS_MAX or any(len(each) > values for each in type_metas):
             return True
         api_version, kind, raw = _open(body)
         counts = _count_values(raw, schema.type_for(api_version, kind) or "", 0)
