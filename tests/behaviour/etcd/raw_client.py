@@ -7,7 +7,7 @@ import pathlib
 import queue
 import re
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.request import urlopen
 
@@ -136,12 +136,17 @@ class RawStream:
     def told(self, number: int = 1) -> list[str]:
         return [shown(self.take()) for _ in range(number)]
 
-    def until_quiet(self, quiet_s: float) -> Iterator[Any]:
+    def collect(self, count: int, quiet_s: float) -> list[Any]:
+        """Wait for `count` events or notices, and then until the stream is quiet."""
+        responses = []
+        while count > 0:
+            responses.append(self.take())
+            count -= len(getattr(responses[-1], "events", ())) or 1
         while True:
             try:
-                yield self._answers.get(timeout=quiet_s)
+                responses.append(self._answers.get(timeout=quiet_s))
             except queue.Empty:
-                return
+                return responses
 
     def close(self) -> None:
         self._requests.put(None)

@@ -40,8 +40,8 @@ pytestmark = pytest.mark.skipif(
 )
 Client = Any
 Answers = list[Any]
-SHORT_QUIET_S, QUIET_S = 0.15, 0.6
-"""Long enough for pending events, and for those that etcd sends in its next catch-up round."""
+QUIET_S = 0.15
+"""The wait for unexpected responses. etcd's watches catch up every 0.1 s."""
 
 
 @pytest.fixture(scope="module")
@@ -270,32 +270,35 @@ def test_alarms_block_requests(both: tuple[Client, Client]) -> None:
 # ---- watches
 
 
-def shown(stream: Any, quiet_s: float = QUIET_S) -> list[str]:
-    """Collect events until the stream is quiet, in order for each watch.
+def shown(stream: Any, count: int) -> list[str]:
+    """Describe the next `count` events or notices and any that follow, in order for each watch.
 
     Batching and response headers are not compared (docs/reference/store.md).
     """
     lines = []
-    for answer in stream.until_quiet(quiet_s):
+    for answer in stream.collect(count, QUIET_S):
         events = [raw.shown(event) for event in getattr(answer, "events", ())]
         if events:
             lines += [f"{answer.watch_id}: {event}" for event in events]
         else:
             lines.append(raw.shown(answer))
+    assert len(lines) == count
     return sorted(lines, key=lambda line: line.partition(":")[0] if line[0].isdigit() else "")
 
 
-def watching(*creates: dict[str, Any], before: Any = (), after: Any = ()) -> Any:
-    """Return a case that creates watches between writes and collects the events of each."""
+def watching(*creates: dict[str, Any], counts: list[int], before: Any = (), after: Any = ()) -> Any:
+    """Return a case that creates watches between writes and collects the events of each.
+
+    `counts` has the number of events and notices after each creation, and after the last writes.
+    """
 
     def case(client: Client) -> Answers:
         found, stream = answers(client, *before), client.watch()
         try:
-            for fields in creates:
-                quiet_s = QUIET_S if "start_revision" in fields else SHORT_QUIET_S
+            for fields, count in zip(creates, counts[:-1], strict=True):
                 stream.create(**fields)
-                found.append((fields, stream.told(), shown(stream, quiet_s)))
-            return [*found, answers(client, *after), shown(stream)]
+                found.append((fields, stream.told(), shown(stream, count)))
+            return [*found, answers(client, *after), shown(stream, counts[-1])]
         finally:
             stream.close()
 
@@ -314,6 +317,7 @@ def test_watches_catch_up_filter_and_return_previous_values(both: tuple[Client, 
         {**key, "start_revision": start + 100},
         {**key, "start_revision": start + 5},
         {**key, "prev_kv": True},
+        counts=[0, 3, 1, 2, 0, 0, 0, 0, 21],
         before=[
             *(put(b"w/1", b"a"), put(b"w/1", b"b"), delete(b"w/1"), delete(b"w/1"), put(b"other")),
             *(txn([put(b"w/2"), put(b"w/3"), read(b"w/2")]), delete(b"w/", b"w0")),
@@ -332,7 +336,7 @@ def test_clients_choose_ids_of_watches(both: tuple[Client, Client]) -> None:
     creates = [{"key": b"i", "watch_id": watch_id} for watch_id in ids]
     spans = (b"", b""), (b"", ALL_FROM), (b"z", b"a"), (b"z", b"z")
     creates += [{"key": key, "range_end": end} for key, end in spans]
-    alike(both, watching(*creates, after=[put(b"i", b"1")]))
+    alike(both, watching(*creates, counts=[0] * len(creates) + [9], after=[put(b"i", b"1")]))
 
 
 def test_a_cancelled_watch_gets_no_events_and_frees_its_id(both: tuple[Client, Client]) -> None:
@@ -349,7 +353,7 @@ def test_a_cancelled_watch_gets_no_events_and_frees_its_id(both: tuple[Client, C
             stream.send(pb.WatchRequest())
             found += answers(client, put(b"x")) + stream.told(1)
             stream.create(key=b"x", watch_id=5)
-            return found + stream.told(1) + shown(stream, SHORT_QUIET_S)
+            return found + stream.told(1) + shown(stream, 0)
         finally:
             stream.close()
 
@@ -363,6 +367,7 @@ def test_a_compacted_watch_is_cancelled_with_the_compact_revision(
     case = watching(
         *({"key": b"k", "start_revision": at} for at in (start, start + 1, start + 2)),
         {"key": b"k", "start_revision": 1, "watch_id": 50},
+        counts=[1, 2, 1, 1, 2],
         before=[
             *(put(b"k", b"1"), put(b"k", b"2"), put(b"k", b"3")),
             pb.CompactionRequest(revision=start + 1),
@@ -404,7 +409,7 @@ def test_revisions_of_events_and_progress_never_go_back(both: tuple[Client, Clie
             assert answers(client, put(b"n/%d" % number))
             assert answers(etcd, put(b"n/%d" % number))  # Later cases compare revisions.
             stream.ask_progress()
-        found = [*stream.until_quiet(1.0)]
+        found = stream.collect(40, QUIET_S)
     finally:
         stream.close()
     revisions = [part.header.revision for part in found]
@@ -422,13 +427,13 @@ def test_events_beyond_the_size_of_a_message_come_in_fragments(both: tuple[Clien
             span = {"key": b"f/", "range_end": b"f0", "prev_kv": True}
             stream.create(**span, start_revision=now - 1, fragment=True)
             stream.take()
-            parts = [*stream.until_quiet(1.0)]
+            parts = stream.collect(4, QUIET_S)
             sizes = [part.ByteSize() for part in parts]
             assert max(sizes) < 3 << 20
             assert [part.fragment for part in parts][-1] is False
             stream.create(**span, start_revision=now - 1)
             stream.take()
-            whole = [*stream.until_quiet(1.0)]
+            whole = stream.collect(4, QUIET_S)
             assert not any(part.fragment for part in whole)
             events = [[e for part in found for e in part.events] for found in (parts, whole)]
             assert events[0] == events[1]
