@@ -94,6 +94,8 @@ def pytest_configure(config: pytest.Config) -> None:
     option = config.option
     if not (option.all or option.file_or_dir or option.keyword or option.markexpr):
         option.markexpr = "not more"
+    if not option.all:  # A change must not be refused because of an unrelated random case.
+        os.environ.setdefault("RAYKUBE_SEED", "1")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -11,15 +11,18 @@ import asyncio
 import inspect
 import os
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import lru_cache
 from typing import Any
+from unittest import mock
 
 # Ample for whatever a test waits for: most events come within a second.
 USUAL_S = 60.0
 # In tests that are not about elections, no standby takes over however long a process stalls.
 ELECTION = {"lease_s": 120.0, "renew_s": 100.0, "retry_s": 1.0}
+STALL_S = 5.0  # Any process or disk sync may stall this long, even on an idle host.
+ITERATION_MAX_S = 0.02  # See `run_without_stalls`.
 SLOWEST = 10.0  # A missing event must still fail the run on any host.
 STEPS, STEPS_TAKE_S = 20_000, 0.003  # The duration of the work in `slowness` on a typical host.
 
@@ -86,6 +89,20 @@ def eventually(check: Callable[[], Any], what: object = None, usual_s: float = U
         time.sleep(limit.pause_s(what or getattr(check, "__name__", check), found))
 
 
+def output_with(read: Callable[[], str], *texts: str) -> str:
+    """Poll `read` until its output contains all `texts`, and return that output.
+
+    Events and container logs can appear later than the status that a test has waited for.
+    """
+
+    def complete_output() -> str:
+        output = read()
+        assert all(text in output for text in texts), output
+        return output
+
+    return str(eventually(complete_output, texts))
+
+
 async def comes_true(
     check: Callable[[], Any], what: object = None, usual_s: float = USUAL_S
 ) -> Any:
@@ -119,3 +136,29 @@ async def within(usual_s: float = USUAL_S) -> AsyncIterator[None]:
             yield
     finally:
         timer.cancel()
+
+
+def run_without_stalls(test: Awaitable[None]) -> None:
+    """Like `asyncio.run`, but `time.monotonic` stops while the event loop is stalled.
+
+    One iteration of the loop counts as about ITERATION_MAX_S at most. Clients and servers that all
+    run on this loop can therefore use short timeouts, with real sockets and disks.
+    """
+    real_time = time.monotonic
+    last_tick = (real_time(),) * 2
+
+    def now() -> float:
+        reported_s, real_s = last_tick
+        return reported_s + min(real_time() - real_s, ITERATION_MAX_S)
+
+    def tick() -> None:
+        nonlocal last_tick
+        last_tick = now(), real_time()
+        asyncio.get_running_loop().call_at(last_tick[0] + ITERATION_MAX_S / 2, tick)
+
+    async def main() -> None:
+        tick()
+        await test
+
+    with mock.patch.object(time, "monotonic", now):
+        asyncio.run(main())

@@ -7,9 +7,14 @@ import random
 from collections.abc import Iterator
 
 
+def first_seed() -> int:
+    """Return RAYKUBE_SEED, or else a random seed. Without --all, conftest.py sets the variable."""
+    return int(os.environ.get("RAYKUBE_SEED") or random.randrange(1 << 30))
+
+
 def cases(default: int) -> Iterator[random.Random]:
     """Yield one generator per case. Pytest shows the printed seeds if the test fails."""
-    first = int(os.environ.get("RAYKUBE_SEED") or random.randrange(1 << 30))
+    first = first_seed()
     for seed in range(first, first + int(os.environ.get("RAYKUBE_CASES", default))):
         print(f"RAYKUBE_SEED={seed} RAYKUBE_CASES=1", flush=True)
         yield random.Random(seed)

@@ -56,3 +56,19 @@ def test_a_timeout_reports_the_last_observed_value() -> None:
 
     with pytest.raises(AssertionError, match=r"not in time: pods \(refused\)"):
         patience.eventually(pods, usual_s=0.01)
+
+
+def test_output_is_read_until_it_is_complete() -> None:
+    outputs = iter(["", "one", "one two"])
+    assert patience.output_with(lambda: next(outputs), "one", "two") == "one two"
+
+
+def test_waiting_expires_a_timeout_and_a_stall_does_not() -> None:
+    async def test() -> None:
+        async with asyncio.timeout(0.2):
+            time.sleep(0.25)
+            await asyncio.sleep(0.01)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(asyncio.Event().wait(), 0.05)
+
+    patience.run_without_stalls(test())
