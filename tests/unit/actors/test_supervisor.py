@@ -8,7 +8,7 @@ from typing import ClassVar
 
 import pytest
 from local_host import LocalHost
-from patience import within
+from patience import run_without_stalls, within
 
 from actors import added, control, discovery, overrides
 from actors.component import ActorSpec, ComponentSpec, Health
@@ -72,7 +72,7 @@ def supervise(specs: list[ActorSpec], body: Callable[[Supervisor], Awaitable[Non
             await body(supervisor)
             await supervisor.stop()
 
-    asyncio.run(main())
+    run_without_stalls(main())
 
 
 def test_a_removed_actor_stops_permanently():
@@ -134,7 +134,7 @@ def test_an_actor_waits_for_its_host_and_starts_when_it_returns():
             await until(lambda: ready(supervisor, "a"))
             await supervisor.stop()
 
-    asyncio.run(main())
+    run_without_stalls(main())
 
 
 def test_an_actor_that_is_added_runs_and_stops_with_the_others():
@@ -283,7 +283,7 @@ def test_the_control_socket_responds_and_reports_errors(tmp_path):
             with pytest.raises(ActorError, match="no component"):
                 await call(control.call, str(tmp_path), {"verb": "kill"})
 
-    asyncio.run(main())
+    run_without_stalls(main())
     with pytest.raises(HostUnavailable):
         control.call(str(tmp_path), {"verb": "picture"})
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
+import http.client
 import ipaddress
 import json
 import shutil
@@ -241,6 +243,16 @@ class RunningApi:
         except urllib3.exceptions.HTTPError as error:
             raise ConnectionError(str(error)) from error
         return answer.status, _lower(answer.headers), answer.data
+
+    def watch_events(self, path: str, count: int, **headers: str) -> list[Any]:
+        """Open the watch at `path` and return its first `count` events."""
+        connection = http.client.HTTPSConnection(
+            "127.0.0.1", self.port, context=self._tls(self.admin), timeout=seconds()
+        )
+        with contextlib.closing(connection):
+            connection.request("GET", path, headers=headers)
+            response = connection.getresponse()
+            return [json.loads(response.readline()) for _ in range(count)]
 
     def _connected(self, user: dict[str, str] | None) -> urllib3.HTTPSConnectionPool:
         """Return a pooled connection, because a handshake costs ten times as much as a request."""

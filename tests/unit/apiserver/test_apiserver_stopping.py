@@ -12,13 +12,15 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 from api_fixture import KUBECTL, RunningApi
-from patience import seconds
+from patience import eventually, seconds
 
+from actors.seams.clock import SystemClock
 from cluster.apiserver import app
 from cluster.apiserver.handlers import watching
 from cluster.http import listener
@@ -32,6 +34,13 @@ def api(tmp_path: Path) -> Iterator[RunningApi]:
     running = RunningApi(tmp_path)
     yield running
     running.close()
+
+
+@pytest.fixture
+def patient_api(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Any:
+    """Return a server that waits for the next request on idle connections when it stops."""
+    monkeypatch.setattr(listener, "Limits", partial(listener.Limits, ending_idle_s=seconds()))
+    return request.getfixturevalue("api")
 
 
 @contextlib.contextmanager
@@ -54,19 +63,18 @@ def in_background(work: Any) -> threading.Thread:
     return thread
 
 
-def test_an_active_connection_gets_connection_close(api: RunningApi) -> None:
+def test_an_active_connection_gets_connection_close(patient_api: RunningApi) -> None:
     """Invariant: A graceful stop leaves no outcome unknown: the last response closes the
     connection, and 408 means that the request was not executed.
 
     Implemented in `http.connection.HttpConnection.end_soon`. See also
     `test_a_write_that_gets_408_is_resent_on_a_new_connection`.
     """
+    api = patient_api
     with connected(api) as link:
         assert "connection" not in ask(link, MAPS)[1]
         stopping = in_background(api.stop)
-        while not api.server._draining.is_set():
-            time.sleep(0.001)
-        time.sleep(0.2)
+        eventually(lambda: all(each._ending for each in api.server._listener._connections))
         status, headers, _ = ask(link, MAPS)
         assert (status, headers["connection"]) == (200, "close")
         stopping.join()
@@ -133,21 +141,31 @@ def test_watches_are_closed_cleanly_and_staggered(
     api.start()
 
 
-def test_readiness_fails_first(api: RunningApi) -> None:
+def test_readiness_fails_first(patient_api: RunningApi) -> None:
+    api = patient_api
     with connected(api) as link:
+        ask(link, MAPS)  # The server has now completed the handshake.
         stopping = in_background(api.stop)
         while not api.server._draining.is_set():
             time.sleep(0.001)
         status, _, body = ask(link, "/readyz?verbose")
         assert status == 500
         assert b"[-]shutdown failed" in body
-        stopping.join()
+    stopping.join()
     api.start()
 
 
-def test_a_server_keeps_serving_during_the_shutdown_delay(tmp_path: Path) -> None:
+def test_a_server_keeps_serving_during_the_shutdown_delay(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The delay gives load balancers time to remove the server."""
-    api = RunningApi(tmp_path, shutdown_delay_s=1.0)
+    shutdown_delay_s, delay_over = 12.345, asyncio.Event()
+
+    async def sleep(_clock: SystemClock, delay_s: float) -> None:
+        await (delay_over.wait() if delay_s == shutdown_delay_s else asyncio.sleep(delay_s))
+
+    monkeypatch.setattr(SystemClock, "sleep", sleep)
+    api = RunningApi(tmp_path, shutdown_delay_s=shutdown_delay_s)
     stopping = in_background(api.stop)
     while not api.server._leaving:
         time.sleep(0.001)
@@ -157,6 +175,8 @@ def test_a_server_keeps_serving_during_the_shutdown_delay(tmp_path: Path) -> Non
     endpoints = "/api/v1/namespaces/default/endpoints/kubernetes"
     while api.json("GET", endpoints)[1].get("subsets"):
         time.sleep(0.01)
+    assert not api.server._draining.is_set()
+    api._loop.call_soon_threadsafe(delay_over.set)
     stopping.join()
     api.start()
     api.close()

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 import pytest
-from patience import seconds, within
+from patience import run_without_stalls, seconds, within
 
 from actors.seams import system_seams
 from cluster.http.connection import Limits
@@ -19,9 +19,9 @@ LIMITS = Limits(
     body_bytes=1000,
     header_bytes=2000,
     queued_requests=4,
-    header_timeout_s=0.05,
-    body_timeout_s=0.05,
-    idle_timeout_s=0.05,
+    header_timeout_s=0.1,
+    body_timeout_s=0.1,
+    idle_timeout_s=0.1,
 )
 PATIENT = replace(LIMITS, header_timeout_s=10, body_timeout_s=10, idle_timeout_s=10)
 HEAD = b"POST /x HTTP/1.1\r\nHost: a\r\n"
@@ -62,7 +62,7 @@ def run(
         writer.close()
         await listener.stop()
 
-    asyncio.run(main())
+    run_without_stalls(main())
 
 
 @pytest.mark.parametrize(

@@ -208,12 +208,16 @@ def test_streamed_yaml_is_the_same_as_that_of_the_library() -> None:
 
 def test_a_table_watch_delivers_large_and_small_events_in_order(api: RunningApi) -> None:
     version = api.json("GET", MAPS)[1]["metadata"]["resourceVersion"]
-    path = f"{MAPS}?watch=1&timeoutSeconds=2&resourceVersion={version}"
+    path = f"{MAPS}?watch=1&resourceVersion={version}"
     for obj in (large_map("first"), {"metadata": {"name": "second"}}):
         assert api.json("POST", MAPS, obj)[0] == 201
-    body = api.raw("GET", path, None, {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"})[2]
-    events = [json.loads(line)["object"] for line in body.splitlines()]
-    assert [event["rows"][0]["cells"][0] for event in events] == ["first", "second"]
+    api.json("POST", MAPS, {"metadata": {"name": "end"}})
+    events = api.watch_events(path, 3, Accept="application/json;as=Table;v=v1;g=meta.k8s.io")
+    assert [event["object"]["rows"][0]["cells"][0] for event in events] == [
+        "first",
+        "second",
+        "end",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -245,9 +249,9 @@ def test_a_long_list_is_encoded_like_a_short_list(
 def test_a_costly_selector_selects_the_same_in_lists_and_watches(api: RunningApi) -> None:
     query = f"{MAPS}?labelSelector=costly=yes," + ",".join(f"!k{n}" for n in range(100))
 
-    def watched(parameters: str) -> list[tuple[str, str]]:
-        lines = api.raw("GET", f"{query}&watch=1&timeoutSeconds=2{parameters}")[2].splitlines()
-        return [(e["type"], e["object"]["metadata"]["name"]) for e in map(json.loads, lines)]
+    def watched(parameters: str, count: int) -> list[tuple[str, str]]:
+        events = api.watch_events(f"{query}&watch=1{parameters}", count)
+        return [(e["type"], e["object"]["metadata"]["name"]) for e in events]
 
     since = api.json("GET", query)[1]["metadata"]["resourceVersion"]
     for name, more in (("c1", {}), ("c2", {"k7": ""}), ("c3", {}), ("c4", {})):
@@ -257,8 +261,11 @@ def test_a_costly_selector_selects_the_same_in_lists_and_watches(api: RunningApi
     rest = api.json("GET", f"{query}&continue={first['metadata']['continue']}")[1]
     assert [each["metadata"]["name"] for each in first["items"] + rest["items"]] == ["c1", "c3"]
     added = [("ADDED", "c1"), ("ADDED", "c3")]
-    assert watched("") == added
-    assert watched(f"&resourceVersion={since}") == [*added, ("ADDED", "c4"), ("DELETED", "c4")]
+    # Any unexpected event would arrive before that of this last object.
+    api.json("POST", MAPS, {"metadata": {"name": "c5", "labels": {"costly": "yes"}}})
+    assert watched("", 3) == [*added, ("ADDED", "c5")]
+    later = [("ADDED", "c4"), ("DELETED", "c4"), ("ADDED", "c5")]
+    assert watched(f"&resourceVersion={since}", 5) == [*added, *later]
 
 
 def test_large_roles_and_bindings_grant_and_revoke_permissions(api: RunningApi) -> None:

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from patience import run_without_stalls, seconds
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
@@ -177,7 +178,7 @@ class FakeApi:
 @contextlib.asynccontextmanager
 async def serving(handler) -> AsyncIterator[tuple[Http, Client]]:
     async with Http(handler) as http:
-        client = Client(ClientConfig((http.url,)), system_seams(), timeout_s=2.0)
+        client = Client(ClientConfig((http.url,)), system_seams(), timeout_s=seconds(10))
         try:
             yield http, client
         finally:
@@ -193,7 +194,7 @@ def with_server() -> Callable[..., None]:
             async with serving(handler) as (http, client):
                 await test(http, client)
 
-        asyncio.run(body())
+        run_without_stalls(body())
 
     return run
 
@@ -202,13 +203,13 @@ def with_server() -> Callable[..., None]:
 def with_api():
     """Run `test(api, http, client)` against a FakeApi."""
 
-    def run(test):
+    def run(test, runner=run_without_stalls):
         async def body():
             api = FakeApi()
             async with serving(api.handle) as (http, client):
                 await test(api, http, client)
 
-        asyncio.run(body())
+        runner(body())
 
     return run
 

@@ -6,7 +6,7 @@ import copy
 import time
 
 import pytest
-from patience import seconds, within
+from patience import within
 
 from cluster.client import LeaderElector
 
@@ -111,7 +111,7 @@ def test_a_lease_is_taken_over_only_after_its_full_duration_without_renewal(with
 
 def test_a_leader_that_cannot_renew_stops_leading_before_its_lease_ends(with_api):
     async def test(api, http, client):
-        lease_s = seconds(1)
+        lease_s = 1.0
         candidate = Candidate(client, "one", lease_s=lease_s)
         async with within():
             await candidate.started.wait()
@@ -141,7 +141,7 @@ def test_a_leader_on_an_overloaded_host_takes_a_longer_lease(with_api):
                 await asyncio.sleep(0.01)
         await candidate.stop()
 
-    with_api(test)
+    with_api(test, asyncio.run)
 
 
 def test_a_leader_stops_at_once_when_someone_else_holds_the_lease(with_api):

@@ -5,7 +5,7 @@ import dataclasses
 import socket
 
 import pytest
-from patience import seconds
+from patience import run_without_stalls
 
 from actors.seams import system_seams
 from actors.seams.network import SystemNetwork
@@ -87,7 +87,7 @@ def test_connections_are_opened_one_at_a_time(http_server, http_answer):
             await client.close()
             assert (server.requests, network.most) == (100, 2)
 
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_queued_requests_fail_when_the_server_is_unreachable():
@@ -101,7 +101,7 @@ def test_queued_requests_fail_when_the_server_is_unreachable():
         assert network.tried < len(asked)
         await client.close()
 
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_a_refused_connection_is_unreachable():
@@ -112,7 +112,7 @@ def test_a_refused_connection_is_unreachable():
             await client.create("pods", {"metadata": {"name": "a"}}, "ns")
         await client.close()
 
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_a_write_without_a_response_has_an_unknown_outcome_and_is_not_retried(with_server):
@@ -132,7 +132,7 @@ def test_a_silent_server_times_out_with_an_unknown_outcome(with_server):
         await asyncio.sleep(60)
 
     async def test(http, client):
-        client.timeout_s = 0.05
+        client.timeout_s = 0.2
         with pytest.raises(UnknownOutcome):
             await client.create("pods", {"metadata": {"name": "a"}}, "ns")
 
@@ -152,7 +152,7 @@ def test_requests_fail_over_to_another_server(http_server, http_answer):
                 assert made == {"made": True}
                 await client.close()
 
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_an_interrupted_read_is_retried_on_the_next_server(http_server, http_answer):
@@ -171,13 +171,14 @@ def test_an_interrupted_read_is_retried_on_the_next_server(http_server, http_ans
 
     async def run():
         async with http_server(broken) as first, http_server(sound) as second:
-            for _ in range(8):
+            for start in range(2):
                 client = Client(ClientConfig((first.url, second.url)), system_seams())
+                client._transport._current = start
                 assert await client.get("pods", "a", "ns") == {"sound": True}
                 await client.close()
             assert first.requests > 0
 
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_a_refusal_is_an_api_error_with_its_status(with_server, http_answer):
@@ -289,7 +290,7 @@ def test_a_starting_server_is_skipped(http_server, http_answer):
                 await client.close()
             assert first.requests > 0
 
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_a_write_that_gets_408_is_resent_on_a_new_connection(with_server, http_answer):
@@ -318,14 +319,15 @@ def test_a_read_does_not_wait_long_for_a_silent_server(http_server, http_answer,
 
     async def run():
         async with http_server(frozen) as first, http_server(sound) as second:
-            for _ in range(8):
+            for start in range(2):
                 client = Client(ClientConfig((first.url, second.url)), system_seams())
+                client._transport._current = start
                 assert await client.get("pods", "a", "ns") == {"sound": True}
                 await client.close()
             assert first.requests > 0
 
-    monkeypatch.setattr(transport, "SILENT_S", seconds(0.3))
-    asyncio.run(run())
+    monkeypatch.setattr(transport, "SILENT_S", 0.3)
+    run_without_stalls(run())
 
 
 def test_the_only_server_may_take_long_to_accept_a_connection(
@@ -351,7 +353,7 @@ def test_the_only_server_may_take_long_to_accept_a_connection(
             await one_of_two.close()
 
     monkeypatch.setattr(transport, "CONNECT_S", 0.05)
-    asyncio.run(run())
+    run_without_stalls(run())
 
 
 def test_streams_from_a_server_that_went_silent_are_ended(http_server, http_answer, monkeypatch):
@@ -387,6 +389,6 @@ def test_streams_from_a_server_that_went_silent_are_ended(http_server, http_answ
             stream.close()
             await client.close()
 
-    monkeypatch.setattr(transport, "SILENT_S", seconds(0.3))
+    monkeypatch.setattr(transport, "SILENT_S", 0.3)
     monkeypatch.setattr(transport, "PROBE_S", 0.05)
-    asyncio.run(run())
+    run_without_stalls(run())

@@ -10,7 +10,7 @@ from typing import Any
 
 import dnslib
 import pytest
-from patience import seconds
+from patience import USUAL_S, seconds
 
 from actors.injection import Injection
 from actors.seams import system_seams
@@ -46,7 +46,7 @@ def port_of(server: DnsServer) -> int:
 
 
 async def ask(
-    server: DnsServer, name: str, type_: str = "A", *, tcp: bool = False, timeout_s: float = 5.0
+    server: DnsServer, name: str, type_: str = "A", *, tcp: bool = False, timeout_s: float = USUAL_S
 ) -> Any:
     query = dnslib.DNSRecord.question(name, type_)
     data = await asyncio.to_thread(query.send, HOST, port_of(server), tcp, timeout_s)

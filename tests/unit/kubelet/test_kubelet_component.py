@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from kubelet_rig import Rig, run
-from patience import Limit
+from patience import STALL_S, Limit, comes_true
 
 from cluster.kubelet.cgroups import detection, resources
 from cluster.kubelet.eviction.thresholds import SignalValue
@@ -58,11 +58,7 @@ def test_a_pod_runs_reports_and_is_gone_after_its_deletion(rig: Rig) -> None:
         rig.delete("a")
         await rig.until(lambda: rig.pod("a") is None)
         await rig.until(lambda: {"Created", "Started", "Killing"} <= rig.reasons())
-        for _ in range(100):
-            if not os.listdir(rig.data_dir / "pods"):
-                break
-            await asyncio.sleep(0.02)
-        assert os.listdir(rig.data_dir / "pods") == []
+        await comes_true(lambda: os.listdir(rig.data_dir / "pods") == [])
 
     run(rig, test)
 
@@ -213,11 +209,7 @@ def test_a_restarted_kubelet_adopts_its_pods_and_ends_deleted_ones(rig: Rig) -> 
         await rig.kubelet.stop()
         rig.api.put("pods", rig.pod("goes"), "DELETED")
         await rig.start()
-        for _ in range(500):
-            if not os.path.exists(rig.data_dir / "pods" / goes):
-                break
-            await asyncio.sleep(0.02)
-        assert not os.path.exists(rig.data_dir / "pods" / goes)
+        await comes_true(lambda: not os.path.exists(rig.data_dir / "pods" / goes))
         after = rig.pod("stays")["status"]["containerStatuses"][0]
         assert after["containerID"] == before["containerID"]
         assert (after["restartCount"], after["ready"]) == (0, True)
@@ -235,11 +227,11 @@ def test_pre_stop_runs_before_the_end_and_the_grace_period_is_kept(rig: Rig) -> 
     volumes = [{"name": "v", "hostPath": {"path": str(rig.data_dir.parent)}}]
 
     async def test() -> None:
-        command = ("sh", "-c", "trap '' TERM; while :; do sleep 1; done")
+        command = ("sh", "-c", f"trap '' TERM; touch {stamp}.up; while :; do sleep 1; done")
         rig.create("a", *command, container=container, volumes=volumes)
         await rig.until_phase("a", "Running")
-        await asyncio.sleep(0.2)
-        began_s, limit = time.monotonic(), Limit(4)
+        await comes_true(stamp.with_suffix(".up").exists)
+        began_s, limit = time.monotonic(), Limit(4 + STALL_S)
         rig.delete("a", grace_s=2)
         await rig.until(lambda: rig.pod("a") is None)
         assert time.monotonic() - began_s > 1.8

@@ -339,8 +339,8 @@ def test_a_terminal_over_websocket_is_resized_and_pings_are_answered(run: Any) -
         await answer.write(client.send(Ping(b"x")))
         await answer.write(client.send(BytesMessage(b'\x04{"Width":91,"Height":37}')))
         await until(lambda: any(isinstance(e, Pong) for e in events))
-        await asyncio.sleep(0.1)
-        await answer.write(client.send(BytesMessage(b"\x00stty size\n")))
+        script = b"until stty size | grep ^37; do sleep 0.05; done\n"
+        await answer.write(client.send(BytesMessage(b"\x00" + script)))
         await until(lambda: b"37 91" in said())
         await answer.write(client.send(BytesMessage(b"\x00exit 6\n")))
         await until(lambda: any(isinstance(e, CloseConnection) for e in events))

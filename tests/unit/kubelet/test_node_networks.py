@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from patience import eventually
+from patience import eventually, seconds
 
 from cluster.kubelet.network import availability, namespaces, node_network, overlay
 from cluster.kubelet.network.node_network import NodeNetwork
@@ -395,6 +395,7 @@ def test_pods_of_two_hosts_reach_each_other_over_both_families(tmp_path: Path) -
             here = asyncio.run(pod_on(tmp_path, 1, "out0"))
             for mine, theirs in zip(here, there, strict=True):
                 with mine, theirs:
+                    theirs.settimeout(seconds())
                     mine.sendto(b"hello", theirs.getsockname()[:2])
                     assert theirs.recvfrom(10)[1][:2] == mine.getsockname()[:2]
         finally:

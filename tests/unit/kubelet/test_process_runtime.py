@@ -70,7 +70,7 @@ async def runtime_at(data_dir: str, isolation: str) -> ProcessRuntime:
 
 async def run_to_end(runtime: ProcessRuntime, wanted: ContainerSpec) -> Container:
     await runtime.run(wanted)
-    assert await runtime.wait(wanted.container_id, 10)
+    assert await runtime.wait(wanted.container_id, seconds())
     return runtime.containers(wanted.pod_uid)[-1]
 
 
@@ -129,7 +129,7 @@ def test_a_container_inherits_nothing_from_the_kubelet_on_any_event_loop(
             await asyncio.wait_for(runtime.run(wanted), seconds())
         await comes_true(lambda: os.path.getsize(wanted.log_path) > 0)
         assert log_lines(wanted)[0].endswith("F 4")  # the standard three, and ls's own
-        limits: dict[str, Any] = {"timeout_s": 5, "output_bytes_max": 100}
+        limits: dict[str, Any] = {"timeout_s": seconds(), "output_bytes_max": 100}
         result = await runtime.exec(wanted.container_id, ["ls", "/proc/self/fd"], **limits)
         assert result.output.split() == [b"0", b"1", b"2", b"3"]
 
@@ -173,7 +173,7 @@ def test_sigterm_reaches_the_program_and_kill_ends_what_ignores_it(
         await comes_true(lambda: len(log_lines(deaf)) == 2)
         for wanted in (polite, deaf):
             await runtime.signal(wanted.container_id)
-        assert await runtime.wait(polite.container_id, 5)
+        assert await runtime.wait(polite.container_id, seconds())
         assert not await runtime.wait(deaf.container_id, 0.2)
         await runtime.kill(deaf.container_id)
         codes = {c.name: c.exit_code for c in runtime.containers("uid-1")}
@@ -313,7 +313,7 @@ def test_exec_runs_inside_and_is_cut_off_in_time_and_size(data_dir: str, isolati
         wanted = spec(data_dir, "sleep", "1000", env={"PATH": os.environ["PATH"], "A": "b"})
         await runtime.run(wanted)
         run = runtime.exec
-        limits: dict[str, Any] = {"timeout_s": 10, "output_bytes_max": 5}
+        limits: dict[str, Any] = {"timeout_s": seconds(), "output_bytes_max": 5}
         result = await run(wanted.container_id, ["sh", "-c", "echo $A-123456; exit 4"], **limits)
         assert (result.exit_code, result.output) == (4, b"b-123")
         limits["timeout_s"] = 0.3
@@ -395,7 +395,7 @@ def test_containers_survive_a_killed_kubelet_and_are_adopted(data_dir: str, isol
         log = Path(found.log_path)
         await comes_true(lambda: "second" in log.read_text())
         await runtime.signal("id-1")
-        assert await runtime.wait("id-1", 5)
+        assert await runtime.wait("id-1", seconds())
         assert runtime.containers("uid-1")[0].exit_code == 143
 
     in_test(test())
@@ -411,7 +411,7 @@ def test_a_container_whose_shim_was_killed_is_reported_as_ended(
         process = records.process_of(records.folder_of(data_dir, "uid-1", "main", 0))
         assert process is not None
         os.kill(process.pid, signal.SIGKILL)
-        assert await runtime.wait(wanted.container_id, 5)
+        assert await runtime.wait(wanted.container_id, seconds())
         ended = runtime.containers("uid-1")[0]
         assert (ended.exit_code, ended.reason) == (137, "ContainerStatusUnknown")
         init = records.init_of(records.folder_of(data_dir, "uid-1", "main", 0))

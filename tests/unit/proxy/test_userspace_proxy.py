@@ -9,7 +9,7 @@ from typing import cast
 
 import pytest
 import uvloop
-from patience import seconds
+from patience import comes_true, seconds
 
 from actors.seams import system_seams
 from cluster.machinery.endpoints import Backend
@@ -125,7 +125,7 @@ def test_a_removed_rule_refuses_new_connections_and_keeps_the_old() -> None:
         await proxy.apply({frontend: Rule("ns/s", (alive,))})
         reader, writer = await asyncio.open_connection(HOST, frontend.port)
         writer.write(b"1")
-        await asyncio.sleep(0.05)
+        await comes_true(lambda: proxy._limit.open)
         await proxy.apply({})
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection(HOST, frontend.port)
@@ -153,6 +153,7 @@ def test_a_slow_reader_gets_all_data_with_bounded_buffering() -> None:
         proxy = UserspaceProxy(system_seams())
         await proxy.apply({frontend: Rule("ns/s", (alive,))})
         reader, writer = await asyncio.open_connection(HOST, frontend.port)
+        await comes_true(lambda: proxy._limit.open)
         await asyncio.sleep(0.2)
         (half,) = proxy._limit.open
         assert half.transport is not None
@@ -175,7 +176,7 @@ def test_connections_beyond_the_limit_are_reset() -> None:
         proxy = UserspaceProxy(system_seams(), connections_max=1)
         await proxy.apply({frontend: Rule("ns/s", (alive,))})
         _, held = await asyncio.open_connection(HOST, frontend.port)
-        await asyncio.sleep(0.05)
+        await comes_true(lambda: proxy._limit.open)
         with pytest.raises(ConnectionResetError):
             assert await ask(frontend.port) == b"never"
         held.close()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import datetime
-import math
 import pathlib
 import random
 import socket
@@ -18,7 +17,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from patience import Limit, comes_true, seconds, within
+from patience import Limit, comes_true, run_without_stalls, seconds, within
+from random_cases import first_seed
 
 from actors.seams import Seams, system_seams
 from actors.seams.disk import File, SystemDisk
@@ -110,7 +110,7 @@ def run(folder: pathlib.Path, members: int, scenario: Scenario, **settings: Any)
             await client.stop()
             await store.stop()
 
-    asyncio.run(main())
+    run_without_stalls(main())
 
 
 async def _use(store: Any) -> list[Any]:
@@ -269,7 +269,7 @@ def test_a_lease_is_never_expired_early_and_restarts_with_a_new_leader(
 
     async def scenario(store: LocalStore, client: StoreClient) -> None:
         loop = asyncio.get_running_loop()
-        ttl_s = math.ceil(seconds(1))
+        ttl_s = 1
         lease = await client.lease_grant(ttl_s)
         await client.put(b"k", b"", lease=lease.id)
         await asyncio.sleep(ttl_s * 0.6)
@@ -520,7 +520,7 @@ def test_a_watch_applies_filters_and_sends_progress_on_request(
 def test_a_large_compaction_runs_in_steps_and_gives_the_same_state(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    seed = random.randrange(10**6)
+    seed = first_seed()
     print("seed", seed)
 
     async def write(target: Any) -> int:

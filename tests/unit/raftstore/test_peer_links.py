@@ -7,7 +7,7 @@ import dataclasses
 from typing import Any
 
 import pytest
-from patience import within
+from patience import run_without_stalls, within
 
 from actors.seams import system_seams
 from actors.seams.network import SystemNetwork
@@ -83,7 +83,7 @@ def run(scenario: Any, network: SystemNetwork | None = None) -> None:
             await one.transport.stop()
             await other.transport.stop()
 
-    asyncio.run(main())
+    run_without_stalls(main())
 
 
 def test_a_dial_that_times_out_is_retried(
@@ -93,7 +93,7 @@ def test_a_dial_that_times_out_is_retried(
 
     Implemented in `transport.PeerTransport._dial`.
     """
-    monkeypatch.setattr(transport, "DIAL_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(transport, "DIAL_TIMEOUT_S", 0.2)
     network = SilentAtFirst()
 
     async def scenario(one: Side, other: Side) -> None:

@@ -7,6 +7,7 @@ import random
 from typing import Any
 
 import pytest
+from random_cases import first_seed
 from storage_helper import Storage, run
 
 from cluster.machinery import resources, status
@@ -71,7 +72,7 @@ def test_a_cache_added_during_writes_converges_with_the_store() -> None:
 
     Implemented in `feed.Feed.add`.
     """
-    seed = random.randrange(2**32)
+    seed = first_seed()
     print(f"seed {seed}")
     chance = random.Random(seed)
 

@@ -7,6 +7,7 @@ import random
 from typing import Any
 
 import pytest
+from random_cases import first_seed
 from storage_helper import Storage, config_map, run, running
 
 from cluster.machinery import resources, selectors
@@ -230,7 +231,7 @@ def test_the_window_of_a_large_resource_grows_and_shrinks_with_it() -> None:
 
 @pytest.mark.usefixtures("either_source")
 def test_pages_together_are_the_whole_list_at_one_revision_whatever_happens_between() -> None:
-    seed = random.randrange(10**6)
+    seed = first_seed()
     print("seed", seed)
     chance = random.Random(seed)
 
