@@ -17,6 +17,7 @@ from typing import Any
 import grpc
 import pytest
 from patience import seconds
+from random_cases import first_seed
 
 from actors.seams import system_seams
 from campaigns.store.processes import StoreProcesses, free_addresses
@@ -157,7 +158,7 @@ def test_invalid_requests_are_rejected_and_affect_no_other_client(target: Target
 
     Implemented in `service.Connection.received`, `requests.check`.
     """
-    seed = random.randrange(1 << 30)
+    seed = first_seed()
     print(f"seed {seed}")
     randomness, (store, _) = random.Random(seed), target
     for _ in range(400):

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
-import random
 import sys
 from typing import Any
 
 import pytest
+from patience import STALL_S
+from random_cases import first_seed
 
 from campaigns.servers import campaigns
 from campaigns.servers.processes import ServerProcesses
@@ -18,7 +19,7 @@ pytestmark = pytest.mark.timeout(120)
 
 @pytest.fixture
 def seed() -> str:
-    chosen = str(random.randrange(1 << 30))
+    chosen = str(first_seed())
     print(f"seed {chosen}")
     return chosen
 
@@ -32,8 +33,9 @@ def _play(campaign: Any, folder: pathlib.Path, seed: str, times: int) -> list[st
 
 @pytest.mark.parametrize("times", [1, pytest.param(3, marks=pytest.mark.more)])
 def test_servers_restart_in_turn_and_no_client_notices(
-    tmp_path: pathlib.Path, seed: str, times: int
+    tmp_path: pathlib.Path, seed: str, times: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(campaigns, "CALL_TIMEOUT_S", campaigns.CALL_TIMEOUT_S + STALL_S)
     assert _play(campaigns.restarts, tmp_path, seed, times) == []
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import pathlib
-import random
 import sys
 from typing import Any
 
 import pytest
+from random_cases import first_seed
 
 from campaigns.store import campaigns
 from campaigns.store.processes import StoreProcesses
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(120)
 
 @pytest.fixture
 def seed() -> str:
-    chosen = str(random.randrange(1 << 30))
+    chosen = str(first_seed())
     print(f"seed {chosen}")
     return chosen
 

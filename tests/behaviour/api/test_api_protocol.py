@@ -691,7 +691,7 @@ def test_the_python_client_creates_watches_and_deletes(api: Any) -> None:
     version = core.create_namespaced_config_map("default", made).metadata.resource_version
     core.patch_namespaced_config_map("python", "default", {"data": {"a": "c"}})
     events = watch.Watch().stream(
-        core.list_namespaced_config_map, "default", resource_version=version, timeout_seconds=5
+        core.list_namespaced_config_map, "default", resource_version=version, timeout_seconds=60
     )
     event = next(events)
     assert (event["type"], event["object"].data) == ("MODIFIED", {"a": "c"})

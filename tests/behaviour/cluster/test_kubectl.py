@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from cluster_commands import fetch, stoppable
-from patience import eventually, timeout
+from patience import eventually, output_with, timeout
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "guestbook" / "guestbook.yaml"
 
@@ -130,7 +130,7 @@ def test_get_wide_shows_addresses_and_nodes(cluster, web):
 
 def test_describe_shows_the_events_of_a_pod(cluster, web):
     pod = cluster.out("get", "pods", "-n", web, "-o", "name").split()[0]
-    text = cluster.out("describe", pod, "-n", web)
+    text = output_with(lambda: cluster.out("describe", pod, "-n", web), "Scheduled", "Started")
     for expected in ("Status:           Running", "Controlled By:  ReplicaSet/web-", "Scheduled",
                      "Successfully assigned web/", "Started", "Ready:          True"):  # fmt: skip
         assert expected in text
@@ -181,7 +181,7 @@ def test_logs_can_be_followed(cluster, web):
     pods = cluster.get("pods", "-n", web)["items"]
     pod = next(pod for pod in pods if "deletionTimestamp" not in pod["metadata"])
     name, address = pod["metadata"]["name"], pod["status"]["podIP"]
-    assert "listening" in cluster.out("logs", name, "-n", web)
+    output_with(lambda: cluster.out("logs", name, "-n", web), "listening")
     command = ["kubectl", "--kubeconfig", cluster.kubeconfig, "logs", "-f", name, "-n", web]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as follow:
         try:
@@ -207,8 +207,7 @@ def test_imperative_commands_create_objects(cluster, namespace):
     k("rollout", "status", "deployment/idle", timeout())
     assert "labeled" in k("label", "configmap", "settings", "tier=test")
     assert "settings" in k("get", "configmaps", "-l", "tier=test", "-o", "name")
-    events = k("get", "events")
-    assert "Scheduled" in events
+    output_with(lambda: k("get", "events"), "Scheduled")
     assert 'deployment.apps "idle" deleted' in k("delete", "deployment", "idle")
 
 

@@ -19,6 +19,7 @@ import pytest
 import yaml
 from cluster_commands import RAYKUBE, ROOT, Cluster
 from patience import eventually, seconds, timeout
+from random_cases import first_seed
 
 from cluster.chaos import actions, evidence, execution, experiment, pod_actions, runner
 from cluster.chaos.components import RunningComponents
@@ -279,8 +280,8 @@ def typo(text: str, randomness: random.Random) -> str:
 def test_no_experiment_with_a_mistake_passes(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    seed = int(os.environ.get("SEED", random.randrange(10**6)))
-    print(f"SEED={seed}")
+    seed = first_seed()
+    print(f"RAYKUBE_SEED={seed}")
     randomness = random.Random(seed)
     node = shop.get("pod", "web", "-n", SHOP)["spec"]["nodeName"]
     selector = {"names": ["web"], "nodes": [node], "nodeSelector": f"kubernetes.io/hostname={node}"}

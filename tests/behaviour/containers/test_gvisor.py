@@ -12,7 +12,7 @@ from containerd import IMAGE, PAUSE, Containerd, needs_containerd
 from dockerd import Dockerd, needs_dockerd
 from node_cluster import Cluster, needs_kubectl
 from node_cluster import pod as any_pod
-from patience import eventually, timeout
+from patience import eventually, output_with, timeout
 
 pytestmark = needs_kubectl
 
@@ -58,8 +58,7 @@ def container(cluster: Cluster) -> dict[str, Any]:
 
 def test_a_gvisor_pod_runs_and_is_probed_in_the_sandbox_kernel(cluster: Cluster) -> None:
     cluster.wait("box", "condition=Ready")
-    said = cluster.kubectl("logs", "box")
-    assert "Starting gVisor" in said
+    said = output_with(lambda: cluster.kubectl("logs", "box"), "Starting gVisor")
     assert os.uname().release not in said
 
 

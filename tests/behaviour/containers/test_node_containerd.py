@@ -15,7 +15,7 @@ from containerd import IMAGE, Containerd, needs_containerd
 from dra_driver import DraDriver, allocate, claim
 from node_cluster import Cluster, needs_kubectl
 from node_cluster import pod as any_pod
-from patience import eventually, seconds, timeout
+from patience import eventually, output_with, seconds, timeout
 from registries import DOCKER_REGISTRY, PASSWORD, USER, docker_registry
 
 from cluster.kubelet.host.node_object import architecture
@@ -57,9 +57,7 @@ def test_a_pod_runs_from_its_image_and_reports_it(cluster: Cluster) -> None:
     container = status["containerStatuses"][0]
     assert container["containerID"].startswith("containerd://")
     assert container["imageID"].startswith("sha256:")
-    logs = cluster.kubectl("logs", "first")
-    assert "out\n" in logs
-    assert "guest:x:1000" in logs
+    output_with(lambda: cluster.kubectl("logs", "first"), "out\n", "guest:x:1000")
     cluster.kubectl("delete", "pod", "first", "--grace-period=1", timeout())
 
 
@@ -291,7 +289,7 @@ def test_a_pod_gets_the_devices_of_its_claim(cluster: Cluster) -> None:
         cluster.apply(claim("gpu"), user)
         allocate(cluster, "gpu", "user")
         cluster.wait("user", "condition=Ready")
-        assert "gpu_a=gpu-0" in cluster.kubectl("logs", "user").split()
+        eventually(lambda: "gpu_a=gpu-0" in cluster.kubectl("logs", "user").split())
         cluster.kubectl("delete", "pod", "user", "--grace-period=1", timeout())
         assert not driver.prepared
     finally:

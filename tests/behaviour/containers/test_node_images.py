@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from node_cluster import Cluster, needs_kubectl, needs_root, pod
-from patience import eventually, timeout
+from patience import eventually, output_with, timeout
 from registries import DOCKER_REGISTRY, PASSWORD, USER, DockerRegistry, docker_registry
 
 from cluster.kubelet.host.node_object import architecture
@@ -165,7 +165,7 @@ def test_a_cached_private_image_requires_the_pull_secret(
     cluster.apply(of_image("offline-stranger", image, policy="Never"))
     cluster.wait("again", "condition=Ready")
     waits_for(cluster, "stranger", "ImagePullBackOff")
-    assert "pull access denied" in cluster.kubectl("describe", "pod", "stranger")
+    output_with(lambda: cluster.kubectl("describe", "pod", "stranger"), "pull access denied")
     waits_for(cluster, "offline-stranger", "ErrImageNeverPull")
     names = ["again", "stranger", "offline-stranger"]
     cluster.kubectl("delete", "pod", *names, "--grace-period=1", timeout())
@@ -178,7 +178,7 @@ def test_an_unavailable_image_is_reported_with_the_cause(
     cluster.apply(of_image("missing", f"{registry.address}/team/none:1", policy="Never"))
     cluster.apply(of_image("wrong", f"{registry.address}/Team:1:2"))
     waits_for(cluster, "denied", "ImagePullBackOff")
-    assert "pull access denied" in cluster.kubectl("describe", "pod", "denied")
+    output_with(lambda: cluster.kubectl("describe", "pod", "denied"), "pull access denied")
     waits_for(cluster, "missing", "ErrImageNeverPull")
     waits_for(cluster, "wrong", "InvalidImageName")
     names = ["denied", "missing", "wrong"]

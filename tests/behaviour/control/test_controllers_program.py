@@ -113,8 +113,11 @@ def test_a_users_own_controller_follows_its_objects_and_hands_over_cleanly(contr
                 "patch", "configmap", "motd", "-n", "one", "-p", '{"data":{"text":"spoilt"}}'
             )
             await plane.until(in_one)
-            told = await plane.kubectl("get", "events", "-A", "-o", "name")
-            assert "motd" in told
+
+            async def has_event():
+                return "motd" in await plane.kubectl("get", "events", "-A", "-o", "name")
+
+            await plane.until(has_event)
             await plane.kubectl("delete", "mirror", "motd")
             await plane.gone("configmaps", "motd", "one")
             await plane.gone("configmaps", "motd", "two")

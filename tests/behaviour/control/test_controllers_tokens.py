@@ -72,6 +72,10 @@ def test_tokens_sign_the_cluster_info_until_they_expire(control_plane):
     control_plane(test)
 
 
+def today():
+    return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d")
+
+
 def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plane, monkeypatch):
     monkeypatch.setattr(legacy_tokens, "LOOK_S", 0.2)
 
@@ -99,14 +103,14 @@ def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plan
         plane.clients.append(robot)
         who = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
         review = "selfsubjectreviews.authentication.k8s.io"
+        first_day = today()
         assert (await robot.create(review, who))["status"]["userInfo"]["username"].endswith("robot")
-        today = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d")
 
         async def noted():
             found = await plane.client.get("secrets", "old", "default")
             return (found["metadata"].get("labels") or {}).get(legacy_tokens.LAST_USED)
 
-        assert await plane.until(noted) == today
+        assert await plane.until(noted) in (first_day, today())
         # A token that no account lists was created manually and stays. The other one is unused.
         listed = {"secrets": [{"name": "old"}]}
         await plane.client.patch("serviceaccounts", "robot", listed, "default")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from patience import seconds
+from patience import comes_true, seconds
 
 from cluster.kubelet.simulated import registration
 from cluster.kubelet.simulated.nodes import Model
@@ -130,7 +130,7 @@ def test_config_map_rules_apply_at_once_and_invalid_rules_are_ignored(control_pl
         rules = {"behaviours.yaml": "- {match: {labels: {app: x}}, ready: 1h}"}
         config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": name, "data": rules}
         await plane.client.create("configmaps", config)
-        await asyncio.sleep(0.2)
+        await comes_true(lambda: fleet._rules)
         await plane.client.create("pods", bound(make, "p", "sim-0"))
 
         async def running():

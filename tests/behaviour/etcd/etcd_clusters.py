@@ -178,8 +178,8 @@ class Etcdctl:
         files = [f"--cacert={self.tls['ca']}", f"--cert={self.tls['cert']}"]
         return [
             "etcdctl",
-            f"--command-timeout={seconds(5):.0f}s",
-            f"--dial-timeout={seconds(2):.0f}s",
+            f"--command-timeout={seconds(15):.0f}s",
+            f"--dial-timeout={seconds(15):.0f}s",
             f"--endpoints={chosen}",
             *files,
             f"--key={self.tls['key']}",

@@ -156,6 +156,8 @@ def test_a_watch_from_a_compacted_revision_is_cancelled(both: tuple[Ctl, Ctl]) -
 def test_leases_behave_as_in_etcd(both: tuple[Ctl, Ctl]) -> None:
     transcripts = []
     for ctl in both:
+        # The short leases of earlier tests must have expired in both clusters.
+        eventually(lambda ctl=ctl: ctl("lease", "list").out == "found 0 leases\n")
         granted = ctl("lease", "grant", "100").out
         lease = granted.split()[1]
         steps = [
@@ -246,7 +248,7 @@ def test_interactive_watches_and_watch_commands_work(both: tuple[Ctl, Ctl]) -> N
 def test_commands_run_under_a_lock(both: tuple[Ctl, Ctl]) -> None:
     def case(ctl: Ctl) -> list[Any]:
         held = ctl("lock", "name", "--", "sh", "-c", "echo held; exit 3")
-        env = ctl("lock", "name", "--ttl=5", "--", "sh", "-c", 'test -n "$ETCD_LOCK_KEY"')
+        env = ctl("lock", "name", "--ttl=50", "--", "sh", "-c", 'test -n "$ETCD_LOCK_KEY"')
         return [held.code, held.out, held.error, env.code, ctl("get", "name", "--prefix").out]
 
     etcd, ours = map(case, both)

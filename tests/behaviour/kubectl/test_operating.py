@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import subprocess
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from patience import timeout
+from patience import eventually, timeout
 
 
 @pytest.fixture
@@ -64,10 +65,19 @@ def test_drain_evicts_and_waits_for_budgets(kubectl: Any, node: str, wire: Any) 
     assert "cannot delete Pods that declare no controller (use --force to override)" in said
     dry = kubectl("drain", node, "--force", "--dry-run=server")
     assert "(server dry run)" in dry
-    kubectl("drain", node, "--force", "--grace-period=0", timeout(2), ok=False)
-    listed = next(s for s in kubectl.sent if s.path == "/api/v1/pods")
+    before = len(kubectl.cluster.sent)
+    command = kubectl.cluster.command("drain", node, "--force", "--grace-period=0", timeout())
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as drain:
+        try:
+            assert any("disruption budget" in line for line in drain.stderr)
+            eventually(lambda: len(kubectl.get("pods")["items"]) == 1)
+            assert drain.poll() is None
+        finally:
+            drain.kill()
+    sent = kubectl.cluster.sent[before:]
+    listed = next(s for s in sent if s.path == "/api/v1/pods")
     assert listed.query["fieldSelector"] == [f"spec.nodeName={node}"]
-    evictions = [s for s in kubectl.sent if s.path.endswith("/eviction")]
+    evictions = [s for s in sent if s.path.endswith("/eviction")]
     assert {s.content_type for s in evictions} <= {wire.protobuf, wire.json}
     assert len(evictions) >= 2
     assert len(kubectl.get("pods")["items"]) == 1

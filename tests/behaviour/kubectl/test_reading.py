@@ -8,7 +8,7 @@ import threading
 from typing import Any
 
 import pytest
-from patience import seconds, timeout
+from patience import output_with, seconds, timeout
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
@@ -152,7 +152,7 @@ def test_events_of_objects(kubectl: Any) -> None:
     """Covers kubectl events."""
     kubectl("run", "p", "--image=i")
     kubectl.until("pod/p", "--for=condition=Ready")
-    lines = kubectl("events", "--for=pod/p").splitlines()
+    lines = output_with(lambda: kubectl("events", "--for=pod/p"), "Scheduled").splitlines()
     assert lines[0].split() == ["LAST", "SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"]
     assert f"Successfully assigned {kubectl.namespace}/p to n" in lines[1]
     listed = kubectl.request("GET", "/events")
@@ -165,10 +165,9 @@ def test_describe_reads_objects_and_their_events(kubectl: Any) -> None:
     """Covers kubectl describe."""
     kubectl("run", "p", "--image=i")
     kubectl.until("pod/p", "--for=condition=Ready")
-    said = kubectl("describe", "pod", "p")
+    said = output_with(lambda: kubectl("describe", "pod", "p"), "Successfully assigned")
     for line in ("Service Account:  default", "Status:           Running", "QoS Class:"):
         assert line in said
-    assert "Successfully assigned" in said
     events = kubectl.request("GET", "/events")
     assert "involvedObject.uid=" in events.query["fieldSelector"][0]
     node = kubectl("describe", "node", "n1")

@@ -115,7 +115,7 @@ def test_wait_for_conditions_fields_creation_and_deletion(kubectl: Any, web: str
         kubectl.cluster.until_sent(lambda s: s.query.get("watch") and "later" in str(s.query))
         kubectl("delete", "configmap", "later")
         assert "condition met" in process.communicate(timeout=seconds())[0]
-    assert kubectl("wait", "configmap/later", "--for=delete", "--timeout=1s") == ""
+    assert kubectl("wait", "configmap/later", "--for=delete", timeout()) == ""
 
 
 def test_a_job_is_made_from_a_cron_job_and_waited_for(kubectl: Any) -> None:

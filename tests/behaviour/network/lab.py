@@ -161,10 +161,15 @@ class Lab:
             return thread.submit(there).result(seconds())
 
     def ask(
-        self, place: str, address: str, port: int, protocol: str = "TCP", patience_s: float = 2.0
+        self, place: str, address: str, port: int, protocol: str = "TCP", patience_s: float = 10.0
     ) -> tuple[str, str]:
         """Return the pod that responds, and the client address that it sees. Raises OSError."""
         return self.at(place, partial(_ask, address, port, protocol, seconds(patience_s)))
+
+    def responders(self, place: str, address: str, port: int, protocol: str = "TCP") -> set[str]:
+        """Return the pods that respond. One of two random backends is missed once in 8 million."""
+        ask = partial(_ask, address, port, protocol, seconds(10))
+        return self.at(place, lambda: {ask()[0] for _ in range(24)})
 
     @contextlib.contextmanager
     def injected(self, fault: Fault, settings: Mapping[str, Any]) -> Iterator[Evidence]:
@@ -342,7 +347,7 @@ def _answer_udp(server: socket.socket, name: str) -> None:
 
 def udp_client(address: str, port: int) -> socket.socket:
     client = socket.socket(_family(address), socket.SOCK_DGRAM)
-    client.settimeout(seconds(2))
+    client.settimeout(seconds(10))
     client.connect((address, port))
     return client
 

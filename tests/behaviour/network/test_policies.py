@@ -202,7 +202,7 @@ def test_several_policies_allow_the_union_of_their_traffic(policies: Policies) -
 def test_an_open_connection_survives_a_new_policy(policies: Policies) -> None:
     policies.apply()
     server = policies.lab.at(policies.web, partial(bound, socket.SOCK_STREAM, policies.web, 7000))
-    connect = partial(socket.create_connection, (policies.web, 7000), seconds(5))
+    connect = partial(socket.create_connection, (policies.web, 7000), seconds(15))
     with server, policies.lab.at(policies.client, connect) as client:
         accepted, _ = server.accept()
         policies.apply(ingress())

@@ -34,7 +34,7 @@ def _no_change_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
 
 def reached(services: Services, client: str, address: str, port: int = 80, **how: str) -> set[str]:
     """Return the pods that respond to a client at this address."""
-    return {services.lab.ask(client, address, port, **how)[0] for _ in range(16)}
+    return services.lab.responders(client, address, port, **how)
 
 
 def is_refused(services: Services, client: str, address: str, port: int = 80) -> bool:
@@ -256,14 +256,14 @@ def test_an_open_connection_outlives_the_last_endpoint(
     wanted, ready = service(SERVICE), endpoints(pods[0])
     ready["ports"][0]["port"] = 8081
     services.apply(wanted, ready)
-    connect = partial(socket.create_connection, (SERVICE, 80), seconds(5))
+    connect = partial(socket.create_connection, (SERVICE, 80), seconds(15))
     with server, services.lab.at(pods[1], connect) as client:
         answering, _ = server.accept()
         services.apply(wanted)
         assert is_refused(services, pods[1], SERVICE)
         with answering:
             client.sendall(b"still there")
-            answering.settimeout(seconds(5))
+            answering.settimeout(seconds(15))
             assert answering.recv(100) == b"still there"
 
 

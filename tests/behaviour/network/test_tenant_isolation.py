@@ -88,7 +88,7 @@ class Node:
 
     def reaches(self, address: str) -> bool:
         try:
-            return self.lab.ask(CLIENT, address, 8080, patience_s=5)[0] == address
+            return self.lab.ask(CLIENT, address, 8080)[0] == address
         except OSError as error:
             if error.errno != errno.EHOSTUNREACH:
                 raise

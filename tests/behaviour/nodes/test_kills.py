@@ -11,6 +11,7 @@ import random
 import other_user
 import pytest
 from patience import seconds
+from random_cases import first_seed
 from suite.plane import Plane
 from suite.runtimes import OTHER_USER, kubelet_process
 
@@ -34,7 +35,7 @@ def test_pods_keep_running_when_their_kubelet_is_killed(plane: Plane, as_root: b
     number = 6 + as_root
     name = f"killed-{number}"
     namespace = plane.namespace(name)
-    seed = random.SystemRandom().randrange(1 << 16)
+    seed = first_seed()
     print(f"seed {seed}")
     with kubelet_process(plane, name, number, user) as kubelet:
         kills = Kills(plane.client, namespace, name, kubelet, random.Random(seed))

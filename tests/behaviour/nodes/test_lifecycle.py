@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from patience import eventually, timeout
+from patience import eventually, output_with, timeout
 from suite import environment
 from suite.rows import real, shows
 from suite.runtimes import Node
@@ -369,8 +369,8 @@ PROBE = "[sig-node] Probing container should"
 )  # fmt: skip
 def test_a_failing_probe_restarts_the_container(pods: Node, name: str) -> None:
     pods.until(name, lambda p: state(p)["restarts"] >= 1)
-    events = pods.kubectl("get", "events", f"--field-selector=involvedObject.name={name}")
-    assert "Unhealthy" in events
+    selector = f"--field-selector=involvedObject.name={name}"
+    output_with(lambda: pods.kubectl("get", "events", selector), "Unhealthy")
 
 
 @real(f"{PROBE} have monotonically increasing restart count")

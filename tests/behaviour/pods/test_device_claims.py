@@ -11,7 +11,7 @@ import pytest
 from device_plugin import pod_resources
 from dra_driver import DraDriver, allocate, claim
 from node_cluster import IDLE, Cluster, needs_kubectl, needs_root, pod
-from patience import eventually, seconds
+from patience import eventually, output_with, seconds
 
 from cluster.kubelet.host import plugin_registry
 
@@ -77,9 +77,9 @@ def test_containers_have_the_devices_of_the_requests_that_they_name(
     allocate(cluster, "one", "two")
     allocate(cluster, "other", "two")
     cluster.wait("two", "condition=Ready")
-    first = cluster.kubectl("logs", "two", "-c", "main").split()
-    assert {"one_a=one-0", "one_b=one-1", "other_a=other-0", "other_b=other-1"} <= set(first)
-    logs = cluster.kubectl("logs", "two", "-c", "second").split()
+    variables = {"one_a=one-0", "one_b=one-1", "other_a=other-0", "other_b=other-1"}
+    eventually(lambda: variables <= set(cluster.kubectl("logs", "two", "-c", "main").split()))
+    logs = output_with(lambda: cluster.kubectl("logs", "two", "-c", "second"), "other_b=").split()
     assert [line for line in logs if line.startswith(("one_", "other_"))] == ["other_b=other-1"]
     inside = cluster.kubectl("exec", "two", "-c", "second", "--", "env").split()
     assert [line for line in inside if line.startswith(("one_", "other_"))] == ["other_b=other-1"]

@@ -10,7 +10,7 @@ import grpc
 import pytest
 from device_plugin import DevicePlugin, pod_resources
 from node_cluster import IDLE, Cluster, needs_kubectl, needs_root, pod
-from patience import eventually
+from patience import eventually, output_with
 
 from cluster.kubelet.host import node_agent
 
@@ -60,7 +60,8 @@ def test_a_pod_gets_devices_and_keeps_them_when_the_kubelet_starts_again(
     cluster.apply(user("two", 2))
     cluster.wait("two", "condition=Ready")
     assert plugin.calls == [("allocate", ["b", "c"]), ("start", ["b", "c"])]
-    assert cluster.kubectl("logs", "two").split() == ["b,c", "of", "the", "pod"]
+    logs = output_with(lambda: cluster.kubectl("logs", "two"), "pod")
+    assert logs.split() == ["b,c", "of", "the", "pod"]
     told = cluster.get("pod", "two")["status"]["containerStatuses"][0]["allocatedResourcesStatus"]
     devices = [{"resourceID": device, "health": "Healthy"} for device in "bc"]
     assert told == [{"name": RESOURCE, "resources": devices}]
@@ -83,7 +84,7 @@ def test_a_pod_gets_devices_and_keeps_them_when_the_kubelet_starts_again(
     assert status["reason"] == "UnexpectedAdmissionError"
     assert "unavailable for example.com/gpu. Requested: 2, Available: 1" in status["message"]
     cluster.wait("last", "condition=Ready")
-    assert cluster.kubectl("logs", "last").startswith("a ")
+    assert eventually(lambda: cluster.kubectl("logs", "last")).startswith("a ")
     cluster.kubectl("delete", "pod", "two", "another", "last")
 
 

@@ -59,7 +59,7 @@ def test_the_mirror_of_a_static_pod_is_recreated(cluster: Cluster) -> None:
     wait = ("wait", "--for=condition=Ready", "pod/web-node-1", "-n", "default")
     cluster.kubectl(*wait, timeout())
     first = cluster.get("pod", "web-node-1", "-n", "default")
-    assert cluster.kubectl("logs", "web-node-1", "-n", "default") == "static\n"
+    assert eventually(lambda: cluster.kubectl("logs", "web-node-1", "-n", "default")) == "static\n"
     cluster.kubectl("delete", "pod", "web-node-1", "-n", "default", timeout())
 
     def is_back() -> bool:

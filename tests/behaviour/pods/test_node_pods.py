@@ -23,7 +23,7 @@ from node_cluster import (
     pod,
     web_service,
 )
-from patience import eventually, seconds, timeout
+from patience import eventually, output_with, seconds, timeout
 
 pytestmark = needs_kubectl
 
@@ -128,8 +128,7 @@ def test_readiness_gates_traffic_and_a_failing_liveness_probe_restarts(cluster: 
     status = cluster.get("pod", "live")["status"]
     ready = {c["type"]: c["status"] for c in status["conditions"]}["Ready"]
     assert ready == "False"
-    events = cluster.kubectl("get", "events")
-    assert "Unhealthy" in events
+    output_with(lambda: cluster.kubectl("get", "events"), "Unhealthy")
     cluster.kubectl("delete", "pod", "live", "--grace-period=1", timeout())
 
 
@@ -152,8 +151,10 @@ def test_a_service_balances_over_ready_pods_and_has_a_name(cluster: Cluster) -> 
     assert {answers(f"http://{SERVICE_IP}/") for _ in range(4)} == set(names)
     dns_port = int(str(cluster.dns.address).rpartition(":")[2])
     question = dnslib.DNSRecord.question("web.default.svc.cluster.local")
-    reply = dnslib.DNSRecord.parse(question.send(DNS_IP, dns_port, timeout=seconds()))
-    assert [str(record.rdata) for record in reply.rr] == [SERVICE_IP]
+    records = eventually(
+        lambda: dnslib.DNSRecord.parse(question.send(DNS_IP, dns_port, timeout=seconds())).rr
+    )
+    assert [str(record.rdata) for record in records] == [SERVICE_IP]
     cluster.kubectl("delete", "pod", *names, timeout())
 
 
@@ -219,7 +220,7 @@ def test_a_run_to_completion_pod_finishes_and_a_bad_one_reports_why(cluster: Clu
     cluster.apply(bad_pod(cluster))
     eventually(lambda: "CreateContainer" in cluster.kubectl("get", "pod", "nothing"))
     why = "run as root" if cluster.runtime in MANAGERS else "give the container a `command`"
-    assert why in cluster.kubectl("describe", "pod", "nothing")
+    output_with(lambda: cluster.kubectl("describe", "pod", "nothing"), why)
     cluster.kubectl("delete", "pod", "job", "nothing", timeout())
 
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
-import random
-
 import pytest
+from random_cases import first_seed
 from ray_machines import NEEDS
 from shared_host import HERE, isolated
 
@@ -25,7 +23,7 @@ def test_running_pods_do_not_depend_on_rays_head() -> None:
 
 
 def test_no_resource_has_two_owners_under_churn() -> None:
-    seed = os.environ.get("RAYKUBE_SEED") or str(random.randrange(10**6))
+    seed = str(first_seed())
     print(f"RAYKUBE_SEED={seed}")
     run("churn", seed, "240")
 

@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 import uvloop
 from node_cluster import Cluster, needs_kubectl, pod
-from patience import eventually, seconds, timeout
+from patience import eventually, output_with, seconds, timeout
 
 from cluster.kubelet.streams import remote_command
 
@@ -277,14 +277,23 @@ def test_with_stdin_once_the_first_client_to_detach_closes_stdin(
         assert writer.stdin is not None
         assert writer.stdout is not None
         assert watcher.stdout is not None
-        time.sleep(seconds(1))  # There is no signal for when kubectl has attached.
+        replies = []
+
+        def has_watcher_attached() -> bool:
+            writer.stdin.write(b"ping\n")
+            replies.append(writer.stdout.readline())
+            return bool(select.select([watcher.stdout], [], [], 0)[0])
+
+        eventually(has_watcher_attached)
         writer.stdin.write(b"one\n")
         assert writer.stdout.readline() == b"got one\n"
-        assert watcher.stdout.readline() == b"got one\n"
+        assert next(line for line in watcher.stdout if line != b"got ping\n") == b"got one\n"
         writer.stdin.close()
         assert watcher.stdout.read() == b"closed\n"
         assert (watcher.wait(seconds()), writer.wait(seconds())) == (0, 0)
-    assert streams.cluster.kubectl("logs", name) == "got one\nclosed\n"
+    assert (
+        streams.cluster.kubectl("logs", name) == "got ping\n" * len(replies) + "got one\nclosed\n"
+    )
     streams.cluster.kubectl("delete", "pod", name, "--grace-period=1")
 
 
@@ -453,7 +462,8 @@ def test_logs_are_chosen_by_label_time_tail_and_attempt(cluster: Cluster) -> Non
     cluster.apply(pod("again", "sh", "-c", script, container=kept, volumes=volumes))
     for name in ("talk-a", "talk-b"):
         cluster.wait(name, "condition=Ready")
-    said = cluster.kubectl("logs", "-l", "talks=yes", "--prefix", "--tail=1")
+    last_lines = ("logs", "-l", "talks=yes", "--prefix", "--tail=1")
+    said = output_with(lambda: cluster.kubectl(*last_lines), "talk-a two", "talk-b two")
     assert sorted(said.splitlines()) == [
         f"[pod/{name}/main] {name} two" for name in ("talk-a", "talk-b")
     ]

@@ -8,6 +8,7 @@ from importlib import resources
 from typing import Any
 
 import pytest
+from patience import output_with
 
 from actors.seams import system_seams
 from cluster.chaos import experiment_objects
@@ -56,9 +57,10 @@ def test_faults_and_the_verdict_are_events(kube: Any) -> None:
     name = apply(kube, "store-killed")
     run_next(kube, fails)
     assert kube.get("experiment", name)["status"]["figures"] == {"lostWrites": 1}
-    events = kube.kubectl("describe", "experiment", name).partition("Events:")[2]
-    for text in ("started with seed", "5.0 s  Kill store-1", "Warning  Failed", "a write is lost"):
-        assert text in events
+    texts = ("started with seed", "5.0 s  Kill store-1", "Warning  Failed", "a write is lost")
+    output_with(
+        lambda: kube.kubectl("describe", "experiment", name).partition("Events:")[2], *texts
+    )
 
 
 def test_an_experiment_whose_server_died_is_undecided(kube: Any) -> None:
