@@ -49,6 +49,9 @@ SETTINGS = {
     # Only Ray's autoscaler and metrics need these, and a private head has neither.
     "RAY_gcs_pull_resource_loads_period_milliseconds": "60000",
     "RAY_io_context_event_loop_lag_collection_interval_ms": "-1",
+    # A new raylet often tries its own object store too early, and would then sleep for a second.
+    "RAY_raylet_client_connect_timeout_milliseconds": "100",
+    "RAY_raylet_client_num_connect_attempts": "100",
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_ENABLE_AUTO_CONNECT": "0",
     "RAY_DEDUP_LOGS": "0",

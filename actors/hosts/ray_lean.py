@@ -14,6 +14,7 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,7 @@ AGENT_PORTS = {
     ),
     "--runtime_env_agent_command=": ("runtime_env_agent_port=1",),
 }  # fmt: skip
+REGISTRATION_POLLS, REGISTRATION_POLL_S = 100, 0.02
 UNUSED = ("pyarrow", "pydantic", "starlette")
 """If these are installed, Ray imports them in every worker and driver to serialize their objects.
 pyarrow alone takes 0.1 s and 27 MB. raykube's actors send no such objects.
@@ -62,6 +64,17 @@ def apply(ray_params: Any, _head: bool) -> None:
     def start_lean(command: list[str], *args: Any, **kwargs: Any) -> Any:
         return start_process(lean_command(command), *args, **kwargs)
 
+    start_raylet = node.Node.start_ray_processes
+
+    def start_and_register(head: Any) -> None:
+        start_raylet(head)
+        # Ray's own wait for the raylet polls only once a second. That wait reports any failure.
+        for _ in range(REGISTRATION_POLLS):
+            if head.get_gcs_client().get_all_node_info():
+                return
+            time.sleep(REGISTRATION_POLL_S)
+
+    node.Node.start_ray_processes = start_and_register
     node.Node.start_api_server = lambda *args, **kwargs: None
     services.start_ray_process = start_lean
 

@@ -101,7 +101,9 @@ def start_early(arguments: list[str]) -> None:
 
     `arguments` is the command line with which the head will be started.
     """
-    _start_zygote(os.path.join(_temp_folder(arguments), EARLY))
+    directory = _temp_folder(arguments)
+    os.makedirs(directory, exist_ok=True)  # Ray creates it only after the zygote needs it.
+    _start_zygote(os.path.join(directory, EARLY))
 
 
 def _start_zygote(path: str) -> None:

@@ -5,11 +5,15 @@ from __future__ import annotations
 import json
 import os
 import socket
+import subprocess
+import tempfile
 import threading
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+from patience import eventually
 
 from actors.hosts import ray_worker
 
@@ -70,3 +74,23 @@ def test_a_worker_that_cannot_be_forked_becomes_an_ordinary_one(
     monkeypatch.setattr(os, "execv", lambda _path, command: programs.append(command))
     ray_worker.launch(["--temp-dir=.", "first"])
     assert programs[0][1:] == [ray_worker.worker_script(), "--temp-dir=.", "first"]
+
+
+def test_the_early_zygote_listens_before_ray_has_created_its_directory(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    zygotes, start = [], subprocess.Popen
+
+    def record(*arguments: Any, **options: Any) -> None:
+        zygotes.append(start(*arguments, **options))
+
+    monkeypatch.setattr(subprocess, "Popen", record)
+    with tempfile.TemporaryDirectory(prefix="rk-") as parent:
+        ray_worker.start_early([f"--temp-dir={parent}/ray"])
+        with zygotes[0] as zygote:
+            try:
+                path = Path(parent, "ray", ray_worker.EARLY)
+                eventually(lambda: path.is_socket() or zygote.poll() is not None)
+                assert path.is_socket()
+            finally:
+                zygote.kill()
