@@ -21,7 +21,6 @@ from unittest import mock
 USUAL_S = 60.0
 # In tests that are not about elections, no standby takes over however long a process stalls.
 ELECTION = {"lease_s": 120.0, "renew_s": 100.0, "retry_s": 1.0}
-STALL_S = 5.0  # Any process or disk sync may stall this long, even on an idle host.
 ITERATION_MAX_S = 0.02  # See `run_without_stalls`.
 SLOWEST = 10.0  # A missing event must still fail the run on any host.
 STEPS, STEPS_TAKE_S = 20_000, 0.003  # The duration of the work in `slowness` on a typical host.

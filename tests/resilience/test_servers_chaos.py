@@ -8,7 +8,6 @@ import sys
 from typing import Any
 
 import pytest
-from patience import STALL_S
 from random_cases import first_seed
 
 from campaigns.servers import campaigns
@@ -33,9 +32,8 @@ def _play(campaign: Any, folder: pathlib.Path, seed: str, times: int) -> list[st
 
 @pytest.mark.parametrize("times", [1, pytest.param(3, marks=pytest.mark.more)])
 def test_servers_restart_in_turn_and_no_client_notices(
-    tmp_path: pathlib.Path, seed: str, times: int, monkeypatch: pytest.MonkeyPatch
+    tmp_path: pathlib.Path, seed: str, times: int
 ) -> None:
-    monkeypatch.setattr(campaigns, "CALL_TIMEOUT_S", campaigns.CALL_TIMEOUT_S + STALL_S)
     assert _play(campaigns.restarts, tmp_path, seed, times) == []
 
 

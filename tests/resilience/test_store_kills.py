@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from patience import STALL_S, Limit, seconds, within
+from patience import Limit, seconds, within
 
 from actors.seams import system_seams
 from campaigns.store.processes import StoreProcesses
@@ -184,7 +184,7 @@ async def _kill_each_in_turn(store: Any, client: StoreClient, load: Load) -> Non
     leader = await _leader(client)
     for name in [leader, *(n for n in store.names if n != leader)]:
         led = name == await _leader(client)
-        limit = Limit(5 + STALL_S)
+        limit = Limit(5)
         store.kill(name)
         recovery_s = await load.recovery_s(time.monotonic())
         print(f"{name}{' (leader)' if led else ''}: writes again {recovery_s:.2f} s after SIGKILL")
@@ -208,7 +208,7 @@ async def _kill_all_twice(store: Any, client: StoreClient, load: Load) -> None:
 async def _pause_the_leader(store: Any, client: StoreClient, load: Load) -> None:
     leader = await _leader(client)
     store.pause(leader)
-    limit = Limit(8 + STALL_S)
+    limit = Limit(8)
     await asyncio.sleep(0.01)
     recovery_s = await load.recovery_s(time.monotonic())
     print(f"{leader} (leader) stopped: writes again after {recovery_s:.2f} s")

@@ -14,8 +14,7 @@ from node_cluster import needs_kubectl, pod
 from volume_cluster import VolumeCluster
 
 GRACE_S = 2
-TOLD_S = 5.0 + patience.STALL_S
-ENDED_S = GRACE_S + TOLD_S
+TOLD_S, ENDED_S = 5.0, GRACE_S + 5.0
 DEVICE = "example.com/device"
 pytestmark = needs_kubectl
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from kubelet_rig import Rig, run
-from patience import STALL_S, Limit, comes_true
+from patience import Limit, comes_true
 
 from cluster.kubelet.cgroups import detection, resources
 from cluster.kubelet.eviction.thresholds import SignalValue
@@ -231,7 +231,7 @@ def test_pre_stop_runs_before_the_end_and_the_grace_period_is_kept(rig: Rig) -> 
         rig.create("a", *command, container=container, volumes=volumes)
         await rig.until_phase("a", "Running")
         await comes_true(stamp.with_suffix(".up").exists)
-        began_s, limit = time.monotonic(), Limit(4 + STALL_S)
+        began_s, limit = time.monotonic(), Limit(4)
         rig.delete("a", grace_s=2)
         await rig.until(lambda: rig.pod("a") is None)
         assert time.monotonic() - began_s > 1.8
