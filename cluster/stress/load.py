@@ -22,6 +22,8 @@ from cluster.stress.session import Session, timed
 
 NAMESPACE, SET_LABEL = "stress", "raykube.dev/stress-set"
 FILL_CLIENTS = 32
+STARTING_MAX, STALLED_S, POLL_S = 1000, 10.0, 0.1
+"""A fill pauses while this many pods are starting, unless none has started for this long."""
 REPLACED_AT_ONCE = 256
 LATE_S = 0.01
 """An object gets this much longer than its limit, so that rounding cannot hide the miss."""
@@ -85,11 +87,20 @@ class Population:
             for _ in surplus:
                 await self._delete_oldest()
             for _ in missing:
+                while self._is_ahead_of_pods():  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_S)
                 await self._create()
 
         async with asyncio.TaskGroup() as group:
             for _ in range(FILL_CLIENTS):
                 group.create_task(some())
+
+    def _is_ahead_of_pods(self) -> bool:
+        """Return whether more creations would only delay the pods that are starting."""
+        if self._resource.kind != "Pod" or self.reconciliations:  # An operator's burst is measured.
+            return False
+        is_progressing = time.monotonic() - self._tracker.last_started_s < STALLED_S
+        return is_progressing and self._tracker.pending >= STARTING_MAX
 
     async def unready(self) -> int:
         """Return how many objects still wait for their operator or controller."""

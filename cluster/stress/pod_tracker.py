@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -54,6 +55,7 @@ class PodTracker:
         """The pods that exist and have not been Ready yet, by namespace and name."""
         self.started = 0
         """The number of pods that have become Ready."""
+        self.last_started_s = -math.inf
         self._requested_s: dict[str, float] = {}
 
     @property
@@ -82,8 +84,9 @@ class PodTracker:
             times.latencies_s.setdefault(condition, now_s - times.created_s)
         if not new:
             times.deleted_s = now_s
+        if READY in times.latencies_s:
+            self.started, self.last_started_s = self.started + 1, now_s
         if not new or READY in times.latencies_s:
-            self.started += READY in times.latencies_s
             del self.starting[key]
 
 
