@@ -13,14 +13,14 @@ import subprocess
 import time
 import urllib.parse
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from etcd import resident_bytes
 from figures import tell
 from watchers import watching
-from whole import Whole, cpu_s
+from whole import Whole, cpu_s, host_cpu_s
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
@@ -35,6 +35,18 @@ SCRIPT = Path(__file__).with_name("requests.lua")
 JSON, MERGE = "application/json", "application/merge-patch+json"
 Figures = dict[tuple[str, str], list[float]]
 """One value per round, keyed by name and unit."""
+Turns = AsyncGenerator[float, None]
+"""Sends loads to one server. It yields between loads, with the seconds to wait before the next."""
+
+
+async def alternate(servers: list[Turns]) -> None:
+    """Give the servers one turn each at a time, because a host's speed drifts within minutes."""
+    try:
+        while None not in (pauses_s := [await anext(turns, None) for turns in servers]):
+            await asyncio.sleep(max(pauses_s))
+    finally:
+        for turns in servers:
+            await turns.aclose()
 
 
 class Side:
@@ -113,7 +125,7 @@ class Side:
         load = ["wrk", "-t1", f"-c{connections}", duration, "--timeout=60s", "-s", str(SCRIPT)]
         load += [self._url, "--", method, target, text, kind, self._token]
         load += [str(limit), accept, str(warm_up_s), "gzip" if gzip else "identity"]
-        self._finish_backlog()
+        _await_idle_host()
         with subprocess.Popen(load, stdout=subprocess.PIPE, text=True) as process:
             time.sleep(warm_up_s)
             used_s = self._cpu_s()
@@ -141,14 +153,6 @@ class Side:
             used = (self._cpu_s() - used_s) / max(1, found["timed"])
             self.figures[f"CPU of {name}", "ms each"].append(used * 1e3)
         return answered
-
-    def _finish_backlog(self) -> None:
-        """Wait up to 5 s until the server has finished requests that the last load abandoned."""
-        for _ in range(50):
-            used_s = self._cpu_s()
-            time.sleep(0.1)
-            if self._cpu_s() - used_s < 0.04:
-                return
 
     async def watch(
         self,
@@ -189,6 +193,15 @@ class Side:
 
     def _cpu_s(self) -> float:
         return sum(map(cpu_s, self._pids))
+
+
+def _await_idle_host() -> None:
+    """Wait up to 5 s until both control planes have finished the work of earlier loads."""
+    for _ in range(50):
+        used_s = host_cpu_s()
+        time.sleep(0.1)
+        if host_cpu_s() - used_s < 0.05:
+            return
 
 
 def _last_word(file: Path) -> str:
@@ -247,6 +260,9 @@ def sides(asked: argparse.Namespace, home: Path) -> Iterator[list[Side]]:
             yield found
         finally:
             for name, unit, own, theirs in _result(*(side.figures for side in found)):
-                tell(name, unit, own, theirs)
+                rounds = [
+                    [round(v, 2) for v in side.figures.get((name, unit), ())] for side in found
+                ]
+                tell(name, unit, own, theirs, rounds=rounds)
     finally:
         cluster.raykube("down", "-q")

@@ -4,7 +4,7 @@ usage: scripts/bench api [--peer KUBECONFIG] [--rounds 3] [--seconds 4] [--alone
                          [--only GROUP...]
 
 --peer is the kubeconfig of a kube-apiserver on this host, with an administrator's client
-certificate. Each round sends the same load to both servers in turn, and the medians are printed.
+certificate. Each round sends each load to both servers in turn, and the medians are printed.
 --alone stops raykube's controller managers and schedulers, for a peer that has none. Requests use
 TLS, tokens and authorization.
 """
@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 
 import everyday_loads
-from api_sides import CONNECTIONS, Side, parser, sides
+from api_sides import CONNECTIONS, Side, Turns, alternate, parser, sides
 from pods import pod
 from watchers import compile_reader
 
@@ -34,19 +34,26 @@ STATUS = json.dumps({"status": {"message": "request #", "phase": "Pending"}})
 NOW = json.dumps({"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0})
 
 
-async def run(side: Side, seconds: float) -> None:
+async def run(side: Side, seconds: float) -> Turns:
     """All loads, in a namespace of their own."""
     side.load("creates alone", seconds / 2, "POST", "pods", pod("alone-@"), connections=1)
+    yield 0
     # The outcome of wrk's last requests is unknown.
     made = side.load("creates", seconds, "POST", "pods", pod("pod-@")) - CONNECTIONS
+    yield 0
     side.load("gets", seconds, "GET", "pods/pod-@", limit=made)
+    yield 0
     side.load("gets alone", seconds / 2, "GET", "pods/pod-@", limit=made, connections=1)
     count = await side.count(f"/api/v1/namespaces/{side.namespace}/pods")
     for name, query in (("lists", ""), ("lists at any revision", "?resourceVersion=0")):
+        yield 0
         side.load(name, seconds / 2, "GET", f"pods{query}", connections=1, per=count)
+    yield 0
     side.load("status patches", seconds, "PATCH", "pods/pod-@/status", STATUS, limit=made)
     for watchers in WATCHERS:
+        yield 0
         await _watch(side, watchers, seconds)
+    yield 0
     side.note_memory("memory")
     side.load("deletes", seconds, "DELETE", "pods/pod-@", NOW, limit=made)
 
@@ -75,8 +82,11 @@ async def measure(found: list[Side], rounds: int, seconds: float, groups: list[s
             for group in groups:
                 for side in found:
                     await side.prepare(f"bench-{os.getpid()}-{number}-{group}")
-                    await loads[group](side, seconds)
+                await alternate([loads[group](side, seconds) for side in found])
             print(f"{number + 1} of {rounds} rounds", file=sys.stderr)
+            for key in found[0].figures:
+                values = (f"{side.figures[key][-1]:.5g}" for side in found)
+                print(f"  {', '.join(key)}:", *values, file=sys.stderr)
 
 
 def main() -> None:

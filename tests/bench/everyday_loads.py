@@ -14,14 +14,14 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import orjson
 import uvloop
-from api_sides import CONNECTIONS, Side, named
+from api_sides import CONNECTIONS, Side, Turns, named
 from client_requests import (
     APPLY,
     CHANGE,
@@ -37,6 +37,7 @@ from client_requests import (
 )
 from pods import POD_SPEC, pod
 
+from actors import collector
 from actors.seams import system_seams
 from actors.tasks import alongside
 from cluster.client import Client, ClientConfig
@@ -64,7 +65,7 @@ ADMISSION = "admissionregistration.k8s.io"
 WATCHERS, WATCHED, DEFINITIONS, CHANGES_PER_S = 10, 50, 50, 50
 SETTLE_S = 3.0
 """Neither server reports when a webhook or policy takes effect."""
-Load = Callable[[Side, float], Awaitable[None]]
+Load = Callable[[Side, float], Turns]
 
 
 def groups(hook: Object, pod_template: Object) -> dict[str, Load]:
@@ -169,12 +170,12 @@ async def _install(client: Client, definition: Object) -> None:
         await asyncio.sleep(0.05)
 
 
-async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds: float) -> None:
+async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds: float) -> Turns:
     group, title = f"{side.namespace}.example", "converted custom" if hook else "custom"
     version = f"{group}/{'v2' if hook else 'v1'}"
     async with _client(side.config) as client:
         await _install(client, _definition(group, "works", pod_template, hook))
-    await asyncio.sleep(5)  # kube-apiserver delays creates for this long after an installation.
+    yield 5  # kube-apiserver delays creates for this long after an installation.
     path, head = (
         f"/apis/{version}/namespaces/{side.namespace}/works",
         named(version, "Works", "w-@"),
@@ -184,14 +185,18 @@ async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds
     if hook:  # The server opens its connections to the webhook.
         side.load("", SETTLE_S, "POST", f"{path}?dryRun=All", work)
     made = max(1, side.load(f"{title} creates", seconds, "POST", path, work) - CONNECTIONS)
+    yield 0
     label = {"metadata": {"labels": {"round": "r#"}}}
     side.load(f"{title} updates", seconds, "PATCH", f"{path}/w-@", label, limit=made)
+    yield 0
     status = head | {
         "status": {"conditions": [{"type": "Admitted", "status": "False", "message": "m#"}]}
     }
     target = f"{path}/w-@/status?fieldManager=bench"
     side.load(f"{title} status applies", seconds, "PATCH", target, status, limit=made, kind=APPLY)
+    yield 0
     side.load(f"{title} lists", seconds, "GET", path, connections=1, per=await side.count(path))
+    yield 0
     watched = min(made, WATCHED)
     mark = {"metadata": {"labels": {"watched": "yes", "round": "w#"}}}
     change = partial(side.load, "", seconds, "PATCH", f"{path}/w-@", mark, limit=watched)
@@ -203,7 +208,7 @@ async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds
     await side.watch(f"{title} deliveries to 100 watchers", target, 100, watched, change)
 
 
-async def _definitions(pod_template: Object, side: Side, seconds: float) -> None:
+async def _definitions(pod_template: Object, side: Side, seconds: float) -> Turns:
     group = f"{side.namespace}.example"
     definitions = [_definition(group, f"kind{n}s", pod_template, None) for n in range(DEFINITIONS)]
     async with _client(side.config) as client:
@@ -211,9 +216,11 @@ async def _definitions(pod_template: Object, side: Side, seconds: float) -> None
         await asyncio.gather(*(_install(client, each) for each in definitions))
         rate = DEFINITIONS / (time.monotonic() - begun_s)
         side.figures["installations of large CRDs", "per s"].append(rate)
-        await asyncio.sleep(SETTLE_S)
+        yield SETTLE_S
         side.load("discovery", seconds, "GET", "/apis", accept=DISCOVERY)
+        yield 0
         side.load("OpenAPI documents", seconds, "GET", "/openapi/v3/apis/apps/v1", connections=8)
+        yield 0
         for each in definitions:
             await client.delete(CRDS, meta.name(each))
 
@@ -221,7 +228,7 @@ async def _definitions(pod_template: Object, side: Side, seconds: float) -> None
 # ---- built-in kinds
 
 
-async def _apply(side: Side, seconds: float) -> None:
+async def _apply(side: Side, seconds: float) -> Turns:
     def deployment(note: str) -> Object:
         labels = {"app": "d-@"}
         pods = {"metadata": {"labels": labels}, "spec": POD_SPEC}
@@ -237,8 +244,9 @@ async def _apply(side: Side, seconds: float) -> None:
     path = f"/apis/apps/v1/namespaces/{side.namespace}/deployments/d-@?fieldManager=bench"
     apply = partial(side.load, method="PATCH", path=path, kind=APPLY, limit=200)
     for name, note in (("applies with a change", "#"), ("applies without a change", "same")):
+        yield 0
         apply("", seconds, body=deployment("same"))
-        await asyncio.sleep(SETTLE_S)  # The controllers update each Deployment's status.
+        yield SETTLE_S  # The controllers update each Deployment's status.
         apply(name, seconds, body=deployment(note))
 
 
@@ -248,23 +256,28 @@ async def _fill(side: Side) -> None:
         await asyncio.gather(*(client.create("pods", each, side.namespace) for each in pods))
 
 
-async def _kubectl(side: Side, seconds: float) -> None:
+async def _kubectl(side: Side, seconds: float) -> Turns:
     await _fill(side)
+    yield 0
     side.load(f"Tables of {OBJECTS} pods", seconds, "GET", f"pods?limit={OBJECTS}", accept=TABLE)
 
 
-async def _protobuf(side: Side, seconds: float) -> None:
+async def _protobuf(side: Side, seconds: float) -> Turns:
     await _fill(side)
+    yield 0
     load = partial(side.load, kind=PROTOBUF, accept=PROTOBUF)
     load("protobuf gets", seconds, "GET", "pods/pod-@", limit=OBJECTS)
+    yield 0
     load("protobuf lists", seconds, "GET", "pods", connections=1, per=OBJECTS)
+    yield 0
     body = protobuf.encode(pod("") | {"metadata": {"generateName": "generated-"}})
     load("protobuf creates", seconds, "POST", "pods", body)
+    yield 0
     created = side.load("", seconds + 2, "POST", "pods", pod("old-@")) - CONNECTIONS
     load("protobuf deletes", seconds, "DELETE", "pods/old-@", protobuf.encode(NOW), limit=created)
 
 
-async def _recorded(side: Side, seconds: float) -> None:
+async def _recorded(side: Side, seconds: float) -> Turns:
     """Send the requests of `client_requests`. Pods change while they are listed."""
 
     async def send(shape: Shape, obj: int, request: int) -> None:
@@ -282,6 +295,7 @@ async def _recorded(side: Side, seconds: float) -> None:
         for shape in SETUP.values():
             await asyncio.gather(*(send(shape, n + 1, 0) for n in range(OBJECTS)))
         for name, shape in SHAPES.items():
+            yield 0
             async with alongside(*([change()] if shape.is_list else ())):
                 await asyncio.to_thread(
                     side.load, name, seconds, shape.method, shape.target(side.namespace, "@"),
@@ -289,6 +303,7 @@ async def _recorded(side: Side, seconds: float) -> None:
                     gzip=shape.gzip, connections=8 if shape.is_list else CONNECTIONS,
                 )  # fmt: skip
         for name, (selector, accept) in WATCHES.items():
+            yield 0
             version = (await client.list("pods", side.namespace, limit=1))["metadata"][
                 "resourceVersion"
             ]
@@ -298,10 +313,11 @@ async def _recorded(side: Side, seconds: float) -> None:
                 side.load, "", seconds, "PATCH", "pods/pod-@/status", patch, limit=OBJECTS
             )
             await side.watch(f"{name} events", target + selector, WATCHERS, 0, load, accept)
+        yield 0
         await client.delete_collection("secrets", side.namespace)
 
 
-async def _admission(hook: Object, side: Side, seconds: float) -> None:
+async def _admission(hook: Object, side: Side, seconds: float) -> Turns:
     """Create pods under a mutating and a validating webhook, and then under a policy."""
     rules = [
         {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
@@ -328,7 +344,7 @@ async def _admission(hook: Object, side: Side, seconds: float) -> None:
                     plurals[kind], named(f"{ADMISSION}/v1", kind, side.namespace) | body
                 )
             try:
-                await asyncio.sleep(SETTLE_S)
+                yield SETTLE_S
                 side.load(
                     "", SETTLE_S, "POST", "pods", pod(f"first-{name}-@")
                 )  # Connects to webhooks.
@@ -382,4 +398,5 @@ async def _serve(pem: str) -> None:
 
 
 if __name__ == "__main__":
+    collector.calm()
     uvloop.run(_serve(sys.argv[1]))

@@ -50,7 +50,7 @@ def cpu_s(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
-def _busy_s() -> float:
+def host_cpu_s() -> float:
     """Return the busy time of all CPUs of this host."""
     user, nice, system, _, _, irq, soft_irq, *_ = map(
         int, Path("/proc/stat").read_text().split("\n")[0].split()[1:]
@@ -76,7 +76,7 @@ class Reached:
         return Client(config, system_seams(), "bench", timeout_s=600.0)
 
     async def usage(self) -> Usage:
-        return Usage({MACHINE: _busy_s(), "load generator": time.process_time()}, {})
+        return Usage({MACHINE: host_cpu_s(), "load generator": time.process_time()}, {})
 
     async def none_left(self, resource: str, namespace: str = "", fields: str = "") -> None:
         """Wait until no object matches, listing at most one to keep responses small."""
