@@ -37,6 +37,7 @@ _HEADERS = (
     ("Accept", "application/json"),
     ("User-Agent", "kube-apiserver-admission"),
 )
+Decode = Callable[[bytes], dict[str, Any]]
 ResolveService = Callable[[str, str], Awaitable[str]]
 """Resolves (namespace, name) to a cluster IP. Raises WebhookError."""
 
@@ -82,7 +83,11 @@ class WebhookClient:
         """Server certificates that are trusted in addition to the endpoint's CAs."""
 
     async def call(
-        self, config: Mapping[str, Any], body: Mapping[str, Any], timeout_s: float
+        self,
+        config: Mapping[str, Any],
+        body: Mapping[str, Any],
+        timeout_s: float,
+        decode: Decode = json_codec.decode,
     ) -> dict[str, Any]:
         """Call a webhook and return its decoded response. Raises WebhookError on failure.
 
@@ -93,7 +98,8 @@ class WebhookClient:
             async with timeout(self._seams.clock, timeout_s), self._slot(endpoint):
                 data = json_codec.encode(dict(body))
                 left_s = min(timeout_s, deadlines.DUE_S.get() - self._seams.clock.now())
-                return await self._exchange(endpoint, data, f"{max(math.ceil(left_s), 1)}s")
+                response = await self._exchange(endpoint, data, f"{max(math.ceil(left_s), 1)}s")
+                return self._decoded(*response, decode)
         except TimeoutError:
             text = f'Post "{endpoint.url}?timeout={timeout_s:g}s": context deadline exceeded'
             raise WebhookError(text) from None
@@ -146,7 +152,7 @@ class WebhookClient:
         port = int(service.get("port") or HTTPS_PORT)
         return Endpoint(host, port, path, f"{name}.{namespace}.svc", ca, is_service=True)
 
-    async def _exchange(self, endpoint: Endpoint, body: bytes, limit: str) -> dict[str, Any]:
+    async def _exchange(self, endpoint: Endpoint, body: bytes, limit: str) -> tuple[int, bytes]:
         connection = self._take(endpoint)
         reused = connection is not None
         if connection is None:
@@ -162,7 +168,7 @@ class WebhookClient:
             connection.close()
             raise
         self._give_back(endpoint, connection)
-        return self._decoded(status, response)
+        return status, response
 
     async def _post(
         self, connection: Connection, endpoint: Endpoint, body: bytes, limit: str
@@ -177,13 +183,13 @@ class WebhookClient:
         except (BodyTooLarge, ValueError) as error:
             raise WebhookError(str(error)) from error
 
-    def _decoded(self, status: int, response: bytes) -> dict[str, Any]:
+    def _decoded(self, status: int, response: bytes, decode: Decode) -> dict[str, Any]:
         if status != 200:
             shown = response[:1024].decode("utf-8", "replace").strip()
             outcome = "rejected our request with" if status in (400, 422) else "returned"
             raise WebhookError(f"the server {outcome} {status}: {shown}")
         try:
-            return json_codec.decode(response)
+            return decode(response)
         except BadRequest as error:
             raise WebhookError(f"failed to decode the response: {error}") from error
 

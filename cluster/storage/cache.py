@@ -19,7 +19,8 @@ from sortedcontainers import SortedDict
 from cluster.machinery import keys, status
 from cluster.machinery.resources import Resource
 from cluster.storage import views
-from cluster.storage.entry import Change, Entry, Fields, FieldsOf, read
+from cluster.storage.encoding import Object
+from cluster.storage.entry import Change, Entry, Fields, FieldsOf, of_decoded, read
 from cluster.storage.feed import Follower
 from cluster.storage.selection import Selection
 from cluster.storage.stored_form import AS_SERVED
@@ -199,6 +200,10 @@ class ResourceCache:
         entry = read(key, data, revision, self._fields_of)
         entry.labels = self._shared(entry.labels)
         return entry
+
+    def converted(self, original: Entry, data: bytes, obj: Object) -> Entry:
+        """Build the entry of a converted object, which is not added to the cache."""
+        return of_decoded(original.key, data, original.revision, obj, self._fields_of)
 
     def _shared(self, labels: Fields) -> Fields:
         """Return an existing dict that is equal to `labels`, so that cache entries share one

@@ -26,9 +26,11 @@ _NOT_STORED = ("resourceVersion", "selfLink")
 
 def encode(obj: Object) -> bytes:
     """Encode an object for the store, without modifying it. `metadata` must not be empty."""
-    metadata = {k: v for k, v in obj["metadata"].items() if k not in _NOT_STORED}
-    ordered = {"kind": obj["kind"], "apiVersion": obj["apiVersion"], "metadata": metadata}
-    ordered.update((k, v) for k, v in obj.items() if k not in ordered)
+    metadata = {**obj["metadata"]}
+    for name in _NOT_STORED:
+        metadata.pop(name, None)
+    ordered = {"kind": obj["kind"], "apiVersion": obj["apiVersion"], "metadata": None, **obj}
+    ordered["metadata"] = metadata
     return json_codec.escaped(orjson.dumps(ordered))
 
 
@@ -70,14 +72,31 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
     To save time, the contents of `managedFields` are skipped. With `metadata_only`, all fields
     after the metadata are skipped too.
     """
-    text = data.decode()
-    if (at := text.find(_MANAGERS)) >= 0:
-        at += len(_MANAGERS) - 1
-        text = f"{text[:at]}[]{text[_end_of_value(text, at) :]}"
+    text, _ = _split_managers(data)
     if metadata_only:
         start = text.index(_METADATA.decode()) + len(_METADATA) - 1
         text = text[: _end_of_value(text, start)] + "}"
     return decode(text.encode())
+
+
+def decode_head(data: bytes, metadata_bytes: int) -> Object:
+    """Decode the kind, apiVersion and metadata. `managedFields` can then only be encoded again."""
+    end = data.index(_METADATA) + len(_METADATA) - 1 + metadata_bytes
+    text, managers = _split_managers(data[:end] + b"}")
+    head = decode(text.encode())
+    if managers:
+        head["metadata"]["managedFields"] = orjson.Fragment(managers)
+    return head
+
+
+def _split_managers(data: bytes) -> tuple[str, str]:
+    """Return an object's JSON with its first `managedFields` list emptied, and that list or ""."""
+    text = data.decode()
+    if (start := text.find(_MANAGERS)) < 0:
+        return text, ""
+    start += len(_MANAGERS) - 1
+    end = _end_of_value(text, start)
+    return f"{text[:start]}[]{text[end:]}", text[start:end]
 
 
 def metadata_of(data: bytes, size_bytes: int = 0) -> bytes:

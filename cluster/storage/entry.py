@@ -46,16 +46,17 @@ class Entry:
 def read(key: str, stored: bytes, revision: int, fields_of: FieldsOf) -> Entry:
     """Build a cache entry from an object's stored bytes."""
     if len(stored) <= OUTLINE_BYTES:
-        return _entry(key, stored, revision, encoding.decode(stored), fields_of)
+        return of_decoded(key, stored, revision, encoding.decode(stored), fields_of)
     metadata_only = not fields_of({"metadata": {}})
     with collector.paused():
         outline = encoding.decode_outline(stored, metadata_only=metadata_only)
-        entry = _entry(key, stored, revision, outline, fields_of)
+        entry = of_decoded(key, stored, revision, outline, fields_of)
         del outline
     return entry
 
 
-def _entry(key: str, stored: bytes, revision: int, obj: Object, fields_of: FieldsOf) -> Entry:
+def of_decoded(key: str, stored: bytes, revision: int, obj: Object, fields_of: FieldsOf) -> Entry:
+    """Build a cache entry from stored bytes and their decoded object."""
     metadata = obj["metadata"]
     fields = fields_of(obj)
     fields["metadata.name"] = metadata.get("name", "")

@@ -7,17 +7,20 @@ such objects in the version in which they are stored.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Iterable, Sequence
 
+from actors.tasks import alongside
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding, offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.entry import Change, Entry
 from cluster.storage.selection import Selection
 from cluster.storage.stored_form import StoredForm
-from cluster.storage.watcher import Batch
+from cluster.storage.watcher import Batch, pieces
 
-BATCH = 500
+BATCH_BYTES, CONCURRENT_BATCHES = 112 * 1024, 3
+"""A small batch stays in the CPU's caches, and this server works while the webhook has another."""
 
 
 class RequestConverter:
@@ -43,7 +46,9 @@ class RequestConverter:
         A webhook can change labels and selectable fields, so the caller matches the results. If the
         conversion fails, only the entries whose stored labels match are converted.
         """
-        named = [entry for entry in entries if selection.matches_name(entry)]
+        named = [
+            *(entries if selection.fields is None else filter(selection.matches_name, entries))
+        ]
         try:
             return await self._convert(named)
         except ApiError:
@@ -88,12 +93,21 @@ class RequestConverter:
 
     async def _convert(self, entries: Sequence[Entry]) -> dict[Entry, Entry]:
         converted = {entry: entry for entry in entries}
-        foreign = [*filter(self.is_foreign, entries)]
-        for start in range(0, len(foreign), BATCH):
-            batch = foreign[start : start + BATCH]
-            loaded = await self._form.load_cached(
-                [encoding.unsplice(entry.data) for entry in batch]
-            )
-            for entry, data in zip(batch, loaded, strict=True):
-                converted[entry] = self._cache.shown(entry.key, data, entry.revision)
+        batches = deque(
+            pieces(filter(self.is_foreign, entries), lambda e: len(e.data), BATCH_BYTES)
+        )
+
+        async def work() -> None:
+            while batches:
+                batch = batches.popleft()
+                loaded = await self._form.load_cached(batch)
+                for entry, (data, obj) in zip(batch, loaded, strict=True):
+                    converted[entry] = self._cache.converted(entry, data, obj)
+                del loaded
+
+        if len(batches) <= 1:
+            await work()
+            return converted
+        async with alongside(*(work() for _ in range(CONCURRENT_BATCHES))) as workers:
+            await asyncio.gather(*workers)
         return converted

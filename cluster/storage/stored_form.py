@@ -8,6 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from cluster.storage import encoding
+from cluster.storage.encoding import Object
+from cluster.storage.entry import Entry
+
 
 class StoredForm:
     """Converts encoded objects between the storage version and a served API version.
@@ -28,9 +32,10 @@ class StoredForm:
         """Convert stored objects to this version. Raises ApiError if conversion fails."""
         return list(stored)
 
-    async def load_cached(self, cached: Sequence[bytes]) -> list[bytes]:
-        """Like `load`, for objects that the watch cache has already pruned and defaulted."""
-        return await self.load(cached)
+    async def load_cached(self, entries: Sequence[Entry]) -> list[tuple[bytes, Object]]:
+        """Convert cached objects of other versions. Returns each one encoded and for selectors."""
+        loaded = await self.load([encoding.unsplice(entry.data) for entry in entries])
+        return [(data, encoding.decode(data)) for data in loaded]
 
     async def dump(self, data: bytes) -> bytes:
         """Convert an object in this version to its stored form."""

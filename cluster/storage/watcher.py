@@ -26,13 +26,15 @@ PIECE_BYTES = 1024 * 1024
 T = TypeVar("T")
 
 
-def pieces(items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
-    """Split items into consecutive lists, starting a new list when one reaches `PIECE_BYTES`."""
+def pieces(
+    items: Iterable[T], size_bytes: Callable[[T], int], piece_bytes: int = PIECE_BYTES
+) -> Iterator[list[T]]:
+    """Split items into consecutive lists, starting a new list when one reaches `piece_bytes`."""
     piece, total = list[T](), 0
     for item in items:
         piece.append(item)
         total += size_bytes(item)
-        if total >= PIECE_BYTES:
+        if total >= piece_bytes:
             yield piece
             piece, total = [], 0
     if piece:

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
+
+import orjson
 
 from actors.seams import Seams
 from cluster.apiserver.webhooks import WebhookClient, WebhookError
-from cluster.machinery import nulls, status
+from cluster.machinery import status
+from cluster.machinery.codec import json_codec
 from cluster.machinery.customresources import conversion
 from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.structural import defaulting, pruning
 from cluster.storage import encoding, offload
 from cluster.storage.encoding import Object
+from cluster.storage.entry import Entry
 from cluster.storage.stored_form import StoredForm
 
 TIMEOUT_S = 30.0
@@ -43,16 +47,26 @@ class Converter:
             return [self.rename(obj, api_version) for obj in objects]
         found: list[Object] = []
         for at in range(0, len(objects), BATCH):
-            found += await self._ask(objects[at : at + BATCH], api_version)
+            found += await self.ask(objects[at : at + BATCH], api_version)
         return found
 
-    async def _ask(self, objects: Sequence[Object], api_version: str) -> list[Object]:
+    async def ask(
+        self, objects: Sequence[Object], api_version: str, texts: Sequence[bytes] = ()
+    ) -> list[Object]:
+        """Call the webhook once.
+
+        A read can pass the objects' JSON as `texts`, and then needs only their type and metadata.
+        """
         assert self.webhook is not None
         uid = str(uuid.UUID(int=self._seams.randomness.getrandbits(128), version=4))
         versions = self.webhook.get("conversionReviewVersions") or ()
         asked = conversion.review(objects, api_version, uid, versions)
+        sent = conversion.review(
+            [*map(orjson.Fragment, texts)] or objects, api_version, uid, versions
+        )
+        decode = json_codec.decode_response if texts else json_codec.decode
         try:
-            answer = await self._client.call(self.webhook["clientConfig"], asked, TIMEOUT_S)
+            answer = await self._client.call(self.webhook["clientConfig"], sent, TIMEOUT_S, decode)
             return conversion.converted(answer, asked)
         except (WebhookError, conversion.ConversionError) as error:
             first = objects[0]
@@ -90,25 +104,33 @@ class VersionForm(StoredForm):
             return None  # The feed calls `load` instead, which uses a worker thread.
         obj = self._read(stored)
         if self._converter is not None and obj["apiVersion"] != self._own:
-            self._prune(self._converter.rename(obj, self._own))
+            return self._prune(self._converter.rename(obj, self._own))
         return encoding.encode(obj)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
-        return await self._load(stored, self._read)
-
-    async def load_cached(self, cached: Sequence[bytes]) -> list[bytes]:
-        return await self._load(cached, encoding.decode)
-
-    async def _load(self, stored: Sequence[bytes], read: Callable[[bytes], Object]) -> list[bytes]:
         large = sum(map(len, stored)) > INLINE_BYTES or any(map(self._is_expensive, stored))
-        objects = await offload.compute_if(large, lambda: [*map(read, stored)])
+        objects = await offload.compute_if(large, lambda: [*map(self._read, stored)])
         foreign = [at for at, obj in enumerate(objects) if obj["apiVersion"] != self._own]
+        encoded: dict[int, bytes] = {}
         if foreign and self._converter is not None:
             converted = await self._converter.convert([objects[at] for at in foreign], self._own)
-            pruned = await offload.compute_if(large, lambda: [*map(self._prune, converted)])
-            for at, obj in zip(foreign, pruned, strict=True):
-                objects[at] = obj
-        return await offload.compute_if(large, lambda: [encoding.encode(obj) for obj in objects])
+            pruned = await offload.compute_if(large, self._prune_all, converted)
+            encoded = dict(zip(foreign, pruned, strict=True))
+        return await offload.compute_if(
+            large, lambda: [encoded.get(at) or encoding.encode(o) for at, o in enumerate(objects)]
+        )
+
+    async def load_cached(self, entries: Sequence[Entry]) -> list[tuple[bytes, Object]]:
+        """Send the cached bytes to the webhook. They are already pruned and defaulted."""
+        assert self._converter is not None
+        texts = [encoding.unsplice(entry.data) for entry in entries]
+        large = sum(map(len, texts)) > INLINE_BYTES
+        heads = await offload.compute_if(
+            large, lambda: [encoding.decode_head(e.data, len(e.metadata())) for e in entries]
+        )
+        converted = await self._converter.ask(heads, self._own, texts)
+        pruned = await offload.compute_if(large, self._prune_all, converted)
+        return [*zip(pruned, converted, strict=True)]
 
     async def dump(self, data: bytes) -> bytes:
         if self._own == self._storage:
@@ -120,7 +142,8 @@ class VersionForm(StoredForm):
         """Convert an object, which the call may modify, to another version. Raises ApiError."""
         assert self._converter is not None
         (converted,) = await self._converter.convert([obj], api_version)
-        return await offload.compute(self._prune, converted)
+        await offload.compute(self._prune, converted)
+        return converted
 
     def _is_expensive(self, stored: bytes) -> bool:
         kinds = self._kinds.values()
@@ -134,10 +157,17 @@ class VersionForm(StoredForm):
             kind.read(obj)
         return obj
 
-    def _prune(self, obj: Object) -> Object:
-        """Prune a converted object. Only requests and reads from the store apply defaults."""
+    def _prune_all(self, objects: Sequence[Object]) -> list[bytes]:
+        return [self._prune(obj, objects[at - 1] if at else None) for at, obj in enumerate(objects)]
+
+    def _prune(self, obj: Object, pruned: Object | None = None) -> bytes:
+        """Prune a converted object in place, and return it encoded. See `pruning.prune`.
+
+        Only requests and reads from the store apply defaults.
+        """
         schema = self._kinds[obj["apiVersion"]].structural
-        pruning.prune(obj, schema)
-        if nulls.contains_null(obj):
-            defaulting.drop_nulls(obj, schema)
-        return obj
+        pruning.prune(obj, schema, pruned=pruned)
+        if b"null" not in (data := encoding.encode(obj)):
+            return data
+        defaulting.drop_nulls(obj, schema)
+        return encoding.encode(obj)

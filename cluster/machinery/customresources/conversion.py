@@ -18,7 +18,7 @@ class ConversionError(Exception):
 
 
 def review(
-    objects: Sequence[Object], api_version: str, uid: str, versions: Sequence[str]
+    objects: Sequence[object], api_version: str, uid: str, versions: Sequence[str]
 ) -> Object:
     """Build a ConversionReview request, in the first version that both sides support."""
     known = next((v for v in versions if v in ("v1", "v1beta1")), "v1")
@@ -74,12 +74,14 @@ def _checked(new: Any, old: Object, api_version: str, at: int) -> Object:
             label = "UID" if name == "uid" else name
             raise ConversionError(f"{place}: must have the same {label}: {metadata.get(name)!r} != "
                                   f"{old['metadata'].get(name)!r}")  # fmt: skip
-    kept = {k: v for k, v in old["metadata"].items() if k not in _MAY_CHANGE}
-    own = {k: metadata[k] for k in _MAY_CHANGE if metadata.get(k)}
-    for name, values in own.items():
-        if values != old["metadata"].get(name) and (problem := _why_invalid(name, values)):
-            raise ConversionError(f"{place}: metadata.{name}: {problem}")
-    return {**new, "metadata": kept | own}
+    kept = {**old["metadata"]}
+    for name in _MAY_CHANGE:
+        before = kept.pop(name, None)
+        if values := metadata.get(name):
+            if values != before and (problem := _why_invalid(name, values)):
+                raise ConversionError(f"{place}: metadata.{name}: {problem}")
+            kept[name] = values
+    return {**new, "metadata": kept}
 
 
 def _why_invalid(field: str, values: Any) -> str:

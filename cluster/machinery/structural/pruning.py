@@ -19,9 +19,14 @@ def unknown(obj: Object, structural: Structural) -> list[str]:
     return sorted(pruner.found) + pruner.in_metadata
 
 
-def prune(obj: Object, structural: Structural, *, metadata: bool = True) -> None:
-    """Remove unknown fields in place. With `metadata`, also prune embedded resources' metadata."""
-    _Pruner(drop=True, metadata=metadata).walk(obj, structural, "")
+def prune(
+    obj: Object, structural: Structural, *, metadata: bool = True, pruned: Object | None = None
+) -> None:
+    """Remove unknown fields in place. With `metadata`, also prune embedded resources' metadata.
+
+    Fields that equal those of the object `pruned`, which has the same schema, are skipped.
+    """
+    _Pruner(drop=True, metadata=metadata).walk(obj, structural, "", pruned)
 
 
 @dataclass(slots=True)
@@ -31,16 +36,17 @@ class _Pruner:
     found: list[str] = field(default_factory=list)
     in_metadata: list[str] = field(default_factory=list)
 
-    def walk(self, value: Any, node: Structural, path: str) -> None:
+    def walk(self, value: Any, node: Structural, path: str, pruned: Any = None) -> None:
         """Visit a value. Paths are built only if unknown fields are reported, not dropped."""
         if isinstance(value, dict):
-            self._object(value, node, path)
+            self._object(value, node, path, pruned if isinstance(pruned, dict) else None)
         elif isinstance(value, list) and node.items is not None:
+            other = pruned[0] if pruned and isinstance(pruned, list) else None
             for at, item in enumerate(value):
                 if not isinstance(item, str):
-                    self.walk(item, node.items, "" if self.drop else f"{path}[{at}]")
+                    self.walk(item, node.items, "" if self.drop else f"{path}[{at}]", other)
 
-    def _object(self, value: Object, node: Structural, path: str) -> None:
+    def _object(self, value: Object, node: Structural, path: str, pruned: Object | None) -> None:
         properties, additional, drop = node.properties, node.additional, self.drop
         unknown = []
         for name, item in value.items():
@@ -50,8 +56,9 @@ class _Pruner:
                         value[name] = {}
                     self._metadata(item, join(path, name))
             elif child := properties.get(name) or additional:
-                if isinstance(item, _CONTAINERS):
-                    self.walk(item, child, "" if drop else join(path, name))
+                other = None if pruned is None else pruned.get(name)
+                if isinstance(item, _CONTAINERS) and item != other:
+                    self.walk(item, child, "" if drop else join(path, name), other)
             elif node.preserve or node.open:
                 continue
             elif drop:

@@ -46,6 +46,8 @@ class Kits:
         for obj in request["objects"]:
             if "bad" in (spec := obj.get("spec", {})):
                 return {"result": {"status": "Failure", "message": "cannot convert"}}
+            if "stray" in spec:
+                obj["undeclared"], obj["metadata"]["managedFields"] = {"a": 1}, None
             obj["apiVersion"] = request["desiredAPIVersion"]
             obj["spec"] = {k.swapcase(): v for k, v in spec.items() if k != self.dropped}
         return {"result": {"status": "Success"}, "convertedObjects": request["objects"]}
@@ -87,10 +89,24 @@ def test_a_watch_converts_its_events_and_reports_a_failure(kits: Kits) -> None:
     kits.apply("v1", "z", {"bad": 1})
     kits.send("DELETE", "v1", "/a")
     path = f"/apis/{kits.group}/v2/kits?watch=1&resourceVersion={revision}"
-    lines = kits.api.raw("GET", f"{path}&timeoutSeconds=3&labelSelector=name%3Da")[2].splitlines()
-    events = [(event["type"], event["object"]["spec"]) for event in map(json.loads, lines)]
+    received = kits.api.watch_events(f"{path}&labelSelector=name%3Da", 2)
+    events = [(event["type"], event["object"]["spec"]) for event in received]
     assert events == [("MODIFIED", {"X": 2}), ("DELETED", {"X": 2})]
     assert b"cannot convert" in kits.api.raw("GET", path)[2]
+
+
+def test_a_list_of_several_batches_is_pruned_and_keeps_its_order_and_metadata(
+    kits: Kits, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.storage.request_conversion.BATCH_BYTES", 1000)
+    stored = [kits.apply("v1", f"k{n:02}", {"stray": n, "é<": 1})[1] for n in range(12)]
+    assert kits.send("GET", "v2")[1]["items"] == [
+        each | {"apiVersion": f"{kits.group}/v2", "spec": {"STRAY": n, "É<": 1}}
+        for n, each in enumerate(stored)
+    ]
+    assert len(kits.hooks.calls) > 3
+    kits.apply("v1", "k05", {"bad": 1})
+    assert "cannot convert" in kits.send("GET", "v2")[1]["message"]
 
 
 def test_watchers_share_the_conversion_of_an_event(kits: Kits) -> None:

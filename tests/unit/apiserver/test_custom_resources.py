@@ -432,7 +432,7 @@ def test_versions_are_converted_by_the_webhook_for_every_verb(tmp_path: Path) ->
             assert (await api.must("GET", f"{THINGS}/old"))["spec"] == {"both": "a-z"}
             await api.must("DELETE", f"{v2}/old")
             assert (await api.ask("GET", f"{THINGS}/old"))[0] == 404
-            events = await watched(api, v2, listed["metadata"]["resourceVersion"])
+            events = await watched(api, v2, listed["metadata"]["resourceVersion"], 2)
             assert [(e["type"], e["object"]["spec"]["second"]) for e in events] == [
                 ("MODIFIED", "z"), ("DELETED", "z"),
             ]  # fmt: skip
@@ -459,10 +459,15 @@ def test_versions_are_converted_while_the_watch_cache_is_late(
     run(main())
 
 
-async def watched(api: Server, path: str, revision: str) -> list[Any]:
-    target = f"{path}?watch=1&resourceVersion={revision}&timeoutSeconds=1"
-    answer = await api.client.raw("GET", target)
-    return [json.loads(line) for line in answer.body.splitlines()]
+async def watched(api: Server, path: str, revision: str, count: int) -> list[Any]:
+    stream, text = await api.client.stream("GET", f"{path}?watch=1&resourceVersion={revision}"), b""
+    try:
+        async for piece in stream.chunks():
+            if (text := text + piece).count(b"\n") >= count:
+                break
+    finally:
+        stream.close()
+    return [json.loads(line) for line in text.splitlines()]
 
 
 def test_a_failing_webhook_is_named_and_blocks_only_its_version(tmp_path: Path) -> None:
