@@ -23,6 +23,8 @@ from raftstore.slices import Path
 
 MAX_QUEUED_BATCHES = 1024
 MAX_QUEUED_BYTES = 3 << 20
+BURST_REQUESTS = 24
+"""A longer burst is sent in parts, so that the store works while the client prepares the rest."""
 SLICE_TIMEOUT_S = 30.0
 PING_S = 1.0
 PING_TIMEOUT_S = 1.0
@@ -145,6 +147,8 @@ class ServerConnection(FrameProtocol):
         request_id = self.post(method, arguments)
         future = asyncio.get_running_loop().create_future()
         self._waiting[request_id] = future, deadline_s
+        if request_id % BURST_REQUESTS == 0:
+            self.flush()
         if deadline_s < self._timer_due_s:
             self._arm(deadline_s)
         try:

@@ -243,7 +243,8 @@ class App:
         scope.user = user.name
         self._context.metrics.count_user(user.name)
         asked = await _attributes(user, request, target)
-        await self._note(request, asked)
+        if security.auditor is not None:
+            await self._note(request, asked)
         if impersonation.wanted(request):
             user, constraint = await security.impersonation.of(request, asked)
             if request.audit is not None:
@@ -389,6 +390,7 @@ async def _accounted(
     *args: object,
     opaque: bool = False,
 ) -> Response | None:
+    await offload.next_stage()
     await bodies.account(request, opaque=opaque)
     return await handler(*args)
 

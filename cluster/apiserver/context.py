@@ -91,6 +91,8 @@ class Call:
 
     @property
     def dry_run(self) -> bool:
+        if not (self.delete_options or self.request.query):
+            return False
         return dry_run((self.delete_options or self.request.query).get("dryRun") or [])
 
     def place(self, obj: Object) -> None:
@@ -129,6 +131,7 @@ class Call:
 
     async def admit(self, operation: Operation, new: Object | None, old: Object | None) -> None:
         """Run mutating admission on a write."""
+        await offload.next_stage()
         review = self._review(operation, new, old)
         if new is None:
             await self.context.admission.mutate(review)
@@ -249,7 +252,7 @@ class Call:
             found = {k: v for k, v in self.delete_options.items() if v not in (None, [])} | found
         if dry_run:
             found["dryRun"] = ["All"]
-        for name in ("fieldManager", "fieldValidation"):
+        for name in ("fieldManager", "fieldValidation") if self.request.query else ():
             if operation != "delete" and (given := self.request.parameter(name)):
                 found[name] = given
         return found

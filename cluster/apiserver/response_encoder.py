@@ -236,7 +236,7 @@ class ResponseEncoder:
 
     def _bytes(self, code: int, data: bytes) -> Response:
         if self.wanted.encoding != JSON:
-            return self._encoded(code, json_codec.decode(data))
+            return self._encoded(code, json_codec.decode_response(data))
         return Response(code, data, self.wanted.encoding)
 
     # -- events of a watch -------------------------------------------------------------------

@@ -12,6 +12,7 @@ Object = dict[str, Any]
 SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 """Upstream's alphabet for generated names. It has no vowels, so it cannot spell words."""
 
+_MICROSECOND = timedelta(microseconds=1)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -39,10 +40,19 @@ def parse_time(text: str) -> float:
 
 def parse_micros(text: str) -> int:
     """Parse an RFC 3339 time into an integer number of microseconds since the epoch."""
+    return _parse_recent(text) if len(text) <= _TIME_CHARS else _parse_micros(text)
+
+
+def _parse_micros(text: str) -> int:
     moment = datetime.fromisoformat(text)
     if moment.tzinfo is None or "T" not in text.upper():
         raise ValueError(f"not an RFC 3339 time: {text!r}")
-    return (moment - _EPOCH) // timedelta(microseconds=1)
+    return (moment - _EPOCH) // _MICROSECOND
+
+
+_TIME_CHARS = 40
+_parse_recent = lru_cache(256)(_parse_micros)
+"""A request parses each of its timestamps several times: to check, validate and encode it."""
 
 
 def name(obj: Object) -> str:

@@ -293,6 +293,31 @@ def field_text(obj: Mapping[str, Any], path: str) -> str:
     return str(found).lower() if isinstance(found, bool) else str(found)
 
 
+def field_texts(obj: Mapping[str, Any], paths: tuple[str, ...]) -> dict[str, str]:
+    """Return `field_text` for each path. Every stored change needs this, so it avoids calls."""
+    absent, groups = _grouped(paths)
+    texts = {**absent}
+    for steps, names in groups:
+        parent: Any = obj
+        for step in steps:
+            parent = parent.get(step) if isinstance(parent, dict) else None
+        for name in names.keys() & parent.keys() if isinstance(parent, dict) else ():
+            value = parent[name]
+            texts[names[name]] = value if type(value) is str else field_text(obj, names[name])
+    return texts
+
+
+@lru_cache(1024)
+def _grouped(
+    paths: tuple[str, ...],
+) -> tuple[dict[str, str], list[tuple[tuple[str, ...], dict[str, str]]]]:
+    """Return the text of each path if its field is absent, and the paths by parent and name."""
+    groups: dict[tuple[str, ...], dict[str, str]] = {}
+    for path in paths:
+        groups.setdefault(_steps(path)[:-1], {})[_steps(path)[-1]] = path
+    return {path: field_text({}, path) for path in paths}, [*groups.items()]
+
+
 def parse_fields(text: str) -> FieldSelector:
     """Parse a field selector such as `a.b=c,d!=e`.
 

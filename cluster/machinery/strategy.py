@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from cluster.machinery import meta, omitempty
-from cluster.machinery.selectors import field_text
+from cluster.machinery.selectors import field_texts
 from cluster.machinery.status import Cause
 from cluster.machinery.validators.field import Object
 from cluster.machinery.validators.kind_rules import KindRules
@@ -51,7 +51,7 @@ class Strategy:
 
     def fields(self, obj: Object) -> dict[str, str]:
         """Return the values of the fields that field selectors can use, as strings."""
-        return {path: field_text(obj, path) for path in self.selectable}
+        return field_texts(obj, self.selectable)
 
     def unowned(self, subresource: str) -> frozenset[str]:
         """Return the fields that a writer of this subresource never owns in managedFields."""

@@ -152,9 +152,12 @@ class Lister:
         selection = asked.selection
         prefix, resource = selection.prefix, self._cache.resource
         spans_namespaces = resource.namespaced and prefix == keys.prefix(resource)
+        name = ""
         if selection.fields is not None and not (after or spans_namespaces):
-            prefix += selection.fields.exact("metadata.name") or ""
-        found = self._cache.entries_at(revision, prefix, after)
+            name = selection.fields.exact("metadata.name") or ""
+        found = self._cache.entries_at(revision, prefix + name, after)
+        if name:  # A name sorts before all names that begin with it.
+            found = islice(found, 1)
         if self._form.uses_webhook:
             return await self._converted(asked, revision, [*found])
         entries = await matching(selection, found, asked.limit + 1 if asked.limit else None)

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Generic, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
@@ -112,6 +112,14 @@ async def account(data: bytes, *, opaque: bool = False) -> None:
         scope.large = True
         if len(data) > HUGE_BYTES:
             await scope.reserve()
+
+
+def next_stage() -> Awaitable[None]:
+    """Let the other ready requests finish the same stage of their handling first.
+
+    A whole request does not fit in the CPU's caches, but one stage of many requests does.
+    """
+    return asyncio.sleep(0)
 
 
 async def compute(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:

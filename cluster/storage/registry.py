@@ -307,10 +307,11 @@ class Registry:
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
         key = self.key(namespace, name).encode()
         wanted = self.strategy.claims(obj)
-        self._refuse_invalid(name, self._env.allocator.out_of_range(wanted))
-        compares, ops = claiming.operations({}, wanted, self._claimed_by(key))
+        if wanted:
+            self._refuse_invalid(name, self._env.allocator.out_of_range(wanted))
+        compares, ops = self._claim_operations(key, {}, wanted)
         data = await offload.compute(encoding.encode_bounded, obj)
-        reads: list[Op] = [Range(key), *(Range(c.encode()) for c in wanted)]
+        reads: list[Op] = [Range(key), *map(Range, map(str.encode, wanted))]
         put = await self._put(key, await self.form.dump(data))
         compares = [Compare(key, "create", "=", 0), *checks, *compares]
         async with self._env.quotas.charge(self.resource, obj, None, self.cache) as charge:
@@ -384,15 +385,22 @@ class Registry:
         free = [await allocator.propose_free(*each) for each in asked]
         self.strategy.assign(new, old, lambda *_: free.pop(0), families)
 
-    def _claimed_by(self, holder: bytes) -> Callable[[str], bytes]:
-        """Return a function that builds the store value for an allocated cluster IP or node
-        port.
+    def _claim_operations(
+        self, holder: bytes, held: Mapping[str, str], desired: Mapping[str, str]
+    ) -> tuple[list[Compare], list[Op]]:
+        """Return the part of a transaction that allocates and releases values such as node ports.
 
-        `holder` is the store key of the object to which the IP or port is allocated.
+        `holder` is the store key of the object to which the values are allocated.
         """
+        if not (held or desired):
+            return [], []
         seams = self._env.seams
         now_s = seams.clock.wall()
-        return lambda claim: claiming.content(claim, holder.decode(), new_uid(seams), now_s)
+        return claiming.operations(
+            held,
+            desired,
+            lambda claim: claiming.content(claim, holder.decode(), new_uid(seams), now_s),
+        )
 
     async def _put(self, key: bytes, data: bytes) -> Put:
         lease = await self._env.leases.current() if self.strategy.expires else 0
@@ -487,15 +495,16 @@ class Registry:
         await self._assign(new, old, attempt)
         await offload.compute(apply.settle, new, old)
         name = old["metadata"]["name"]
-        held = self.strategy.claims(old)
         if subresource != "binding":
             if early := self.strategy.early_claims(new, old):
                 self._refuse_invalid(name, self._env.allocator.out_of_range(early))
             updated = partial(self.strategy.validate_update, new, old, subresource)
             if causes := await offload.evaluate(updated):
                 raise InvalidObject(self.resource, causes, new, old)
-        added = {k: v for k, v in self.strategy.claims(new).items() if k not in held}
-        self._refuse_invalid(name, self._env.allocator.out_of_range(added))
+        if claims := self.strategy.claims(new):
+            held = self.strategy.claims(old)
+            added = {k: v for k, v in claims.items() if k not in held}
+            self._refuse_invalid(name, self._env.allocator.out_of_range(added))
         await validate(new, old)
         return new, old, deletion.is_finished(new, self.strategy)
 
@@ -551,7 +560,7 @@ class Registry:
             shown = encoding.splice(await self._read_back(data, stored), current.revision)
             return Written(shown, revision=current.revision, unchanged=True)
         held, wanted = self.strategy.claims(old), self.strategy.claims(new)
-        compares, ops = claiming.operations(held, {} if finished else wanted, self._claimed_by(key))
+        compares, ops = self._claim_operations(key, held, {} if finished else wanted)
         write: Op = Delete(key) if finished else await self._put(key, stored)
         added = {k: v for k, v in wanted.items() if k not in held}
         kept = None if finished else new
@@ -564,7 +573,7 @@ class Registry:
                     *more.compares,
                 ],
                 [write, *ops, *charge.ops, *more.ops],
-                [Range(key), *(Range(c.encode()) for c in added)],
+                [Range(key), *map(Range, map(str.encode, added))],
                 dry_run,
             )
         if not succeeded:
@@ -627,7 +636,7 @@ class Registry:
         if not remove:
             ops = [await self._put(key, await self.form.dump(data))]
         else:
-            ops += claiming.operations(self.strategy.claims(obj), {}, self._claimed_by(key))[1]
+            ops += self._claim_operations(key, self.strategy.claims(obj), {})[1]
         kept = None if remove else obj
         async with self._env.quotas.charge(self.resource, kept, old, self.cache) as charge:
             compares = [Compare(key, "mod", "=", current.revision), *charge.compares]

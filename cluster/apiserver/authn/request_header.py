@@ -26,6 +26,7 @@ class FrontProxyAuthenticator:
         self._uids = _lower(config.get("uid_headers", ["X-Remote-Uid"]) or ())
         self._groups = _lower(config.get("group_headers") or ["X-Remote-Group"])
         self._extra = _lower(config.get("extra_header_prefixes") or ["X-Remote-Extra-"])
+        self._plain = {*self._names, *self._uids, *self._groups}
 
     async def identify(self, request: Request) -> User | None:
         headers = self._taken(request)
@@ -41,7 +42,7 @@ class FrontProxyAuthenticator:
         return User(name, tuple(groups), _first(headers, self._uids), self._extras(headers))
 
     def _taken(self, request: Request) -> dict[str, list[str]]:
-        plain = {*self._names, *self._uids, *self._groups}
+        plain = self._plain
         mine = [key for key in request.headers if key in plain or key.startswith(self._extra)]
         taken = {key: request.values(key) for key in mine}
         for key in mine:

@@ -91,6 +91,7 @@ class Reviews:
                 "the namespace of the provided object does not match the namespace sent on the "
                 "request"
             )
+        await offload.next_stage()
         options = {"apiVersion": "meta.k8s.io/v1", "kind": "CreateOptions"}
         subject = resource, "", target.namespace, metadata.get("name", "")
         await self.admission.run(

@@ -125,7 +125,9 @@ def _said(config: Object, writer: Writer, kind: MapType) -> Tree:
 def _ownable(obj: Object, writer: Writer) -> Object:
     """Return the parts of an object in which the writer can own fields."""
     ignored = writer.ignored
-    found = {k: v for k, v in obj.items() if k not in ignored and k not in ("apiVersion", "kind")}
+    found = {**obj}
+    for name in ("apiVersion", "kind", *ignored):
+        found.pop(name, None)
     if "metadata" in found:
         found["metadata"] = {k: v for k, v in (obj["metadata"] or {}).items() if k not in _SYSTEM}
     for path in ignored:

@@ -131,6 +131,8 @@ def settle(new: Object, old: Object) -> None:
     after, before = new["metadata"].get("managedFields"), old["metadata"].get("managedFields")
     if after is before or not after or not before or len(after) != len(before):
         return
+    if new.get("spec") != old.get("spec") or new.get("status") != old.get("status"):
+        return
     if _unmanaged(new) == _unmanaged(old) and _timeless(after) == _timeless(before):
         new["metadata"]["managedFields"] = before
 

@@ -3,7 +3,7 @@ r"""Converts between Kubernetes protobuf (a message in the `k8s\0` envelope) and
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from itertools import accumulate, islice
 from typing import Any
 
@@ -114,9 +114,13 @@ def list_pieces(
 
 
 def _envelope_start(api_version: str, kind: str, message_bytes: int) -> bytes:
+    return _envelope_type(api_version, kind) + wire.varint(message_bytes)
+
+
+@lru_cache(256)
+def _envelope_type(api_version: str, kind: str) -> bytes:
     type_meta = wire.delimited(1, api_version.encode()) + wire.delimited(2, kind.encode())
-    raw = wire.tag(2, wire.BYTES) + wire.varint(message_bytes)
-    return MAGIC + wire.delimited(1, type_meta) + raw
+    return MAGIC + wire.delimited(1, type_meta) + wire.tag(2, wire.BYTES)
 
 
 def watch_frame(type_: str, enveloped: bytes) -> bytes:
@@ -161,10 +165,8 @@ def _decode_into(
         if slot is None:
             continue
         if slot.wire == "string" and slot.label == "optional":
-            if text := wire.text(_bytes(value)):
-                out[slot.name] = text
-            elif slot.keep_zero:
-                out[slot.name] = ""
+            if value != b"" or slot.keep_zero:  # Go sends every unset string.
+                out[slot.name] = wire.text(_bytes(value))
         elif slot.inline:
             inner = inline_layout(type_name, slot.wire)
             name = slot.wire if schema.find(slot.wire) else type_name
@@ -311,10 +313,13 @@ def _value_encoder(number: int, name: str) -> _Encoder:
         return lambda value: number_tag + varint(int(value))
     tag = wire.tag(number, wire.BYTES)
 
+    def text(value: Any) -> bytes:
+        data = str(value).encode()
+        size = len(data)
+        return tag + (wire.ONE_BYTE[size] if size < 0x80 else varint(size)) + data
+
     def delimited(value: Any) -> bytes:
-        if name == "string":
-            data = str(value).encode()
-        elif name == "bytes":
+        if name == "bytes":
             data = special.base64_bytes(value)
         elif name in SPECIAL:
             data = _form(name)[1](name, value)
@@ -322,7 +327,7 @@ def _value_encoder(number: int, name: str) -> _Encoder:
             data = _message_encoder(name, "")(value)
         return tag + varint(len(data)) + data
 
-    return delimited
+    return text if name == "string" else delimited
 
 
 # Special messages that can contain other messages.
@@ -392,5 +397,6 @@ _FORMS: dict[str, special.Form] = {
 }
 
 
+@cache
 def _form(name: str) -> special.Form:
     return _FORMS[name.rpartition(".")[2]]

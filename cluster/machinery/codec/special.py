@@ -6,6 +6,7 @@ import base64
 import binascii
 from collections.abc import Callable
 from decimal import Decimal
+from functools import lru_cache
 from typing import Any
 
 from cluster.machinery import durations, meta, schema
@@ -60,7 +61,11 @@ def _decode_time(name: str, data: bytes, _: int) -> str | None:
 
 def _encode_time(name: str, value: str) -> bytes:
     seconds, micros = divmod(meta.parse_micros(value), 10**6)
-    nanos = micros * 1000 if name == schema.MICRO_TIME else 0
+    return _time_message(seconds, micros * 1000 if name == schema.MICRO_TIME else 0)
+
+
+@lru_cache(256)  # An object repeats its timestamps, and shares them with its contemporaries.
+def _time_message(seconds: int, nanos: int) -> bytes:
     return wire.number_field(1, seconds) + wire.number_field(2, nanos)
 
 

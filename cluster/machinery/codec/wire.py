@@ -10,7 +10,7 @@ from cluster.machinery.errors import BadRequest
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 Value = int | bytes
 """An int for varints and fixed-width fields (raw bits), bytes for length-delimited ones."""
-_ONE_BYTE = [bytes([value]) for value in range(0x80)]
+ONE_BYTE = [bytes([value]) for value in range(0x80)]
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
@@ -37,8 +37,8 @@ def fields(data: bytes) -> Iterator[tuple[int, int, Value]]:
         number, kind = tag >> 3, tag & 7
         if number == 0:
             raise BadRequest("protobuf: illegal tag 0")
-        if kind == BYTES and at < end and data[at] < min(0x80, end - at):  # Most fields are short.
-            start, at = at + 1, at + 1 + data[at]
+        if kind == BYTES and at < end and (size := data[at]) < 0x80 and at + size < end:
+            start, at = at + 1, at + 1 + size  # Most fields are this short.
             yield number, kind, data[start:at]
         else:
             value, at = _read_value(data, at, kind)
@@ -83,7 +83,7 @@ def double(bits: int) -> float:
 def varint(value: int) -> bytes:
     """Encode a varint. As in Go, a negative number takes ten bytes."""
     if 0 <= value < 0x80:
-        return _ONE_BYTE[value]
+        return ONE_BYTE[value]
     if 0 <= value < 0x4000:
         return bytes((value & 0x7F | 0x80, value >> 7))
     value &= 0xFFFF_FFFF_FFFF_FFFF
@@ -102,7 +102,7 @@ def tag(number: int, kind: int) -> bytes:
 
 def delimited(number: int, data: bytes) -> bytes:
     """Encode a length-delimited field: a string, bytes or a message."""
-    return tag(number, BYTES) + varint(len(data)) + data
+    return varint(number << 3 | BYTES) + varint(len(data)) + data
 
 
 def number_field(number: int, value: int) -> bytes:

@@ -58,6 +58,8 @@ class EncryptedStore:
     ) -> TxnResult:
         sealed = [self._sealed_op(op) for op in success]
         result = await self._store.txn(compare, sealed, [self._sealed_op(op) for op in failure])
+        if RangeResult not in map(type, result.responses):
+            return result
         try:
             for response in result.responses:
                 await self._fetch(response.kvs if isinstance(response, RangeResult) else ())
@@ -83,7 +85,9 @@ class EncryptedStore:
         return value if providers is None else providers[0].seal(key, value)
 
     def _sealed_op(self, op: Op) -> Op:
-        return op._replace(value=self._sealed(op.key, op.value)) if isinstance(op, Put) else op
+        if isinstance(op, Put) and (sealed := self._sealed(op.key, op.value)) is not op.value:
+            return op._replace(value=sealed)
+        return op
 
     # -- out ---------------------------------------------------------------------------------
 
