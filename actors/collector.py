@@ -7,11 +7,12 @@ import gc
 import sys
 from collections.abc import Iterator
 
-YOUNG_OBJECTS = 15_000
-"""New objects between two collections of the youngest generation. Every fifth collection covers
-five times as many, and stops all threads for about 20 ms."""
-LOOKS_AT_YOUTH = 4
-LOOKS_AT_ALL = 3300
+YOUNG_OBJECTS = 50_000
+"""New objects between two collections of the youngest generation. This exceeds the temporary
+objects of a busy server's concurrent requests, which therefore cause no collections. Every second
+collection covers twice as many, and stops all threads for about 30 ms."""
+LOOKS_AT_YOUTH = 0
+LOOKS_AT_ALL = 2500
 LARGE_BLOCKS = 3_000_000
 """This many allocated blocks take about 200 MB."""
 RELEASE_INTERVAL_S = 60.0

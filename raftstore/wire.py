@@ -63,8 +63,19 @@ SLICED = 2
 """Replaces `true` in a response whose long lists are fetched separately: see `slices`."""
 
 
+_idle_packers: list[Any] = []
+_KEPT_PACKER_BYTES = 256 * 1024
+
+
 def pack(value: Any) -> bytes:
-    packed: bytes = msgpack.packb(value)
+    """Encode msgpack. Creating a packer costs more than a small message, so packers are reused."""
+    try:
+        packer = _idle_packers.pop()
+    except IndexError:
+        packer = msgpack.Packer()
+    packed: bytes = packer.pack(value)
+    if len(packed) <= _KEPT_PACKER_BYTES:  # A packer's buffer never shrinks.
+        _idle_packers.append(packer)
     return packed
 
 

@@ -10,6 +10,7 @@ from cluster.machinery import defaulting, kinds, meta, omitempty, status, strict
 from cluster.machinery.codec import json_codec, protobuf, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
+from cluster.machinery.typecheck import Findings
 from cluster.machinery.warnings import leniency
 from cluster.storage import offload
 
@@ -212,8 +213,8 @@ def _without_managers(obj: Object) -> Any:
 
 def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None = None) -> Kind:
     """Check types, report and drop unknown fields, and return the kind. Raises SchemaMismatch."""
-    form = typed(obj, form)
-    unknown = form.unknown_fields(obj)
+    form = form or _built_in(obj)
+    unknown = unknown_fields(obj, form)
     findings = [*doubles, *unknown]
     if findings and form.merge_type and request.method != "PATCH" and _is_json(request):
         findings = strict.in_document_order(obj, doubles, unknown)
@@ -240,13 +241,13 @@ def _built_in(obj: Object) -> Kind:
     return form
 
 
-def typed(obj: Object, form: Kind | None = None) -> Kind:
-    """Check an object's value types and return its kind. Raises SchemaMismatch."""
+def unknown_fields(obj: Object, form: Kind | None = None) -> list[str]:
+    """Return a message for each unknown field. Raises SchemaMismatch for a wrong value type."""
     form = form or _built_in(obj)
-    wrong = form.check_types(obj)
-    if wrong:
+    if wrong := form.check_types(obj):
         raise SchemaMismatch(wrong[0])
-    return form
+    is_declared = form.merge_type and isinstance(wrong, Findings) and wrong.is_declared
+    return [] if is_declared else form.unknown_fields(obj)
 
 
 def report(request: Request, findings: list[str]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import NamedTuple
 
 from cluster.apiserver.routing import Target
@@ -27,6 +28,9 @@ class Labels(NamedTuple):
     """The request's scope: resource, namespace or cluster."""
 
 
+_labels = lru_cache(1024)(Labels)
+
+
 def of(request: Request, target: Target | None) -> Labels:
     """Return a request's metric labels. `target` is None unless it is for a served resource."""
     if target is None:
@@ -34,7 +38,7 @@ def of(request: Request, target: Target | None) -> Labels:
         return Labels(method if method in METHODS else "other")
     dry_run = _dry_run(request.query["dryRun"]) if "dryRun" in request.query else ""
     place = target.group, target.version, target.plural, target.subresource
-    return Labels(_verb(request, target), dry_run, *place, _scope(target))
+    return _labels(_verb(request, target), dry_run, *place, _scope(target))
 
 
 def _verb(request: Request, target: Target) -> str:

@@ -15,7 +15,15 @@ from typing import Any
 
 from cluster.machinery import meta, quantity, schema
 
-Checker = Callable[[Any, str, str, list[str]], None]
+
+class Findings(list[str]):
+    """The messages for values of the wrong type."""
+
+    is_declared = True
+    """If set, the object has no unknown fields, so that it needs no second traversal."""
+
+
+Checker = Callable[[Any, str, str, Findings], None]
 
 _RANGES = {"integer:int32": ("int32", 2**31), "integer:int64": ("int64", 2**63)}
 _PLAIN = {"string": str, "boolean": bool}
@@ -25,13 +33,13 @@ _BASE64_DIGITS = f"{string.ascii_letters}{string.digits}+/".encode()
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 
 
-def check_types(obj: Mapping[str, Any], type_name: str) -> list[str]:
+def check_types(obj: Mapping[str, Any], type_name: str) -> Findings:
     """Return Go's message for each value of the wrong JSON type, in the object's order.
 
     An example is `json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas
     of type int32`. The server prefixes the kind and responds with 400.
     """
-    found: list[str] = []
+    found = Findings()
     _checker(type_name)(obj, "", "", found)
     return found
 
@@ -82,7 +90,7 @@ def _holder_checker(type_: str, holder: type, items: Callable[[Any], Iterable[An
     """Return the checker of a list or a map and its elements."""
     element = _checker(type_[2:])
 
-    def check(value: Any, struct: str, path: str, found: list[str]) -> None:
+    def check(value: Any, struct: str, path: str, found: Findings) -> None:
         if isinstance(value, holder):
             for item in items(value):
                 element(item, struct, path, found)
@@ -95,7 +103,7 @@ def _holder_checker(type_: str, holder: type, items: Callable[[Any], Iterable[An
 def _integer_checker(type_: str) -> Checker:
     bound = _RANGES[type_][1]
 
-    def check(value: Any, struct: str, path: str, found: list[str]) -> None:
+    def check(value: Any, struct: str, path: str, found: Findings) -> None:
         if (type(value) is int and -bound <= value < bound) or value is None:
             return
         if type(value) is float and value.is_integer() and -bound <= value < bound:
@@ -109,7 +117,7 @@ def _integer_checker(type_: str) -> Checker:
 def _plain_checker(type_: str) -> Checker:
     good = {"string": str, "boolean": bool, "string:byte": str}.get(type_, (int, float))
 
-    def check(value: Any, struct: str, path: str, found: list[str]) -> None:
+    def check(value: Any, struct: str, path: str, found: Findings) -> None:
         if value is not None and not isinstance(value, good):
             found.append(_wrong(value, type_, struct, path))
 
@@ -120,7 +128,7 @@ def _struct_checker(type_: str) -> Checker:
     own = type_.rpartition(".")[2]
     fields: dict[str, tuple[type | None, Checker]] = {}
 
-    def check(value: Any, struct: str, path: str, found: list[str]) -> None:
+    def check(value: Any, struct: str, path: str, found: Findings) -> None:
         if not isinstance(value, dict):
             if value is not None:
                 found.append(_wrong(value, type_, struct, path))
@@ -131,7 +139,9 @@ def _struct_checker(type_: str) -> Checker:
             fields.update({name: (_PLAIN.get(f.type), _checker(f.type)) for name, f in declared})
         prefix = path + "." if path else ""
         for name, item in value.items():
-            if name in fields and item is not None:
+            if name not in fields:
+                found.is_declared = False
+            elif item is not None:
                 plain, checker = fields[name]
                 if type(item) is not plain:
                     checker(item, own, prefix + name, found)
@@ -139,7 +149,7 @@ def _struct_checker(type_: str) -> Checker:
     return check
 
 
-def _bytes(value: Any, struct: str, path: str, found: list[str]) -> None:
+def _bytes(value: Any, struct: str, path: str, found: Findings) -> None:
     if value is None:  # A null map value means no bytes.
         return
     if not isinstance(value, str):
@@ -159,7 +169,7 @@ def _bytes(value: Any, struct: str, path: str, found: list[str]) -> None:
         found.append(f"illegal base64 data at input byte {whole}")
 
 
-def _quantity(value: Any, struct: str, path: str, found: list[str]) -> None:
+def _quantity(value: Any, struct: str, path: str, found: Findings) -> None:
     if value is None:  # Null is allowed in a map or a list.
         return
     if not isinstance(value, str | int | float) or isinstance(value, bool):
@@ -171,7 +181,7 @@ def _quantity(value: Any, struct: str, path: str, found: list[str]) -> None:
         found.append(str(error))
 
 
-def _time(value: Any, struct: str, path: str, found: list[str]) -> None:
+def _time(value: Any, struct: str, path: str, found: Findings) -> None:
     if not isinstance(value, str):
         found.append(_wrong(value, schema.TIME, struct, path))
     elif not _TIME.fullmatch(value) or not _is_time(value):
@@ -187,17 +197,18 @@ def _is_time(text: str) -> bool:
     return True
 
 
-def _int_or_string(value: Any, struct: str, path: str, found: list[str]) -> None:
+def _int_or_string(value: Any, struct: str, path: str, found: Findings) -> None:
     if isinstance(value, bool) or not isinstance(value, int | str):
         found.append(_wrong(value, schema.INT_OR_STRING, struct, path))
 
 
-def _object(value: Any, struct: str, path: str, found: list[str]) -> None:
+def _object(value: Any, struct: str, path: str, found: Findings) -> None:
+    found.is_declared = False  # The tables list a struct without fields as a free-form object.
     if not isinstance(value, dict):
         found.append(f"json: cannot unmarshal {_kind(value)} into Go struct field {struct}.{path}")
 
 
-def _anything(value: Any, struct: str, path: str, found: list[str]) -> None:
+def _anything(value: Any, struct: str, path: str, found: Findings) -> None:
     """Accept any JSON value."""
 
 

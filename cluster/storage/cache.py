@@ -18,7 +18,7 @@ from sortedcontainers import SortedDict
 
 from cluster.machinery import keys, status
 from cluster.machinery.resources import Resource
-from cluster.storage import views
+from cluster.storage import encoding, offload, views
 from cluster.storage.encoding import Object
 from cluster.storage.entry import Change, Entry, Fields, FieldsOf, of_decoded, read
 from cluster.storage.feed import Follower
@@ -118,15 +118,21 @@ class ResourceCache:
         for listener in self._listeners:
             listener()
 
-    def put(self, key: str, stored: bytes, revision: int) -> None:
+    def put(self, key: str, stored: bytes, revision: int, decoded: Object | None = None) -> None:
         """Add or update an object. The caller must call `notify` after a revision's last change."""
-        entry = self.entry(key, stored, revision)
+        if decoded is None and self.mirrors and not offload.is_large(stored):
+            decoded = encoding.decode(stored)
+        if decoded is not None and self.form is AS_SERVED:
+            entry = of_decoded(key, stored, revision, decoded, self._fields_of)
+            entry.labels = self._shared(entry.labels)
+        else:
+            entry = self.entry(key, stored, revision)
         previous = self._entries.get(key)
         self._entries[key] = entry
         self._entries_bytes += len(entry.data) - (len(previous.data) if previous else 0)
         self._remember(Change(key, revision, entry, previous))
         for mirror in self.mirrors:
-            mirror.put(key, stored, revision)
+            mirror.put(key, stored, revision, decoded)
 
     def delete(self, key: str, revision: int) -> None:
         """Remove an object from the cache."""

@@ -7,6 +7,9 @@ apiVersion and metadata, so the insertion point can be found without parsing.
 
 from __future__ import annotations
 
+import contextlib
+import re
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import orjson
@@ -20,6 +23,7 @@ Object = dict[str, Any]
 _METADATA = b'"metadata":{'
 _API_VERSION = b'"apiVersion":"'
 _MANAGERS = '"managedFields":['
+_FLAT_MANAGERS = re.compile(rb'"managedFields":(\[[^\]]*+(?:\]|\Z))')
 _VERSION = b'"resourceVersion":"'
 _NOT_STORED = ("resourceVersion", "selfLink")
 
@@ -72,7 +76,10 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
     To save time, the contents of `managedFields` are skipped. With `metadata_only`, all fields
     after the metadata are skipped too.
     """
-    text, _ = _split_managers(data)
+    text = data.decode()
+    if (at := text.find(_MANAGERS)) >= 0:
+        at += len(_MANAGERS) - 1
+        text = f"{text[:at]}[]{text[_end_of_value(text, at) :]}"
     if metadata_only:
         start = text.index(_METADATA.decode()) + len(_METADATA) - 1
         text = text[: _end_of_value(text, start)] + "}"
@@ -82,21 +89,28 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
 def decode_head(data: bytes, metadata_bytes: int) -> Object:
     """Decode the kind, apiVersion and metadata. `managedFields` can then only be encoded again."""
     end = data.index(_METADATA) + len(_METADATA) - 1 + metadata_bytes
-    text, managers = _split_managers(data[:end] + b"}")
-    head = decode(text.encode())
+    head, managers = decode_without_managers(data[:end] + b"}", lambda head: [head])
     if managers:
-        head["metadata"]["managedFields"] = orjson.Fragment(managers)
+        head["metadata"]["managedFields"] = orjson.Fragment(managers[0])
     return head
 
 
-def _split_managers(data: bytes) -> tuple[str, str]:
-    """Return an object's JSON with its first `managedFields` list emptied, and that list or ""."""
-    text = data.decode()
-    if (start := text.find(_MANAGERS)) < 0:
-        return text, ""
-    start += len(_MANAGERS) - 1
-    end = _end_of_value(text, start)
-    return f"{text[:start]}[]{text[end:]}", text[start:end]
+def decode_without_managers(
+    data: bytes, objects: Callable[[Object], Sequence[Object]]
+) -> tuple[Object, list[bytes]]:
+    """Decode JSON, if possible with the `managedFields` of its `objects` left empty.
+
+    Also returns the JSON of the lists that were left out. Raises ValueError.
+    """
+    parts = _FLAT_MANAGERS.split(data)
+    if managers := parts[1::2]:
+        # A list with "]" in a string was cut short, which leaves invalid JSON.
+        with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
+            value = decode(b'"managedFields":[]'.join(parts[::2]))
+            emptied = sum(obj["metadata"].get("managedFields") == [] for obj in objects(value))
+            if emptied == len(managers):  # Otherwise an embedded object has such a list too.
+                return value, managers
+    return decode(data), []
 
 
 def metadata_of(data: bytes, size_bytes: int = 0) -> bytes:

@@ -18,6 +18,7 @@ from actors.seams import Seams
 from actors.seams.clock import TimerHandle
 from actors.tasks import Tasks
 from cluster.machinery import keys, status
+from cluster.storage.encoding import Object
 from raftstore.errors import Compacted, StoreError
 from raftstore.types import ALL_FROM, Event, KeyValue, Store
 
@@ -51,7 +52,8 @@ class Follower(Protocol):
 
     def replace(self, stored: Sequence[Stored], revision: int) -> None: ...
 
-    def put(self, key: str, stored: bytes, revision: int) -> None: ...
+    def put(self, key: str, stored: bytes, revision: int, decoded: Object | None = None) -> None:
+        """Add or update an object. Followers can share `decoded`, and must not modify it."""
 
     def delete(self, key: str, revision: int) -> None: ...
 

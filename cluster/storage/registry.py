@@ -259,8 +259,9 @@ class Registry:
         seams = self._env.seams
         fill_system_metadata(obj, new_uid(seams), seams.clock.wall())
         prefix = "" if obj["metadata"].get("name") else obj["metadata"].get("generateName", "")
+        original = await offload.compute(json_codec.encode, obj) if prefix else b""
         for attempt in range(NAME_ATTEMPTS):
-            new = await offload.compute(encoding.copied, obj) if prefix else obj
+            new = await offload.compute(encoding.decode, original) if attempt else obj
             if prefix:
                 new["metadata"]["name"] = prefix[:58] + name_suffix(seams)
             try:

@@ -28,6 +28,10 @@ class StoredForm:
         """Convert a stored object synchronously. Returns None if that needs a worker thread."""
         return stored
 
+    def load_decoded(self, stored: Object) -> Object | None:
+        """Convert a small object without modifying it. Returns None if that needs its bytes."""
+        return None
+
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
         """Convert stored objects to this version. Raises ApiError if conversion fails."""
         return list(stored)

@@ -15,7 +15,9 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.machinery import status
 from cluster.machinery.status import ApiError
+from cluster.storage import encoding
 from cluster.storage.cache import ResourceCache
+from cluster.storage.encoding import Object
 from cluster.storage.feed import WAIT_S, Progress, Stored, prepare_in_steps
 from cluster.storage.stored_form import StoredForm
 from raftstore.errors import StoreError
@@ -70,7 +72,10 @@ class VersionFeed:
         else:
             self._cache.replace([(k, v, r) for k, v, r in loaded if v is not None], revision)
 
-    def put(self, key: str, stored: bytes, revision: int) -> None:
+    def put(self, key: str, stored: bytes, revision: int, decoded: Object | None = None) -> None:
+        if decoded and not self._behind and (obj := self._form.load_decoded(decoded)):
+            self._cache.put(key, encoding.encode(obj), revision, obj)
+            return
         data = None if self._behind else self._form.load_now(stored)
         if data is not None:
             self._cache.put(key, data, revision)
@@ -227,9 +232,9 @@ class FanOut:
         for each in self._versions:
             each.replace(stored, revision)
 
-    def put(self, key: str, stored: bytes, revision: int) -> None:
+    def put(self, key: str, stored: bytes, revision: int, decoded: Object | None = None) -> None:
         for each in self._versions:
-            each.put(key, stored, revision)
+            each.put(key, stored, revision, decoded)
 
     def delete(self, key: str, revision: int) -> None:
         for each in self._versions:

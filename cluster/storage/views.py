@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from cluster.machinery import conversion, keys
 from cluster.machinery.resources import Resource
 from cluster.storage import encoding, offload
+from cluster.storage.encoding import Object
 from cluster.storage.stored_form import AS_SERVED, StoredForm
 
 
@@ -20,6 +21,9 @@ class View(StoredForm):
 
     def load_now(self, stored: bytes) -> bytes | None:
         return _convert(stored, self._shown)
+
+    def load_decoded(self, stored: Object) -> Object | None:
+        return conversion.convert(stored, self._shown)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
         large = any(map(offload.is_large, stored))

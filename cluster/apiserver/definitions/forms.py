@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -64,7 +65,7 @@ class Converter:
         sent = conversion.review(
             [*map(orjson.Fragment, texts)] or objects, api_version, uid, versions
         )
-        decode = json_codec.decode_response if texts else json_codec.decode
+        decode = _decode_for_read if texts else json_codec.decode
         try:
             answer = await self._client.call(self.webhook["clientConfig"], sent, TIMEOUT_S, decode)
             return conversion.converted(answer, asked)
@@ -73,6 +74,17 @@ class Converter:
             about = f"{first['apiVersion']}, Kind={first['kind']}"
             text = f"conversion webhook for {about} failed: {error}"
             raise status.failure(500, "InternalError", text) from error
+
+
+def _decode_for_read(response: bytes) -> Object:
+    """Decode a ConversionReview, but not the managedFields that `conversion.converted` discards."""
+    with contextlib.suppress(ValueError):
+        review, _ = encoding.decode_without_managers(
+            response, lambda review: review["response"]["convertedObjects"]
+        )
+        if isinstance(review, dict):
+            return review
+    return json_codec.decode(response)  # This raises the usual error.
 
 
 class VersionForm(StoredForm):

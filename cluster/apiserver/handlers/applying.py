@@ -226,7 +226,7 @@ def read(call: Call) -> Object:
 def require_declared(call: Call, config: Object, form: Kind | None, versions: Versions) -> None:
     """Raise 400 for values of the wrong type and for unknown fields, in every validation mode."""
     try:
-        unknown = bodies.typed(config, form).unknown_fields(config)
+        unknown = bodies.unknown_fields(config, form)
         if unknown:
             kind = versions.type_of(config["apiVersion"], config["kind"])
             assert kind is not None

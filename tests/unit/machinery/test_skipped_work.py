@@ -6,10 +6,13 @@ import copy
 import random
 from typing import Any
 
+import orjson
+import pytest
 from random_cases import cases
 
 from cluster.machinery import selectors
 from cluster.machinery.structural import pruning, schema
+from cluster.storage import encoding
 
 NAMES = ("spec", "status", "succeeded", "hostNetwork")
 
@@ -43,3 +46,19 @@ def test_pruning_next_to_a_pruned_object_removes_the_same_fields() -> None:
         pruning.prune(other, structural)
         pruning.prune(obj, structural, pruned=other)
         assert obj == expected
+
+
+@pytest.mark.parametrize("manager", ["kubectl", "a]b", "]}", ']},"x":{"y":"', "é]"])
+@pytest.mark.parametrize("spec", [{}, {"metadata": {"managedFields": [{"manager": "inner"}]}}])
+def test_only_the_managed_fields_of_listed_objects_are_skipped(manager: str, spec: Any) -> None:
+    metadata = {"managedFields": [{"manager": manager, "operation": "Apply"}], "name": "a"}
+    head = {"kind": "Kit", "apiVersion": "v1", "metadata": metadata}
+    data = encoding.encode(head | {"spec": spec})
+    decoded = encoding.decode_head(data, len(encoding.metadata_of(data)))
+    assert orjson.loads(orjson.dumps(decoded)) == head
+    text = b'{"items":[%b,%b]}' % (data, data)
+    listed, skipped = encoding.decode_without_managers(text, lambda value: value["items"])
+    assert [(each["metadata"]["name"], each["spec"]) for each in listed["items"]] == [
+        ("a", spec)
+    ] * 2
+    assert bool(skipped) == (manager == "kubectl" and not spec)
