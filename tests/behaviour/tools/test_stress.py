@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -24,6 +25,7 @@ from cluster.stress.cleanup import Journal
 from cluster.stress.limit import LimitSearch
 from cluster.stress.load import Plan, Population
 from cluster.stress.manifests import NODE_LABEL
+from cluster.stress.pod_tracker import PodTracker
 from cluster.stress.session import RUN_LABEL
 from cluster.stress.steady import SteadyLoad
 from raykube.testing import dev_cluster
@@ -133,6 +135,29 @@ def test_the_objects_of_a_profile_are_churned_and_measured(
     assert result["judged"] == ["raykube"]
     assert "the operator of Widget is not judged" in result["warnings"][0]
     assert {"widgets: p99 delete latency", "web: p99 pod startup latency"} <= names
+
+
+def test_a_fill_waits_for_starting_pods_only_while_they_make_progress(
+    runs: Runs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.stress.load.STARTING_MAX", 2)
+    monkeypatch.setattr("cluster.stress.load.STALLED_S", 600)
+    peaks = []
+    for has_started in (True, False):
+        load, backlogs = SteadyLoad(Plan(5, 0, 0, 0.1), limits()), []
+
+        def requested(key: str, tracker: PodTracker = load.tracker, seen: list = backlogs) -> None:
+            PodTracker.requested(tracker, key)
+            seen.append(tracker.pending)
+
+        load.tracker.requested = requested
+        if has_started:
+            load.tracker.last_started_s = time.monotonic()
+        runs.play(load)
+        runs.clean()
+        assert load.tracker.started == 5
+        peaks.append(max(backlogs))
+    assert peaks == [2, 5]
 
 
 def test_silently_disabled_churn_is_undecided(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
