@@ -188,7 +188,7 @@ class App:
         try:
             # Authorization takes a seat, so that one flow cannot flood an authorization webhook.
             await self._authorize(request, asked)
-            return await self._served(request, target, user, ticket)
+            return await (await self._dispatch(request, target, user, ticket))
         finally:
             ticket.leave()
 
@@ -213,23 +213,24 @@ class App:
         served = self._context.served.get(target.resource_key)
         return 1 if served is None else dispatcher.width(len(served.registry.cache))
 
-    async def _served(
+    async def _dispatch(
         self, request: Request, target: Target | None, user: User, ticket: Ticket
-    ) -> Response | None:
+    ) -> Awaitable[Response | None]:
+        """Return the request's work unstarted, because each resumption visits all waiting calls."""
         if request.method == UNKNOWN_METHOD:
             raise _method_not_allowed()
         owner = await self._aggregation.owner(request.path)
         if owner is not None:
-            return await self._forward(request, target, user, ticket, owner)
+            return self._forward(request, target, user, ticket, owner)
         if target is None:
             if request.path.startswith(DESCRIPTIONS):
                 await self._context.catalogue.settled()
-            return await self._page(request)
+            return self._page(request)
         for each in self._questions:
             if each.has(target):
                 allowed_s = deadlines.allowed_s(request)
                 answer = _accounted(request, each.answer, request, target, user)
-                return await self._deadlines.within(allowed_s, answer)
+                return self._deadlines.within(allowed_s, answer)
         return await self._resource(request, target, user, ticket)
 
     async def _authenticate(
@@ -290,7 +291,7 @@ class App:
 
     async def _resource(
         self, request: Request, target: Target, user: User, ticket: Ticket
-    ) -> Response | None:
+    ) -> Awaitable[Response | None]:
         handler, served = await self.find(target)
         if request.method == "HEAD" and target.subresource != "proxy":
             raise _method_not_allowed()
@@ -300,12 +301,12 @@ class App:
         if target.subresource in CONNECTS:
             if request.audit is not None:
                 request.audit.watch_stream()
-            return await handler(call)
+            return handler(call)
         if (target.subresource, target.verb) in STREAMING:
             if request.audit is not None:
                 request.audit.watch_stream()
             _leave_with_stream(request, ticket)
-            return await handler(call)
+            return handler(call)
         if isinstance(served.form, CustomKind) and served.form.is_expensive(request.body):
             offload.mark_large()
         allowed_s = deadlines.allowed_s(request)
@@ -313,7 +314,7 @@ class App:
         answer = (
             _accounted(request, handler, call, opaque=opaque) if request.body else handler(call)
         )
-        return await self._deadlines.within(allowed_s, answer)
+        return self._deadlines.within(allowed_s, answer)
 
     async def _forward(
         self,

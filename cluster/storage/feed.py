@@ -33,7 +33,7 @@ HISTORY_S, EXPIRY_INTERVAL_S = 120, 15
 WAIT_S = 3.0
 """How long a read may wait for its revision, as in upstream's cacher."""
 RETRY_S = (0.05, 2.0)
-REST, SHORT_REST_S = 10, 0.01
+REST, SHORT_REST_S = 30, 0.01
 """The pause after notifying watchers is REST times the time taken, capped at SHORT_REST_S."""
 HEARTBEATS = f"{keys.ROOT}coordination.k8s.io/leases/kube-node-lease/".encode()
 HEARTBEAT_BATCH_S = 0.2
@@ -392,7 +392,7 @@ class Feed:
 def rest_s(round_s: float) -> float:
     """Return how long to pause after a round of notifications that took `round_s` seconds.
 
-    With this pause, short rounds use about a tenth of the elapsed time, and long rounds use at most
+    With this pause, short rounds use about 3 % of the elapsed time, and long rounds use at most
     half.
     """
     return max(round_s, min(REST * round_s, SHORT_REST_S))

@@ -39,7 +39,7 @@ class ImpersonatedUser(NamedTuple):
 def wanted(request: Request) -> bool:
     """Whether the request has a non-empty impersonation header."""
     names = [name for name in request.headers if name.startswith(PREFIX)]
-    return any(request.headers[name] for name in names)
+    return any(map(request.headers.get, names))
 
 
 class Impersonation:

@@ -44,6 +44,8 @@ class FrontProxyAuthenticator:
     def _taken(self, request: Request) -> dict[str, list[str]]:
         plain = self._plain
         mine = [key for key in request.headers if key in plain or key.startswith(self._extra)]
+        if not mine:
+            return {}
         taken = {key: request.values(key) for key in mine}
         for key in mine:
             del request.headers[key]

@@ -186,7 +186,7 @@ class ServiceAccountTokens:
             return await self._legacy(token, claims, audiences)
         self._refuse_times(claims)
         meant = _strings(claims.get("aud"))
-        suited = tuple(a for a in meant if a in audiences)
+        suited = tuple(filter(audiences.__contains__, meant))
         if not suited:
             raise InvalidToken(f"token audiences {meant!r} are invalid for {audiences!r}")
         holder = self._holders.get(token)

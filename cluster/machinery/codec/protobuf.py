@@ -141,8 +141,17 @@ def _open(body: bytes) -> tuple[str, str, bytes]:
     for number, _, value in wire.fields(body[len(MAGIC) :]):
         if isinstance(value, bytes):
             parts[number] = value
-    type_meta = {n: v for n, _, v in wire.fields(parts.get(1, b"")) if isinstance(v, bytes)}
-    return wire.text(type_meta.get(1, b"")), wire.text(type_meta.get(2, b"")), parts.get(2, b"")
+    type_meta = parts.get(1, b"")
+    decode_type = _recent_type if len(type_meta) < 256 else _decode_type
+    return *decode_type(type_meta), parts.get(2, b"")
+
+
+def _decode_type(data: bytes) -> tuple[str, str]:
+    parts = {n: v for n, _, v in wire.fields(data) if isinstance(v, bytes)}
+    return wire.text(parts.get(1, b"")), wire.text(parts.get(2, b""))
+
+
+_recent_type = lru_cache(256)(_decode_type)
 
 
 # --- decoding ---

@@ -49,6 +49,10 @@ def as_bytes(value: wire.Value | None) -> bytes:
 def _decode_time(name: str, data: bytes, _: int) -> str | None:
     if not data:
         return None
+    return _recent_time_text(name, data) if len(data) < 32 else _time_text(name, data)
+
+
+def _time_text(name: str, data: bytes) -> str:
     parts = by_number(data)
     seconds = _int(parts.get(1))
     if not SECONDS_MIN <= seconds <= SECONDS_MAX:
@@ -57,6 +61,9 @@ def _decode_time(name: str, data: bytes, _: int) -> str | None:
         return meta.format_time(seconds)
     micros = _int(parts.get(2)) // 1000
     return f"{meta.format_time(seconds)[:-1]}.{micros:06d}Z"
+
+
+_recent_time_text = lru_cache(256)(_time_text)
 
 
 def _encode_time(name: str, value: str) -> bytes:

@@ -67,9 +67,8 @@ class Rules:
         parts = key.split(b"/", 4)
         if len(parts) < 4 or parts[1] != b"registry":
             return None
-        name = b"/".join(parts[2:4]).decode("utf-8", "replace")
-        plain = parts[2].decode("utf-8", "replace")
-        name = plain if plain in self._core else name
+        if (name := parts[2].decode("utf-8", "replace")) not in self._core:
+            name = f"{name}/{parts[3].decode('utf-8', 'replace')}"
         if name not in self._found:
             self._found[name] = self._search(name)
         return self._found[name]

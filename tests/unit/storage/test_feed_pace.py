@@ -86,8 +86,8 @@ def test_events_during_a_round_and_its_pause_are_delivered_in_one_batch() -> Non
     asyncio.run(main())
 
 
-def test_short_rounds_take_a_tenth_of_the_time_and_long_ones_half_of_it() -> None:
-    assert rest_s(0.0001) == 0.001
+def test_short_rounds_take_little_of_the_time_and_long_ones_half_of_it() -> None:
+    assert rest_s(0.0001) == 0.003
     assert rest_s(0.002) == 0.01
     assert rest_s(0.02) == 0.02
 
