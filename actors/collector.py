@@ -10,7 +10,7 @@ from collections.abc import Iterator
 YOUNG_OBJECTS = 50_000
 """New objects between two collections of the youngest generation. This exceeds the temporary
 objects of a busy server's concurrent requests, which therefore cause no collections. Every second
-collection covers twice as many, and stops all threads for about 30 ms."""
+collection covers twice as many. All threads stop meanwhile, so the number must stay small."""
 LOOKS_AT_YOUTH = 0
 LOOKS_AT_ALL = 2500
 LARGE_BLOCKS = 3_000_000

@@ -122,9 +122,8 @@ class ResourceCache:
         """Add or update an object. The caller must call `notify` after a revision's last change."""
         if decoded is None and self.mirrors and not offload.is_large(stored):
             decoded = encoding.decode(stored)
-        if decoded is not None and self.form is AS_SERVED:
-            entry = of_decoded(key, stored, revision, decoded, self._fields_of)
-            entry.labels = self._shared(entry.labels)
+        if self.form is AS_SERVED:
+            entry = self.shown(key, stored, revision, decoded)
         else:
             entry = self.entry(key, stored, revision)
         previous = self._entries.get(key)
@@ -201,15 +200,14 @@ class ResourceCache:
         assert data is not None, "versions that need a worker thread are fed converted objects"
         return self.shown(key, data, revision)
 
-    def shown(self, key: str, data: bytes, revision: int) -> Entry:
+    def shown(self, key: str, data: bytes, revision: int, decoded: Object | None = None) -> Entry:
         """Build an entry from bytes that are already in this cache's version."""
-        entry = read(key, data, revision, self._fields_of)
+        if decoded is None:
+            entry = read(key, data, revision, self._fields_of)
+        else:
+            entry = of_decoded(key, data, revision, decoded, self._fields_of)
         entry.labels = self._shared(entry.labels)
         return entry
-
-    def converted(self, original: Entry, data: bytes, obj: Object) -> Entry:
-        """Build the entry of a converted object, which is not added to the cache."""
-        return of_decoded(original.key, data, original.revision, obj, self._fields_of)
 
     def _shared(self, labels: Fields) -> Fields:
         """Return an existing dict that is equal to `labels`, so that cache entries share one
