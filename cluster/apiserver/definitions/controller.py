@@ -116,11 +116,11 @@ class DefinitionController:
         backoff = Backoff(*RETRY_S)
         while True:
             try:
+                await self._condition(crd, "True", "InstanceDeletionInProgress",
+                                      "CustomResource deletion is in progress")  # fmt: skip
                 if await self._empty(crd):
                     await self._release(crd)
                     return
-                await self._condition(crd, "True", "InstanceDeletionInProgress",
-                                      "CustomResource deletion is in progress")  # fmt: skip
             except (ApiError, StoreError, TimeoutError) as error:
                 log.info(
                     "failed to delete the objects of %s, will retry: %s", meta.name(crd), error
