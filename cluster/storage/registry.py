@@ -6,11 +6,13 @@ conflict, the caller's `change` callback runs again on the latest version of the
 
 from __future__ import annotations
 
+import asyncio
 import copy
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import NamedTuple, cast
+from weakref import WeakValueDictionary
 
 from actors.seams import Seams
 from cluster.machinery import apply, equality, gated_fields, keys, resources, status
@@ -45,6 +47,8 @@ from raftstore.types import Compare, Delete, Op, Put, Range, RangeResult, Result
 
 ANY_VERSION = "0"
 WRITE_ATTEMPTS = 64
+UNQUEUED_ATTEMPTS = 8
+"""Later attempts to update an object take turns. Otherwise N writers would need N attempts."""
 NAME_ATTEMPTS = 8
 
 Change = Callable[[Object], Awaitable[Object]]
@@ -165,6 +169,7 @@ class Registry:
         self._env, self.form = env, form or cache.form
         self.converter = RequestConverter(cache, self.form)
         self._store, self.is_auxiliary = env.store, env.is_auxiliary
+        self._turns = WeakValueDictionary[str, asyncio.Lock]()
         self._prefix = keys.prefix(resource)
         is_built_in = resources.for_kind(resource.api_version, resource.kind) is not None
         self._gated = gated_fields.disabled(resource.kind, env.feature_gates) if is_built_in else []
@@ -448,18 +453,27 @@ class Registry:
         """
         change = change if leaves_old else partial(_of_copy, change)
         current = self._cached(namespace, name)
-        for attempt in range(WRITE_ATTEMPTS):
-            current = current or await self._read(namespace, name)
-            try:
-                new = await self._changed(current, change, subresource, attempt, validate)
-            except ApiError:
-                if (current := await self._newer(current, namespace, name)) is None:
-                    raise
-                continue
-            outcome = await self._try_update(current, new, dry_run, await extra())
-            if isinstance(outcome, Written):
-                return outcome
-            current = outcome
+        held: asyncio.Lock | None = None
+        try:
+            for attempt in range(WRITE_ATTEMPTS):
+                if attempt == UNQUEUED_ATTEMPTS:
+                    turn = self._turns.setdefault(self.key(namespace, name), asyncio.Lock())
+                    await turn.acquire()
+                    held, current = turn, None
+                current = current or await self._read(namespace, name)
+                try:
+                    new = await self._changed(current, change, subresource, attempt, validate)
+                except ApiError:
+                    if (current := await self._newer(current, namespace, name)) is None:
+                        raise
+                    continue
+                outcome = await self._try_update(current, new, dry_run, await extra())
+                if isinstance(outcome, Written):
+                    return outcome
+                current = outcome
+        finally:
+            if held is not None:
+                held.release()
         raise status.conflict(self.resource, name)
 
     async def bind(

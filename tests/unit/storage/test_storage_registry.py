@@ -30,9 +30,9 @@ def test_concurrent_changes_all_take_effect() -> None:
 
             await registry.update("default", "shared", change)
 
-        await asyncio.gather(*(add(f"k{n}") for n in range(20)))
+        await asyncio.gather(*(add(f"k{n}") for n in range(200)))
         written = await registry.update("default", "shared", _same)
-        assert len(written.obj["data"]) == 20
+        assert len(written.obj["data"]) == 200
 
     run(body)
 
