@@ -204,6 +204,7 @@ class ServerConnection(FrameProtocol):
                     raise ConnectionLost(sent=True)
                 stream.news.clear()
                 await stream.news.wait()
+                await asyncio.sleep(0)  # Callers first pass on the responses of the same read.
         finally:
             self._cancel_stream(request_id)
 

@@ -75,6 +75,14 @@ def is_read_only(txn: Txn) -> bool:
 
 def check(txn: Txn) -> None:
     """Raise InvalidRequest if the transaction is malformed, regardless of the store's content."""
+    match txn:
+        case (compares, [Put() | Delete() as write], [Range() as read]) if len(compares) < 100:
+            # Nearly every write of an API server has this form, which cannot change a key twice.
+            for compare in compares:
+                _check_compare(compare)
+            check_one(write)
+            check_one(read)
+            return
     if _size(txn, MAX_DEPTH) > MAX_OPERATIONS:
         raise TooManyOperations(f"more than {MAX_OPERATIONS} operations in a transaction")
     _check_nested(txn)
@@ -219,6 +227,8 @@ def _holds(store: MvccStore, compare: Compare) -> bool:
             return False
         found = [_MISSING]
     holds, target = _OPERATORS[compare.op], _TARGETS[compare.target]
+    if len(found) == 1:
+        return holds(target(found[0]), compare.value)
     return all([holds(target(kv), compare.value) for kv in found])
 
 

@@ -14,6 +14,7 @@ from raftstore.raft import consensus
 from raftstore.raft.messages import (
     AppendReply,
     AppendRequest,
+    Message,
 )
 from raftstore.raft.prevote import PreVote
 
@@ -45,6 +46,9 @@ class FlowControl(PreVote):
         self._linked: set[str] = set()
         self._sent_index = 0
         self._responds_to_clients = False
+        self._acknowledged: tuple[int, int] | None = None
+        """The term and the match index of this follower's latest acknowledgement."""
+        self._is_commit_notice = False
         super().__init__(*arguments)
 
     @property
@@ -61,6 +65,7 @@ class FlowControl(PreVote):
         Messages that were in flight on the old link may have been lost.
         """
         self._linked.add(peer)
+        self._acknowledged = None
         if peer in self._flows:
             self._flows[peer] = _Flow(has_replied=self._flows[peer].has_replied)
             if match := self.match_index(peer):
@@ -113,6 +118,22 @@ class FlowControl(PreVote):
         return is_sent and self._has_window(peer)
 
     # ---- Responses
+
+    def _on_append(self, peer: str, message: AppendRequest) -> None:
+        is_news = self.commit_index < message["commit"] <= message["previous_index"]
+        self._is_commit_notice = is_news and not message["entries"]
+        super()._on_append(peer, message)
+
+    def send(self, peer: str, message: Message) -> None:
+        """Do not repeat an acknowledgement for a message that only advanced the commit index.
+
+        If that message was also a heartbeat or a probe, the next heartbeat gets a response.
+        """
+        if message["type"] == "append_reply" and message["accepted"]:
+            previous, self._acknowledged = self._acknowledged, (message["term"], message["match"])
+            if self._is_commit_notice and previous == self._acknowledged:
+                return
+        super().send(peer, message)
 
     def heard_from(self, peer: str) -> None:
         if peer in self._flows:

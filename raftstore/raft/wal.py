@@ -24,6 +24,7 @@ from raftstore.failures import Reason
 from raftstore.raft import frames
 from raftstore.raft.consensus import Entry
 
+ZERO_AHEAD_BYTES = 128 * 1024
 SEGMENT_BYTES = 16 << 20
 
 _STATE, _ENTRY, _TRUNCATE, _RESET = range(4)
@@ -55,6 +56,7 @@ class Wal:
         self.term = 0
         self.voted_for: str | None = None
         self.durable_index = 0
+        self._zeroed_offset = 0
         self.sync_count = 0
         self.repaired_bytes = 0
         self._pending: list[Any] = []
@@ -156,7 +158,19 @@ class Wal:
         size = frames.OVERHEAD_BYTES + len(payload)
         if self._file is None or self._offset + size > self._capacity:
             self._start_segment(size)
+        if size < ZERO_AHEAD_BYTES // 8 and self._offset + size > self._zeroed_offset:
+            self._zero_ahead()
         self._put(payload)
+
+    def _zero_ahead(self) -> None:
+        """Write zeros to the next blocks, which hold no frames yet.
+
+        The first write to an allocated block changes the file's metadata, so its sync also waits
+        for the file system's journal. This lets many small frames share that wait.
+        """
+        assert self._file is not None
+        self._zeroed_offset = min(self._capacity, self._offset + ZERO_AHEAD_BYTES)
+        self._file.write_at(self._offset, bytes(self._zeroed_offset - self._offset))
 
     def _put(self, payload: bytes) -> None:
         assert self._file is not None
@@ -179,7 +193,7 @@ class Wal:
         self._capacity = max(self._segment_bytes, size + len(head) + frames.OVERHEAD_BYTES)
         self._file.truncate(0)
         self._file.allocate(self._capacity)
-        self._offset = 0
+        self._offset = self._zeroed_offset = 0
         self._put(head)
         self._file.sync()
         self._disk.sync_folder(self._folder)

@@ -335,3 +335,23 @@ def test_random_schedules_never_lose_what_was_acknowledged(cluster: MakeCluster,
 def test_addresses_are_read_as_without_the_library():
     packed = socket.inet_pton(socket.AF_INET6, "fd00::1")
     assert socket.inet_ntop(socket.AF_INET6, packed) == "fd00::1"
+
+
+def test_a_follower_acknowledges_entries_and_heartbeats_but_not_a_commit_index(
+    cluster: MakeCluster,
+) -> None:
+    net = cluster("ABC")
+    a, b = net.elect("A"), net["B"]
+    net.run(step_s=0)
+
+    def responses() -> int:
+        a.turn()
+        assert net.deliver("A", "B") == 1
+        b.turn()
+        return net.deliver("B", "A")
+
+    a.propose(b"x")
+    assert (responses(), b.applied) == (1, [])
+    assert (responses(), b.applied) == (0, [b"x"])
+    net.clock.now_s += 0.2
+    assert responses() == 1
