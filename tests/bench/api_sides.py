@@ -121,6 +121,8 @@ class Side:
         kind = kind or (MERGE if method == "PATCH" else JSON)
         target = path if path.startswith("/") else f"/api/v1/namespaces/{self.namespace}/{path}"
         warm_up_s = WARM_UP_S if connections > 1 else 0
+        if "$" in text:  # The load first reads the resourceVersion of each object.
+            warm_up_s *= 2
         duration = f"-d{max(1, round(seconds)) + warm_up_s}s"
         load = ["wrk", "-t1", f"-c{connections}", duration, "--timeout=60s", "-s", str(SCRIPT)]
         load += [self._url, "--", method, target, text, kind, self._token]

@@ -6,7 +6,7 @@
 local ffi = require("ffi")
 ffi.cdef("typedef struct { long s, ns; } moment; int clock_gettime(int, moment *);")
 local MONOTONIC, moment = 1, ffi.new("moment")
-local LOADED_S = 0.2 -- Requests are sent in this last part of the warm-up.
+local CONNECT_S = 0.8 -- No requests are sent in this first part of the warm-up.
 
 local function now_s()
   ffi.C.clock_gettime(MONOTONIC, moment)
@@ -30,17 +30,17 @@ function init(args)
   binary = body:sub(1, 1) == "<" and io.open(body:sub(2), "rb"):read("*a")
   sent = -1 -- wrk discards the result of its first call of request().
   warm_s, timed = now_s() + tonumber(args[8]), 0
+  connected_s = math.min(warm_s, now_s() + CONNECT_S)
 end
 
 -- A busy server would postpone some TLS handshakes into the measured time.
 function delay()
-  return math.max(0, (warm_s - LOADED_S - now_s()) * 1000)
+  return math.max(0, (connected_s - now_s()) * 1000)
 end
 
 function request()
   local number = tostring(sent % limit + 1)
   sent = sent + 1
-  if now_s() >= warm_s then timed = timed + 1 end -- Each response is followed by one request.
   if method == "DELETE" and sent == limit and path:find("@") then
     stopped_s = now_s()
     wrk.thread:stop()
@@ -54,6 +54,7 @@ function request()
     if not versions[number] then return wrk.format("GET", target, headers) end
     text, versions[number] = text:gsub("%$", versions[number]), nil
   end
+  if now_s() >= warm_s then timed = timed + 1 end -- Each response is followed by one request.
   return wrk.format(method, target, headers, text)
 end
 
