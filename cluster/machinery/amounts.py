@@ -12,6 +12,7 @@ from functools import cache, lru_cache
 from typing import Any
 
 from cluster.machinery import quantity, schema
+from cluster.machinery.codec import base64_codec
 from cluster.machinery.meta import Object
 
 BYTES = "string:byte"
@@ -73,7 +74,7 @@ def rewrite(obj: Object, type_name: str, by: Callable[[Any], Any] = quantity.can
 
 def unwrap(obj: Object, type_name: str) -> None:
     """Remove the line breaks from byte values, in place."""
-    _rewrite(obj, _struct(type_name, BYTES), lambda text: text.replace("\r", "").replace("\n", ""))
+    _rewrite(obj, _struct(type_name, BYTES), base64_codec.unwrap)
 
 
 def _rewrite(obj: Object, struct: _Struct, by: Callable[[Any], Any]) -> None:

@@ -49,10 +49,10 @@ def _align_empty_lists(old: Object, new: Object, type_name: str) -> None:
         elif name not in old and new.get(name) == []:
             del new[name]
     for name, after in new.items():
-        before, field = old.get(name), definition.fields.get(name)
-        is_changed = name != "metadata" and after != before
-        if field and is_changed and isinstance(after, dict) and isinstance(before, dict):
-            _align_empty_lists(before, after, field.type)
+        if isinstance(after, dict) and name != "metadata":
+            before, field = old.get(name), definition.fields.get(name)
+            if field and after != before and isinstance(before, dict):
+                _align_empty_lists(before, after, field.type)
 
 
 def normal_template(template: Object) -> Object:

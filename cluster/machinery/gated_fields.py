@@ -7,7 +7,8 @@ it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from itertools import chain
+from typing import Any, NamedTuple
 
 from cluster.machinery.meta import Object
 
@@ -58,18 +59,39 @@ _FIELDS: dict[str, dict[str, list[str]]] = {
 """By gate and kind. A step into a list means each of its items, and `*` each value of a map."""
 
 
-def disabled(kind: str, gates: Mapping[str, bool]) -> list[list[Path]]:
-    """Return the field paths of a built-in kind that each disabled feature gate controls."""
-    return [
+class Disabled(NamedTuple):
+    features: Sequence[Sequence[Path]]
+    """The field paths that each disabled feature gate controls."""
+    tree: Object
+    """All paths as nested dicts, so that one traversal shows that an object uses none."""
+
+
+def disabled(kind: str, gates: Mapping[str, bool]) -> Disabled:
+    """Return the disabled fields of a built-in kind."""
+    features = [
         [tuple(path.split(".")) for path in kinds[kind]]
         for gate, kinds in _FIELDS.items()
         if kind in kinds and not gates.get(gate, gate in _ENABLED_BY_DEFAULT)
     ]
+    tree: Object = {}
+    for path in chain.from_iterable(features):
+        node = tree
+        for step in path:
+            node = node.setdefault(step, {})
+    return Disabled(features, tree)
 
 
-def drop(new: Object, old: Object | None, features: Sequence[Sequence[Path]]) -> None:
+def _may_use(value: Any, tree: Object) -> bool:
+    for item in value if isinstance(value, list) else (value,):
+        for step in tree.keys() & item.keys() if item else ():
+            if not tree[step] or _may_use(item[step], tree[step]):
+                return True
+    return "*" in tree
+
+
+def drop(new: Object, old: Object | None, fields: Disabled) -> None:
     """Remove the fields of disabled features from `new` in place, unless `old` uses them."""
-    for paths in features:
+    for paths in fields.features if _may_use(new, fields.tree) else ():
         for path in paths:
             holders = _holders(new, path)
             if holders and not any(_holders(old or {}, each) for each in paths):

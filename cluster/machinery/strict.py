@@ -145,27 +145,19 @@ def _marked(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return obj
 
 
-_KEY_ENDS = re.compile(rb'"\s*:')
-_ESCAPED_KEY_END = re.compile(rb"\\u00(?:22|3[aA])")
-
-
-def _key_ends(body: bytes) -> int:
-    if len(body) > json_codec.MAX_ORJSON_TOKENS:  # `findall` would hold the GIL for too long.
-        return sum(1 for _ in _KEY_ENDS.finditer(body))
-    return len(_KEY_ENDS.findall(body))
+_ESCAPED_COLON = re.compile(rb"\\u003[aA]")
 
 
 def _lost_no_key(body: bytes, value: Any) -> bool:
     """Return True if `body` certainly has no duplicate keys, given its decoded `value`.
 
-    The check counts the key endings (`":`) in the body and in the re-encoded value. A string that
-    contains this sequence counts equally in both, unless the body escapes it, in which case the
-    result is False.
+    Each duplicate key that decoding drops takes at least one colon with it. Colons in strings count
+    equally in the body and in the re-encoded value, unless the body escapes them.
     """
-    if b"\\" in body and _ESCAPED_KEY_END.search(body):
+    if b"\\" in body and _ESCAPED_COLON.search(body):
         return False
     try:
-        return _key_ends(body) == json_codec.encode(value).count(b'":')
+        return json_codec.count(body, b":") == json_codec.count(json_codec.encode(value), b":")
     except TypeError:
         return False
 
@@ -178,7 +170,6 @@ def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
     """
     if value is not None and _lost_no_key(body, value):
         return []
-    # Small bodies need the fast decoder: the JSON in `kubectl apply`'s annotation leads here.
     large = len(body) > json_codec.MAX_ORJSON_TOKENS
     decoder: Any = json_codec.python_decoder if large else json.JSONDecoder
     try:

@@ -6,14 +6,13 @@ field path, and appends messages. As in Go, null is valid everywhere.
 
 from __future__ import annotations
 
-import base64
 import re
-import string
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Any
 
 from cluster.machinery import meta, quantity, schema
+from cluster.machinery.codec import base64_codec
 
 
 class Findings(list[str]):
@@ -29,7 +28,6 @@ _RANGES = {"integer:int32": ("int32", 2**31), "integer:int64": ("int64", 2**63)}
 _PLAIN = {"string": str, "boolean": bool}
 """Types that need no check beyond their JSON type."""
 _GO = {"string": "string", "boolean": "bool", "string:byte": "[]uint8", "number:double": "float64"}
-_BASE64_DIGITS = f"{string.ascii_letters}{string.digits}+/".encode()
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 
 
@@ -156,12 +154,7 @@ def _bytes(value: Any, struct: str, path: str, found: Findings) -> None:
         found.append(_wrong(value, "string:byte", struct, path))
         return
     try:
-        text = value.replace("\r", "").replace("\n", "").encode("ascii")
-        # Whole groups of digits are valid, and are much cheaper to check than to decode.
-        skipped = max(0, len(text) // 4 * 4 - 8)
-        has_only_digits = not text[:skipped].translate(None, _BASE64_DIGITS)
-        is_skippable = has_only_digits and text[skipped : skipped + 1] != b"="
-        base64.b64decode(text[skipped:] if is_skippable else text, validate=True)
+        base64_codec.decode(value)
     except ValueError:
         good = re.match(r"[A-Za-z0-9+/\r\n]*", value)
         at = good.end() if good else 0

@@ -8,7 +8,6 @@ apiVersion and metadata, so the insertion point can be found without parsing.
 from __future__ import annotations
 
 import contextlib
-import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -23,7 +22,7 @@ Object = dict[str, Any]
 _METADATA = b'"metadata":{'
 _API_VERSION = b'"apiVersion":"'
 _MANAGERS = '"managedFields":['
-_FLAT_MANAGERS = re.compile(rb'"managedFields":(\[[^\]]*+(?:\]|\Z))')
+_MANAGERS_BYTES = _MANAGERS.encode()
 _VERSION = b'"resourceVersion":"'
 _NOT_STORED = ("resourceVersion", "selfLink")
 
@@ -102,11 +101,17 @@ def decode_without_managers(
 
     Also returns the JSON of the lists that were left out. Raises ValueError.
     """
-    parts = _FLAT_MANAGERS.split(data)
-    if managers := parts[1::2]:
+    parts, managers = data.split(_MANAGERS_BYTES), []
+    for at in range(1, len(parts)):
+        end = parts[at].find(b"]")
+        if end < 0:
+            return decode(data), []
+        managers.append(b"[" + parts[at][: end + 1])
+        parts[at] = parts[at][end:]
+    if managers:
         # A list with "]" in a string was cut short, which leaves invalid JSON.
         with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
-            value = decode(b'"managedFields":[]'.join(parts[::2]))
+            value = decode(_MANAGERS_BYTES.join(parts))
             emptied = sum(obj["metadata"].get("managedFields") == [] for obj in objects(value))
             if emptied == len(managers):  # Otherwise an embedded object has such a list too.
                 return value, managers

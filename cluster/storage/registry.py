@@ -172,7 +172,7 @@ class Registry:
         self._turns = WeakValueDictionary[str, asyncio.Lock]()
         self._prefix = keys.prefix(resource)
         is_built_in = resources.for_kind(resource.api_version, resource.kind) is not None
-        self._gated = gated_fields.disabled(resource.kind, env.feature_gates) if is_built_in else []
+        self._gated = gated_fields.disabled(resource.kind if is_built_in else "", env.feature_gates)
 
     def fenced(self, fence: Fence) -> Registry:
         """Return a registry whose writes are rejected once the leader's term has ended."""

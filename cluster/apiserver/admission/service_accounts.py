@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from cluster.apiserver.admission.chain import Plugin, Review
-from cluster.apiserver.authn.service_accounts import INJECTED_S
-from cluster.machinery import status
+from cluster.machinery import status, token_volume
 from cluster.machinery.meta import Object
 from cluster.storage import offload
 
@@ -20,7 +19,6 @@ DEFAULT = "default"
 MIRROR = "kubernetes.io/config.mirror"
 MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 VOLUME_PREFIX = "kube-api-access-"
-ROOT_CA = "kube-root-ca.crt"
 
 
 def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
@@ -73,14 +71,5 @@ def _mount(spec: Object, volume: str) -> None:
         container["volumeMounts"] = [*mounts, own]
         mounted = True
     if mounted:
-        spec["volumes"] = [*(spec.get("volumes") or ()), _volume(volume)]
-
-
-def _volume(name: str) -> Object:
-    namespace = {"apiVersion": "v1", "fieldPath": "metadata.namespace"}
-    sources = [
-        {"serviceAccountToken": {"expirationSeconds": INJECTED_S, "path": "token"}},
-        {"configMap": {"name": ROOT_CA, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": namespace}]}},
-    ]
-    return {"name": name, "projected": {"defaultMode": 0o644, "sources": sources}}
+        added = {"name": volume, "projected": token_volume.projection()}
+        spec["volumes"] = [*(spec.get("volumes") or ()), added]

@@ -18,6 +18,7 @@ from cluster.apiserver.lookup import Lookup
 from cluster.machinery import jwt, meta
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
+from cluster.machinery.token_volume import INJECTED_S
 from cluster.storage.entry import Entry
 
 Claims = dict[str, Any]
@@ -27,8 +28,6 @@ LEGACY_ISSUER = "kubernetes/serviceaccount"
 LEGACY_PREFIX = "kubernetes.io/serviceaccount/"
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 LEGACY_TYPE = "kubernetes.io/service-account-token"
-INJECTED_S = 3607
-"""The lifetime that admission requests for pod tokens, which identifies such requests."""
 YEAR_S = 365 * 24 * 3600
 LEEWAY_S = 60.0
 """How long a token stays valid after its pod's deletion timestamp, as in Kubernetes."""

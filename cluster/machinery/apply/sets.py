@@ -10,7 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+import orjson
+
 from cluster.machinery.apply import elements
+from cluster.machinery.codec import json_codec
 
 Tree = dict[str, Any]
 
@@ -50,11 +53,8 @@ def _union_nodes(one: Tree, other: Tree) -> Tree:
 
 def in_order(tree: Tree) -> Tree:
     """Return the set with its elements sorted as Go clients write them."""
-    found = {}
-    for element in sorted(tree):
-        node = tree[element]
-        found[element] = in_order(node) if node else node
-    return found
+    ordered: Tree = json_codec.loads(orjson.dumps(tree, option=orjson.OPT_SORT_KEYS))
+    return ordered
 
 
 def difference(one: Tree, other: Tree) -> Tree:

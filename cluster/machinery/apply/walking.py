@@ -114,7 +114,7 @@ def compare(old: dict[str, Any], new: dict[str, Any], kind: MapType) -> tuple[Tr
             if not json_codec.same(before, after) if kind.untyped else before != after:
                 _compare_values(before, after, kind.below(name), "f:" + name, changed, removed)
         else:
-            below = kind.below(name)
+            below = kind.fields.get(name) or kind.below(name)
             changed["f:" + name] = LEAF if below is LEAF_TYPE else added(after, below)
     for name in old.keys() - new.keys():
         if name not in zeros:
@@ -150,6 +150,9 @@ def _compare_values(
     before: Any, after: Any, kind: Type, element: str, changed: Tree, removed: Tree
 ) -> None:
     """Record the differences between two unequal values under `element`."""
+    if kind is LEAF_TYPE and type(before) is type(after):
+        changed[element] = LEAF
+        return
     one, other = resolve(kind, before), resolve(kind, after)
     if one is not other or isinstance(before, Duplicates) != isinstance(after, Duplicates):
         found, lost = _compare_unlike(before, after, kind)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import json.scanner
 from contextvars import ContextVar
+from functools import cache
 from typing import Any
 
 import orjson
@@ -14,8 +15,7 @@ from cluster.machinery.errors import BadRequest
 
 _ESCAPES = ((b"&", b"\\u0026"), (b"<", b"\\u003c"), (b">", b"\\u003e"))
 
-_NOT_TOKENS = bytes(set(range(256)) - set(b"[{,:"))
-_NOT_OPENING = bytes(set(range(256)) - set(b"[{"))
+_SAMPLE_BYTES = 1024
 
 YIELD_GIL: ContextVar[bool] = ContextVar("yield_gil", default=False)
 """Set in worker threads: `loads` must not hold the GIL for long there."""
@@ -34,12 +34,26 @@ def same(one: Any, other: Any) -> bool:
     return texts[0] == texts[1]
 
 
+def count(text: bytes, characters: bytes) -> int:
+    """Count the bytes of `text` that are among `characters`."""
+    middle = len(text) // 2
+    if middle > _SAMPLE_BYTES and b":" not in text[middle : middle + _SAMPLE_BYTES]:
+        # The text is probably one long string. `replace` skips it faster than `translate`.
+        return sum(len(text) - len(text.replace(b"%c" % each, b"")) for each in characters)
+    return len(text.translate(None, _all_except(characters)))
+
+
+@cache
+def _all_except(characters: bytes) -> bytes:
+    return bytes(range(256)).translate(None, characters)
+
+
 def tokens(text: bytes) -> int:
     """Estimate the number of keys and values in JSON text.
 
     Punctuation inside strings can make the estimate too high, but never too low.
     """
-    return len(text.translate(None, _NOT_TOKENS))
+    return count(text, b"[{,:")
 
 
 def loads(text: bytes) -> Any:
@@ -113,7 +127,7 @@ def _as_object(value: Any) -> dict[str, Any]:
 
 def _may_be_too_deep(text: bytes, value: Any) -> bool:
     """Rule out most values without walking them, with the help of orjson's own depth limit."""
-    if len(text.translate(None, _NOT_OPENING)) < limits.MAX_DEPTH:
+    if count(text, b"[{") < limits.MAX_DEPTH:
         return False
     return not (_HAS_DEPTH_LIMIT and _is_encodable(value, _EXTRA_LEVELS))
 

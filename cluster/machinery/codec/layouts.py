@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import cache
 
 from cluster.machinery import schema
+from cluster.machinery.codec.wire import BYTES
 
 VERBS = "k8s.io.apimachinery.pkg.apis.meta.v1.Verbs"
 """A message that is a list in JSON."""
@@ -64,6 +65,18 @@ class MessageLayout:
     """The fields of a protobuf message, by field number. Inline fields are encoded last."""
 
     slots: dict[int, Slot]
+    strings: dict[int, str]
+    """The names of the strings that are unset if empty and have a one-byte tag, by that tag."""
+
+    @classmethod
+    def of(cls, slots: dict[int, Slot]) -> MessageLayout:
+        strings = {
+            number << 3 | BYTES: slot.name
+            for number, slot in slots.items()
+            if number < 16
+            and (slot.wire, slot.label, slot.keep_zero) == ("string", "optional", False)
+        }
+        return cls(slots, strings)
 
 
 def _label(field: schema.Field) -> str:
@@ -106,7 +119,7 @@ def layout(type_name: str) -> MessageLayout:
         slot = _wire_only_slot(name, extra, definition)
         if slot:
             slots[slot.number] = slot
-    return MessageLayout(slots)
+    return MessageLayout.of(slots)
 
 
 def _wire_only_slot(
@@ -149,4 +162,4 @@ def inline_layout(parent: str, wire: str) -> MessageLayout:
         if name in definition.fields:
             keep = _keeps_zero(definition, name, extra.wire)
             slots[extra.number] = Slot(name, extra.number, extra.wire, extra.label, keep_zero=keep)
-    return MessageLayout(slots)
+    return MessageLayout.of(slots)

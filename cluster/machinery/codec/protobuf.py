@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from cluster.machinery import schema
-from cluster.machinery.codec import json_codec, special, wire
+from cluster.machinery.codec import base64_codec, json_codec, special, wire
 from cluster.machinery.codec.layouts import (
     SCALARS,
     SPECIAL,
@@ -169,12 +169,20 @@ def _decode_into(
 ) -> None:
     if depth > MAX_DEPTH:
         raise BadRequest("protobuf: the message is nested too deeply")
-    for number, kind, value in wire.fields(data):
+    at, end, strings = 0, len(data), message.strings
+    while at < end:
+        # Most fields are short strings, and Go even sends those that are unset.
+        if data[at] in strings and at + 1 < end and (size := data[at + 1]) < 0x80:
+            name, at = strings[data[at]], at + 2 + size
+            if size:
+                out[name] = wire.text(data[at - size : at])
+            continue
+        number, kind, value, at = wire.read_field(data, at)
         slot = message.slots.get(number)
         if slot is None:
             continue
         if slot.wire == "string" and slot.label == "optional":
-            if value != b"" or slot.keep_zero:  # Go sends every unset string.
+            if value != b"" or slot.keep_zero:
                 out[slot.name] = wire.text(_bytes(value))
         elif slot.inline:
             inner = inline_layout(type_name, slot.wire)
@@ -182,6 +190,8 @@ def _decode_into(
             _decode_into(out, _bytes(value), inner, name, depth + 1)
         else:
             _store(out, slot, kind, value, depth)
+    if at > end:
+        raise BadRequest("protobuf: unexpected end of data")
 
 
 def _store(out: dict[str, Any], slot: Slot, kind: int, value: wire.Value, depth: int) -> None:
@@ -258,7 +268,7 @@ def _scalar(name: str, kind: int, value: wire.Value) -> Any:
     if name == "string":
         return wire.text(_bytes(value))
     if name == "bytes":
-        return special.base64_text(_bytes(value))
+        return base64_codec.encode(_bytes(value))
     if isinstance(value, bytes) or (kind == wire.FIXED64) != (name == "double"):
         raise BadRequest(f"protobuf: wrong wire type {kind} for {name}")
     if name == "double":
@@ -312,6 +322,12 @@ def _field_encoder(slot: Slot) -> _Encoder:
     return (lambda value: b"".join(map(one, value))) if slot.label == "repeated" else one
 
 
+@cache
+def _short_heads(tag: bytes) -> list[bytes]:
+    """Return the tag with each length that fits in one byte."""
+    return [tag + size for size in wire.ONE_BYTE]
+
+
 def _value_encoder(number: int, name: str) -> _Encoder:
     """Return a function that encodes one value with its tag."""
     if name == "double":
@@ -322,10 +338,12 @@ def _value_encoder(number: int, name: str) -> _Encoder:
         return lambda value: number_tag + varint(int(value))
     tag = wire.tag(number, wire.BYTES)
 
+    heads = _short_heads(tag)
+
     def text(value: Any) -> bytes:
-        data = str(value).encode()
+        data = f"{value}".encode()
         size = len(data)
-        return tag + (wire.ONE_BYTE[size] if size < 0x80 else varint(size)) + data
+        return (heads[size] if size < 0x80 else tag + varint(size)) + data
 
     def delimited(value: Any) -> bytes:
         if name == "bytes":
@@ -334,7 +352,8 @@ def _value_encoder(number: int, name: str) -> _Encoder:
             data = _form(name)[1](name, value)
         else:  # The encoder is looked up here, because JSON schemas are recursive.
             data = _message_encoder(name, "")(value)
-        return tag + varint(len(data)) + data
+        size = len(data)
+        return (heads[size] if size < 0x80 else tag + varint(size)) + data
 
     return text if name == "string" else delimited
 

@@ -2,31 +2,24 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 from collections.abc import Callable
 from decimal import Decimal
 from functools import lru_cache
 from typing import Any
 
 from cluster.machinery import durations, meta, schema
-from cluster.machinery.codec import wire
+from cluster.machinery.codec import base64_codec, wire
 from cluster.machinery.errors import BadRequest
 
 SECONDS_MIN, SECONDS_MAX = -62135596800, 253402300799
 """Years 1 to 9999, the range of RFC 3339."""
 
 
-def base64_text(data: bytes) -> str:
-    """Encode bytes as base64 text, as they appear in JSON."""
-    return base64.b64encode(data).decode()
-
-
 def base64_bytes(text: str) -> bytes:
     """Decode base64. As in Go, line breaks are allowed. Raises BadRequest."""
     try:
-        return base64.b64decode(text.replace("\r", "").replace("\n", ""), validate=True)
-    except binascii.Error as error:
+        return base64_codec.decode(text)
+    except ValueError as error:
         raise BadRequest(f"illegal base64 data: {error}") from error
 
 

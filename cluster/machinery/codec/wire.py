@@ -32,17 +32,20 @@ def fields(data: bytes) -> Iterator[tuple[int, int, Value]]:
     """Yield (field number, wire type, value) for each field of a message, in order."""
     at, end = 0, len(data)
     while at < end:
-        tag = data[at]
-        tag, at = (tag, at + 1) if tag < 0x80 else read_varint(data, at)
-        number, kind = tag >> 3, tag & 7
-        if number == 0:
-            raise BadRequest("protobuf: illegal tag 0")
-        if kind == BYTES and at < end and (size := data[at]) < 0x80 and at + size < end:
-            start, at = at + 1, at + 1 + size  # Most fields are this short.
-            yield number, kind, data[start:at]
-        else:
-            value, at = _read_value(data, at, kind)
-            yield number, kind, value
+        number, kind, value, at = read_field(data, at)
+        yield number, kind, value
+
+
+def read_field(data: bytes, at: int) -> tuple[int, int, Value, int]:
+    """Return the field number, wire type and value at an offset, and the next offset."""
+    tag, end = data[at], len(data)
+    tag, at = (tag, at + 1) if tag < 0x80 else read_varint(data, at)
+    if tag < 8:
+        raise BadRequest("protobuf: illegal tag 0")
+    if tag & 7 == BYTES and at < end and (size := data[at]) < 0x80 and at + size < end:
+        end = at + 1 + size  # Most fields are this short.
+        return tag >> 3, BYTES, data[at + 1 : end], end
+    return tag >> 3, tag & 7, *_read_value(data, at, tag & 7)
 
 
 def _read_value(data: bytes, at: int, kind: int) -> tuple[Value, int]:

@@ -48,38 +48,43 @@ def converted(answer: Object, asked: Object) -> list[Object]:
             f"webhook returned {len(objects)} objects, expected {len(request['objects'])}"
         )
     wanted = request["desiredAPIVersion"]
-    pairs = enumerate(zip(objects, request["objects"], strict=True))
-    return [_checked(new, old, wanted, at) for at, (new, old) in pairs]
+    checked: list[Object] = []
+    try:
+        for new, old in zip(objects, request["objects"], strict=True):
+            checked.append(_checked(new, old, wanted))
+    except ConversionError as error:
+        place = f"returned invalid converted object at index {len(checked)}"
+        raise ConversionError(f"{place}: {error}") from None
+    return checked
 
 
-def _checked(new: Any, old: Object, api_version: str, at: int) -> Object:
+def _checked(new: Any, old: Object, api_version: str) -> Object:
     """Check an object that a webhook converted.
 
     Labels and annotations are the only metadata that the webhook may change.
     """
-    place = f"returned invalid converted object at index {at}"
     if not isinstance(new, dict):
-        raise ConversionError(f"{place}: not an object")
+        raise ConversionError("not an object")
     if new.get("apiVersion") != api_version:
-        raise ConversionError(f"{place}: invalid groupVersion (expected {api_version}, "
+        raise ConversionError(f"invalid groupVersion (expected {api_version}, "
                               f"received {new.get('apiVersion')})")  # fmt: skip
     if new.get("kind") != old["kind"]:
-        raise ConversionError(f"{place}: invalid kind (expected {old['kind']}, "
+        raise ConversionError(f"invalid kind (expected {old['kind']}, "
                               f"received {new.get('kind')})")  # fmt: skip
     metadata = new.get("metadata")
     if not isinstance(metadata, dict):
-        raise ConversionError(f"{place}: invalid metadata of type {type(metadata).__name__}")
+        raise ConversionError(f"invalid metadata of type {type(metadata).__name__}")
     for name in ("name", "namespace", "uid"):
         if metadata.get(name) != old["metadata"].get(name):
             label = "UID" if name == "uid" else name
-            raise ConversionError(f"{place}: must have the same {label}: {metadata.get(name)!r} != "
+            raise ConversionError(f"must have the same {label}: {metadata.get(name)!r} != "
                                   f"{old['metadata'].get(name)!r}")  # fmt: skip
     kept = {**old["metadata"]}
     for name in _MAY_CHANGE:
         before = kept.pop(name, None)
         if values := metadata.get(name):
             if values != before and (problem := _why_invalid(name, values)):
-                raise ConversionError(f"{place}: metadata.{name}: {problem}")
+                raise ConversionError(f"metadata.{name}: {problem}")
             kept[name] = values
     return {**new, "metadata": kept}
 

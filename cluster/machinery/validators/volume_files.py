@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cluster.machinery import token_volume
 from cluster.machinery.validators import env, formats, resource_fields
 from cluster.machinery.validators.field import ErrorList, Object
 from cluster.machinery.validators.paths import below, relative_path
@@ -75,6 +76,8 @@ def _field(item: Object, path: str, errors: ErrorList) -> None:
 
 def projected(source: Object, path: str, errors: ErrorList) -> None:
     """Require one type per source, and unique file paths."""
+    if source == token_volume.PROJECTION:
+        return
     _mode(source.get("defaultMode"), f"{path}.defaultMode", errors)
     taken: set[str] = set()
     for at, entry in enumerate(source.get("sources") or ()):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cluster.machinery import token_volume
 from cluster.machinery.warnings.found import Object, WarningList
 
 GONE = {
@@ -25,6 +26,8 @@ _File = tuple[str, str]
 def validate(volumes: list[Object], path: str, found: WarningList) -> None:
     """Check the volumes of a pod spec."""
     for at, volume in enumerate(volumes):
+        if volume.get("projected") == token_volume.PROJECTION:
+            continue
         own, name = f"{path}[{at}]", volume.get("name") or ""
         of_source(volume, own, found)
         claim = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")

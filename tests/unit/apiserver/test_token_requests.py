@@ -13,9 +13,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from actors.seams import system_seams
-from cluster.apiserver.authn.service_accounts import INJECTED_S, Binding, Issuer
+from cluster.apiserver.authn.service_accounts import Binding, Issuer
 from cluster.apiserver.authn.signers import OwnKeys
 from cluster.machinery import jwt, meta
+from cluster.machinery.token_volume import INJECTED_S
 
 SPACE = "/api/v1/namespaces/default"
 PATH = f"{SPACE}/serviceaccounts/robot/token"
