@@ -81,10 +81,10 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
         ("sessions do not deduplicate", 1),
         ("lease expires early", 1),
         ("a restored snapshot lost old values", 2),
-        ("a leader that removes itself never campaigns", 3),
+        ("a leader that removes itself never campaigns", 12),
         ("a new leader counts dead members as alive", 6),
         pytest.param("keep-alives without confirmation", 35, marks=pytest.mark.more),
-        pytest.param("reads before an entry of the own term", 36, marks=pytest.mark.more),
+        pytest.param("reads before an entry of the own term", 11, marks=pytest.mark.more),
         pytest.param("snapshots have the founders as members", 1, marks=pytest.mark.more),
     ],
 )
