@@ -55,6 +55,7 @@ class Shape:
             body = body.replace(b"~~~", b"%03d" % (obj % 1000))
             return body.replace(b"######", b"%06d" % (request % 10**6))
         text = body if isinstance(body, str) else json.dumps(body)
+        text = text.replace("######", f"{request % 10**6:06}")
         return text.replace("@", str(obj)).replace("#", str(request)).replace("$", version).encode()
 
     def encode(self, namespace: str, obj: int, request: int, version: str) -> bytes:
@@ -74,7 +75,7 @@ def _object(version: str, kind: str, name: str = "", **fields: Any) -> Object:
 
 
 def _lease(**metadata: str) -> Object:
-    spec = {"holderIdentity": "holder-#", "renewTime": "2026-01-01T00:00:00.000000Z"}
+    spec = {"holderIdentity": "holder-@", "renewTime": "2026-01-01T00:00:00.######Z"}
     spec["leaseDurationSeconds"] = 40
     lease = _object("coordination.k8s.io/v1", "Lease", spec=spec)
     return lease | {"metadata": {"name": "lease-@", **metadata}}

@@ -45,7 +45,8 @@ function request()
     stopped_s = now_s()
     wrk.thread:stop()
   end
-  local target, text = path:gsub("@", number), binary or body:gsub("@", number):gsub("#", sent)
+  local target = path:gsub("@", number)
+  local text = binary or body:gsub("@", number):gsub("######", ("%06d"):format(sent)):gsub("#", sent)
   if path:find("~~~") then
     local padded = ("%03d"):format(number)
     target, text = path:gsub("~~~", padded), text:gsub("~~~", padded):gsub("######", ("%06d"):format(sent))
