@@ -6,6 +6,8 @@ have a default. Reading such an object and writing it back must not count as a c
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from cluster.machinery import amounts, defaulting, omitempty, quantity, schema
 from cluster.machinery.defaulting import pods
 from cluster.machinery.meta import Object
@@ -13,6 +15,7 @@ from cluster.machinery.patch import copied
 
 _TEMPLATE = "k8s.io.api.core.v1.PodTemplateSpec"
 _APART = {"kind", "apiVersion", "metadata", "status"}
+_ONE_NOTATION = ("string", "integer:int32", "integer:int64")
 
 
 def settle(obj: Object, normal: Object | None = None) -> None:
@@ -30,13 +33,34 @@ def align(old: Object, new: Object) -> None:
     Equal quantities are rewritten in the notation of `new`. An empty list, such as a Role's
     `rules`, is added to or removed from `new` to match `old`.
     """
-    if all(old.get(name) == new.get(name) for name in (old.keys() | new.keys()) - _APART):
-        return
     type_name = schema.type_for(old["apiVersion"], old["kind"])
-    if type_name is not None:
+    names = (old.keys() | new.keys()) - _APART
+    if type_name is not None and not _is_aligned(old, new, type_name, names):
         settle(old, new)
         amounts.respell(old, new, type_name)
         _align_empty_lists(old, new, type_name)
+
+
+def _is_aligned(old: Object, new: Object, type_name: str, names: Iterable[str]) -> bool:
+    """Return whether the named fields are equal, apart from scalars that have really changed."""
+    fields = schema.definition(type_name).fields
+    for name in names:
+        before, after = old.get(name), new.get(name)
+        if before == after:
+            continue
+        if not (before and after and type(before) is type(after) and name in fields):
+            return False
+        if (type_ := fields[name].type) == schema.MICRO_TIME:
+            if len(before) != len(after) or before[-1] != "Z":
+                return False
+        elif type_ not in _ONE_NOTATION and not (
+            isinstance(after, dict)
+            and before.keys() == after.keys()
+            and schema.find(type_)
+            and _is_aligned(before, after, type_, after)
+        ):
+            return False
+    return True
 
 
 def _align_empty_lists(old: Object, new: Object, type_name: str) -> None:

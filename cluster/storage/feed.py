@@ -273,10 +273,12 @@ class Feed:
         Notifying many watchers is slow. The pause lets changes accumulate, so that they are sent in
         one batch.
         """
+        if self._telling is not None or not self._untold:
+            return
         wait_s = self._rested_s - self._seams.clock.now()
         if wait_s <= 0:
             self._tell()
-        elif self._telling is None and self._untold:
+        else:
             self._telling = self._seams.clock.call_later(wait_s, self._tell)
 
     def _tell(self) -> None:

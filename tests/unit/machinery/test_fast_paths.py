@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from cluster.machinery import strict, token_volume
+from cluster.machinery import equality, strict, token_volume
 from cluster.machinery.codec import base64_codec, json_codec, protobuf
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.validators import volumes
@@ -47,3 +47,12 @@ def test_the_token_volume_passes_the_checks_that_it_skips() -> None:
     volumes.validate([volume], "spec.volumes", errors)
     volume_warnings.validate([volume], "spec.volumes", warnings)
     assert (list(errors), list(warnings)) == ([], [])
+
+
+@pytest.mark.parametrize("stored", ["2026-01-01T00:00:00Z", "2026-01-01T01:00:00+01:00"])
+def test_a_time_in_an_old_notation_is_not_a_change_next_to_a_real_change(stored: str) -> None:
+    head = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "a"}}
+    spec = {"holderIdentity": "b", "renewTime": "2026-01-01T00:00:00.000000Z"}
+    old = head | {"spec": {"holderIdentity": "a", "renewTime": stored}}
+    equality.align(old, head | {"spec": spec})
+    assert old["spec"] == spec | {"holderIdentity": "a"}
