@@ -58,7 +58,7 @@ SCHEDULER = Benchmark(
 )
 API = Benchmark(
     "API server",
-    "scripts/bench api --peer KUBECONFIG --rounds 5",
+    "scripts/bench api --peer KUBECONFIG --rounds 5 --seconds 2",
     "sends the same load to both servers in turn, with TLS and RBAC. Rates are for concurrent "
     "clients and times for a single client. Results are medians. A raykube API server uses one "
     "core, while kube-apiserver can use all cores.",
