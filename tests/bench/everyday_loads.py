@@ -204,8 +204,10 @@ async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds
         body, headers = b'{"metadata":{"labels":{"watched":"yes"}}}', {"Content-Type": MERGE}
         targets = (f"{path}/w-{number + 1}" for number in range(watched))
         await asyncio.gather(*(client.raw("PATCH", t, body=body, headers=headers) for t in targets))
+    # wrk abandons its last requests, so an object may be missing.
+    count = await side.count(f"{path}?labelSelector=watched")
     target = f"{path}?watch=1&resourceVersion=0&labelSelector=watched"
-    await side.watch(f"{title} deliveries to 100 watchers", target, 100, watched, change)
+    await side.watch(f"{title} deliveries to 100 watchers", target, 100, count, change)
 
 
 async def _definitions(pod_template: Object, side: Side, seconds: float) -> Turns:
