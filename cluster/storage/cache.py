@@ -209,6 +209,13 @@ class ResourceCache:
         entry.labels = self._shared(entry.labels)
         return entry
 
+    def converted(self, entry: Entry, data: bytes, decoded: Object) -> Entry:
+        """Build the entry for one request from the result of `StoredForm.load_cached`."""
+        labels = decoded["metadata"].get("labels") or {}
+        labels = entry.labels if labels == entry.labels else labels
+        fields = {**entry.fields, **self._fields_of(decoded)}
+        return Entry(entry.key, entry.revision, data, labels, fields)
+
     def _shared(self, labels: Fields) -> Fields:
         """Return an existing dict that is equal to `labels`, so that cache entries share one
         object.

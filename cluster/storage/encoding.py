@@ -8,7 +8,7 @@ apiVersion and metadata, so the insertion point can be found without parsing.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import orjson
@@ -28,7 +28,7 @@ _NOT_STORED = ("resourceVersion", "selfLink")
 
 
 def encode(obj: Object) -> bytes:
-    """Encode an object for the store, without modifying it. `metadata` must not be empty."""
+    """Encode an object for the store, without modifying it. `splice` needs non-empty metadata."""
     metadata = {**obj["metadata"]}
     for name in _NOT_STORED:
         metadata.pop(name, None)
@@ -85,37 +85,37 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
     return decode(text.encode())
 
 
-def decode_head(data: bytes, metadata_bytes: int) -> Object:
-    """Decode the kind, apiVersion and metadata. `managedFields` can then only be encoded again."""
-    end = data.index(_METADATA) + len(_METADATA) - 1 + metadata_bytes
-    head, managers = decode_without_managers(data[:end] + b"}", lambda head: [head])
-    if managers:
-        head["metadata"]["managedFields"] = orjson.Fragment(managers[0])
-    return head
+def decode_heads(objects: Iterable[tuple[bytes, bytes]]) -> list[Object]:
+    """Decode the kind, apiVersion and metadata of objects, given their JSON and their metadata.
+
+    The results have no resourceVersion, and their `managedFields` may be empty.
+    """
+    texts = [data[: data.index(_METADATA) + len(_METADATA) - 1 + len(own)] for data, own in objects]
+    heads: list[Object] = decode_without_managers(b"[%b}]" % b"},".join(texts), lambda each: each)
+    for head in heads:
+        del head["metadata"]["resourceVersion"]
+    return heads
 
 
-def decode_without_managers(
-    data: bytes, objects: Callable[[Object], Sequence[Object]]
-) -> tuple[Object, list[bytes]]:
+def decode_without_managers(data: bytes, objects: Callable[[Any], Sequence[Object]]) -> Any:
     """Decode JSON, if possible with the `managedFields` of its `objects` left empty.
 
-    Also returns the JSON of the lists that were left out. Raises ValueError.
+    Raises ValueError.
     """
-    parts, managers = data.split(_MANAGERS_BYTES), []
-    for at in range(1, len(parts)):
-        end = parts[at].find(b"]")
-        if end < 0:
-            return decode(data), []
-        managers.append(b"[" + parts[at][: end + 1])
-        parts[at] = parts[at][end:]
-    if managers:
-        # A list with "]" in a string was cut short, which leaves invalid JSON.
-        with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
-            value = decode(_MANAGERS_BYTES.join(parts))
-            emptied = sum(obj["metadata"].get("managedFields") == [] for obj in objects(value))
-            if emptied == len(managers):  # Otherwise an embedded object has such a list too.
-                return value, managers
-    return decode(data), []
+    first, *parts = data.split(_MANAGERS_BYTES)
+    # A list with "]" in a string is cut short, which leaves invalid JSON.
+    with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
+        value = decode(_MANAGERS_BYTES.join([first, *[part[part.index(b"]") :] for part in parts]]))
+        emptied = [obj["metadata"].get("managedFields") for obj in objects(value)].count([])
+        if emptied == len(parts):  # Otherwise an embedded object has such a list too.
+            return value
+    return decode(data)
+
+
+def with_metadata(data: bytes, metadata: bytes) -> bytes:
+    """Insert the JSON of metadata into an object that was encoded with empty metadata."""
+    at = data.index(_METADATA) + len(_METADATA)
+    return b"".join((data[: at - 1], metadata, data[at + 1 :]))
 
 
 def metadata_of(data: bytes, size_bytes: int = 0) -> bytes:

@@ -102,7 +102,7 @@ class RequestConverter:
                 batch = batches.popleft()
                 loaded = await self._form.load_cached(batch)
                 for entry, (data, obj) in zip(batch, loaded, strict=True):
-                    converted[entry] = self._cache.shown(entry.key, data, entry.revision, obj)
+                    converted[entry] = self._cache.converted(entry, data, obj)
                 del loaded
 
         if len(batches) <= 1:

@@ -37,9 +37,12 @@ class StoredForm:
         return list(stored)
 
     async def load_cached(self, entries: Sequence[Entry]) -> list[tuple[bytes, Object]]:
-        """Convert cached objects of other versions. Returns each one encoded and for selectors."""
+        """Convert cached objects of other versions. Returns each one as served and decoded."""
         loaded = await self.load([encoding.unsplice(entry.data) for entry in entries])
-        return [(data, encoding.decode(data)) for data in loaded]
+        return [
+            (encoding.splice(data, entry.revision), encoding.decode(data))
+            for entry, data in zip(entries, loaded, strict=True)
+        ]
 
     async def dump(self, data: bytes) -> bytes:
         """Convert an object in this version to its stored form."""

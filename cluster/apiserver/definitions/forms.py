@@ -15,6 +15,7 @@ from cluster.machinery import status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.customresources import conversion
 from cluster.machinery.customresources.kind import CustomKind
+from cluster.machinery.strategy import keep
 from cluster.machinery.structural import defaulting, pruning
 from cluster.storage import encoding, offload
 from cluster.storage.encoding import Object
@@ -79,7 +80,7 @@ class Converter:
 def _decode_for_read(response: bytes) -> Object:
     """Decode a ConversionReview, but not the managedFields that `conversion.converted` discards."""
     with contextlib.suppress(ValueError):
-        review, _ = encoding.decode_without_managers(
+        review = encoding.decode_without_managers(
             response, lambda review: review["response"]["convertedObjects"]
         )
         if isinstance(review, dict):
@@ -137,12 +138,26 @@ class VersionForm(StoredForm):
         assert self._converter is not None
         texts = [encoding.unsplice(entry.data) for entry in entries]
         large = sum(map(len, texts)) > INLINE_BYTES
-        heads = await offload.compute_if(
-            large, lambda: [encoding.decode_head(e.data, len(e.metadata())) for e in entries]
-        )
+        pairs = ((entry.data, entry.metadata()) for entry in entries)
+        heads = await offload.compute_if(large, encoding.decode_heads, pairs)
         converted = await self._converter.ask(heads, self._own, texts)
-        pruned = await offload.compute_if(large, self._prune_all, converted)
-        return [*zip(pruned, converted, strict=True)]
+        return await offload.compute_if(large, self._encode_converted, entries, heads, converted)
+
+    def _encode_converted(
+        self, entries: Sequence[Entry], heads: Sequence[Object], converted: Sequence[Object]
+    ) -> list[tuple[bytes, Object]]:
+        """Prune and encode objects. Their metadata is copied from the cache, unless it changed."""
+        results, previous = [], None
+        for entry, head, obj in zip(entries, heads, converted, strict=True):
+            metadata, text = obj["metadata"], entry.metadata()
+            if metadata is not head["metadata"]:
+                whole = {"resourceVersion": str(entry.revision), **metadata}
+                keep(whole, encoding.decode(text), "managedFields")
+                text = json_codec.escaped(json_codec.encode(whole))
+            obj["metadata"] = {}
+            results.append((encoding.with_metadata(self._prune(obj, previous), text), obj))
+            obj["metadata"], previous = metadata, obj
+        return results
 
     async def dump(self, data: bytes) -> bytes:
         if self._own == self._storage:

@@ -72,6 +72,8 @@ def _checked(new: Any, old: Object, api_version: str) -> Object:
         raise ConversionError(f"invalid kind (expected {old['kind']}, "
                               f"received {new.get('kind')})")  # fmt: skip
     metadata = new.get("metadata")
+    if metadata == old["metadata"]:
+        return {**new, "metadata": old["metadata"]}
     if not isinstance(metadata, dict):
         raise ConversionError(f"invalid metadata of type {type(metadata).__name__}")
     for name in ("name", "namespace", "uid"):

@@ -48,6 +48,8 @@ class Kits:
                 return {"result": {"status": "Failure", "message": "cannot convert"}}
             if "stray" in spec:
                 obj["undeclared"], obj["metadata"]["managedFields"] = {"a": 1}, None
+            if "relabel" in spec:
+                obj["metadata"]["labels"] = {"by": "webhook"}
             obj["apiVersion"] = request["desiredAPIVersion"]
             obj["spec"] = {k.swapcase(): v for k, v in spec.items() if k != self.dropped}
         return {"result": {"status": "Success"}, "convertedObjects": request["objects"]}
@@ -148,3 +150,10 @@ def test_responses_show_only_what_is_stored(kits: Kits) -> None:
     created = kits.apply("v2", "a", {"X": 1})[1]
     assert "n" not in created, "v1 cannot store the default of v2"
     assert kits.send("GET", "v2", "/a")[1] == created
+
+
+def test_a_read_keeps_all_metadata_except_the_labels_that_the_webhook_changes(kits: Kits) -> None:
+    same = kits.apply("v1", "a", {"x": 1})[1]["metadata"]
+    changed = kits.apply("v1", "b", {"relabel": 1})[1]["metadata"] | {"labels": {"by": "webhook"}}
+    for query, expected in (("", [same, changed]), ("?labelSelector=by", [changed])):
+        assert [obj["metadata"] for obj in kits.send("GET", "v2", query)[1]["items"]] == expected

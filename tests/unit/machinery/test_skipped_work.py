@@ -6,7 +6,6 @@ import copy
 import random
 from typing import Any
 
-import orjson
 import pytest
 from random_cases import cases
 
@@ -54,11 +53,13 @@ def test_only_the_managed_fields_of_listed_objects_are_skipped(manager: str, spe
     metadata = {"managedFields": [{"manager": manager, "operation": "Apply"}], "name": "a"}
     head = {"kind": "Kit", "apiVersion": "v1", "metadata": metadata}
     data = encoding.encode(head | {"spec": spec})
-    decoded = encoding.decode_head(data, len(encoding.metadata_of(data)))
-    assert orjson.loads(orjson.dumps(decoded)) == head
+    served = encoding.splice(data, 7)
+    emptied = head | {"metadata": metadata | {"managedFields": []}}
+    heads = encoding.decode_heads([(served, encoding.metadata_of(served))] * 2)
+    assert heads == [emptied if manager == "kubectl" else head] * 2
     text = b'{"items":[%b,%b]}' % (data, data)
-    listed, skipped = encoding.decode_without_managers(text, lambda value: value["items"])
+    listed = encoding.decode_without_managers(text, lambda value: value["items"])
     assert [(each["metadata"]["name"], each["spec"]) for each in listed["items"]] == [
         ("a", spec)
     ] * 2
-    assert bool(skipped) == (manager == "kubectl" and not spec)
+    assert (listed["items"][0]["metadata"] != metadata) == (manager == "kubectl" and not spec)
