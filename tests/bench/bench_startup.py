@@ -30,15 +30,23 @@ RESULTS = (
 )  # fmt: skip
 
 
+def _read(pid: int, name: str) -> str:
+    """Read a file of a process, or return "" if the process has exited."""
+    try:
+        return Path(f"/proc/{pid}/{name}").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
+
+
 def _cpu_s(pid: int) -> float:
     """Return the CPU time of a process, including its children that have exited."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    fields = _read(pid, "stat").rpartition(")")[2].split()
     return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
 
 
 def _proportional_mb(pid: int) -> float:
-    sizes = re.findall(r"^Pss: +(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.M)
-    return int(sizes[0]) * 1024 / 1e6
+    sizes = re.findall(r"^Pss: +(\d+) kB", _read(pid, "smaps_rollup"), re.M)
+    return sum(map(int, sizes)) * 1024 / 1e6
 
 
 def _commands_cpu_s() -> float:
