@@ -15,6 +15,9 @@ from actors.seams import steering
 
 ProtocolFactory = Callable[[], asyncio.BaseProtocol]
 _ATTEMPT_DELAY_S = 0.25
+TLS_ACCEPTS_PER_TURN = 8
+"""uvloop accepts one connection per descriptor in each turn of the event loop. A saturated server
+takes only a few turns per second, so its new clients would wait for seconds or time out."""
 
 
 def family_of(address: str) -> socket.AddressFamily:
@@ -92,10 +95,12 @@ def send_datagram(transport: asyncio.DatagramTransport, data: bytes, to: tuple[s
 class _ServerListener:
     def __init__(self, server: asyncio.Server) -> None:
         self._server = server
+        self.duplicates: list[asyncio.Server] = []
         self.port: int = server.sockets[0].getsockname()[1]
 
     async def close(self) -> None:
-        self._server.close()
+        for server in (self._server, *self.duplicates):
+            server.close()
 
     def steer(self, *, to_one: bool) -> None:
         steering.steer(self._server.sockets[0], to_one=to_one)
@@ -115,7 +120,8 @@ class SystemNetwork:
         tls: ssl.SSLContext | None = None,
         reuse_port: bool = False,
     ) -> Listener:
-        server = await asyncio.get_running_loop().create_server(
+        loop = asyncio.get_running_loop()
+        server = await loop.create_server(
             factory,
             host,
             port,
@@ -124,7 +130,17 @@ class SystemNetwork:
             reuse_port=reuse_port or None,
             backlog=self.backlog,
         )
-        return _ServerListener(server)
+        listener = _ServerListener(server)
+        try:
+            for own in [*server.sockets] * (TLS_ACCEPTS_PER_TURN - 1 if tls else 0):
+                copy = socket.fromfd(own.fileno(), own.family, own.type, own.proto)
+                listener.duplicates.append(
+                    await loop.create_server(factory, sock=copy, ssl=tls, backlog=self.backlog)
+                )
+        except BaseException:
+            await listener.close()
+            raise
+        return listener
 
     async def connect(
         self,

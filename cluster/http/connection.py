@@ -35,7 +35,7 @@ from cluster.streaming.link import Link
 log = logging.getLogger(__name__)
 
 _METHOD = re.compile(rb"[A-Z]{1,32}(?= /)")
-TURN_BYTES = 2 * 1024 * 1024
+TURN_BYTES = 4 * 1024 * 1024
 """Yield to other connections after writing this many bytes of one response."""
 
 

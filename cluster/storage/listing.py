@@ -29,7 +29,7 @@ EXACT = "Exact"
 NOT_OLDER = "NotOlderThan"
 SCAN_KEYS = 500
 """Keys read from the store at a time while a selector is being satisfied."""
-MATCHED_AT_ONCE = 2000
+MATCHED_AT_ONCE = 5000
 """The entries that a list matches against its selector before other requests get a turn."""
 
 LATEST = -1
