@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import builtins
 import contextlib
 import copy
 import dataclasses
@@ -245,7 +244,7 @@ class Client:
         accept = _METADATA.format("") if metadata_only else "application/json"
         stream = await self.stream("GET", target, headers={"Accept": accept})
         try:
-            async for line in _lines(stream):
+            async for line in stream.lines():
                 event = json_codec.decode_response(line)
                 if event.get("type") == "ERROR":
                     raise ApiError(event.get("object") or {})
@@ -365,17 +364,3 @@ def _error_of(status: int, body: bytes) -> ApiError:
 
 
 _REASONS = {401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 409: "Conflict", 410: "Gone"}
-
-
-async def _lines(stream: Stream) -> AsyncIterator[bytes]:
-    """Split a watch stream into lines, each a JSON object, regardless of chunk boundaries."""
-    parts: builtins.list[bytes] = []
-    async for chunk in stream.chunks():
-        *whole, rest = chunk.split(b"\n")
-        for line in whole:
-            frame = b"".join([*parts, line])
-            parts = []
-            if frame:
-                yield frame
-        if rest:
-            parts.append(rest)

@@ -73,6 +73,21 @@ class Stream:
                 return
             yield data
 
+    async def lines(self) -> AsyncIterator[bytes]:
+        """Yield the complete, non-empty lines, such as the events of a watch."""
+        parts: list[bytes] = []
+        async for chunk in self.chunks():
+            start = 0
+            # `find` uses memchr, and is many times as fast as `split` for lines of some kilobytes.
+            while (end := chunk.find(b"\n", start)) >= 0:
+                line, start = chunk[start:end], end + 1
+                if parts:
+                    line, parts = b"".join([*parts, line]), []
+                if line:
+                    yield line
+            if start < len(chunk):
+                parts.append(chunk[start:])
+
     async def read(self) -> bytes:
         """Read the rest of the body."""
         return b"".join([data async for data in self.chunks()])

@@ -13,6 +13,7 @@ from cluster.client import Client, ClientError
 from cluster.client.paths import path, resource_of, with_query
 from cluster.controllers import discovery
 from cluster.machinery import meta
+from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
@@ -142,15 +143,29 @@ class Session:
         )
 
     async def watch(self, resource: Resource, namespace: str = "", selector: str = "") -> None:
-        """Count the bytes of a watch until cancelled, and reopen the watch when it closes."""
-        target = with_query(path(resource, namespace), {"watch": "true", "labelSelector": selector})
+        """Count the bytes of a watch until cancelled.
+
+        Like an informer, it resumes after its last event when the server closes the watch, and
+        receives all objects again only if that revision has expired.
+        """
+        query = {"watch": "true", "labelSelector": selector}
+        last_event = b""
         while True:
+            query["resourceVersion"] = _resume_version(last_event)
             try:
-                stream = await self.client.stream("GET", target)
+                stream = await self.client.stream(
+                    "GET", with_query(path(resource, namespace), query)
+                )
                 try:
-                    async for piece in stream.chunks():
-                        self.watched_bytes += len(piece)
+                    async for last_event in stream.lines():
+                        self.watched_bytes += len(last_event) + 1
                 finally:
                     stream.close()
             except (ApiError, ClientError):
                 await asyncio.sleep(RETRY_S)
+
+
+def _resume_version(event: bytes) -> str:
+    """Return the resourceVersion of an event's object. The Status in an ERROR event has none."""
+    metadata = json_codec.loads(event)["object"].get("metadata", {}) if event else {}
+    return str(metadata.get("resourceVersion", ""))

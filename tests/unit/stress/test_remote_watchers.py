@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from cluster.client.paths import resource_of
+from cluster.client.transport import Stream
 from cluster.compose import ClusterSpec
 from cluster.compose.adding import load_generators
 from cluster.pki import Authority
 from cluster.stress.remote_watchers import Progress
+from cluster.stress.session import Session
 
 
 def actor(host: str, kind: str = "node", *, ready: bool = True) -> dict[str, Any]:
@@ -48,3 +54,20 @@ def test_bytes_are_counted_once_and_a_restarted_lost_or_silent_generator_is_repo
         "the watchers of c did not run for the whole test",
         "the watchers of d received no event",
     ]
+
+
+def test_a_closed_watch_resumes_after_its_last_complete_event_unless_that_has_expired() -> None:
+    event = b'{"type":"ADDED","object":{"metadata":{"resourceVersion":"%d"}}}\n'
+    expired = b'{"type":"ERROR","object":{"kind":"Status","metadata":{},"code":410}}\n'
+    text = event % 7 + event % 8 + (event % 9)[:-5]
+    responses, versions = [[text[:90], text[90:]], [], [expired]], []
+
+    async def stream(method: str, target: str) -> Stream:
+        versions.append(parse_qs(urlsplit(target).query).get("resourceVersion"))
+        if not responses:
+            raise EOFError
+        return Stream(200, {}, Mock(chunk=AsyncMock(side_effect=[*responses.pop(0), b""])), Mock())
+
+    with pytest.raises(EOFError):
+        asyncio.run(Session(Mock(stream=stream), "").watch(resource_of("pods")))
+    assert versions == [None, ["8"], ["8"], None]
