@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 
 from actors.tasks import Tasks
 from cluster.client.errors import ClientError
@@ -35,7 +36,7 @@ class Workers:
     """A pool of workers that reconciles at most `count` keys concurrently.
 
     The `reconcile` callback returns the delay in seconds after which to requeue the key, or None.
-    The `refill` callback adds all keys again after the queue has overflowed.
+    After the queue has overflowed, the keys from `all_keys` are added again whenever it is empty.
     """
 
     def __init__(
@@ -45,11 +46,12 @@ class Workers:
         reconcile: Reconcile,
         count: int,
         *,
-        refill: Callable[[], None] = lambda: None,
+        all_keys: Callable[[], Iterable[str]] = tuple,
         counts: Counts | None = None,
     ) -> None:
         self._name, self._queue, self._reconcile = name, queue, reconcile
-        self._count, self._refill = count, refill
+        self._count, self._all_keys = count, all_keys
+        self._left_to_add: Iterator[str] = iter(())
         self.counts = counts or Counts()
         self._tasks = Tasks(queue.clock)
 
@@ -80,11 +82,22 @@ class Workers:
                 await self._try(key)
             finally:
                 queue.done(key)
-                if queue.overflowed and not len(queue):
-                    queue.overflowed = False
-                    self._refill()
-            if len(queue) > BACKLOG_KEYS:
+                is_refilled = not len(queue) and self._refill()
+            if is_refilled or len(queue) > BACKLOG_KEYS:
                 await asyncio.sleep(0)
+
+    def _refill(self) -> bool:
+        """Add some of the keys that an overflow may have dropped. Return whether any were left.
+
+        Adding all keys at once would overflow the queue again, and always drop the same ones.
+        """
+        keys = [*islice(self._left_to_add, BACKLOG_KEYS)]
+        if not keys and self._queue.overflowed:
+            self._queue.overflowed, self._left_to_add = False, iter(self._all_keys())
+            keys = [*islice(self._left_to_add, BACKLOG_KEYS)]
+        for key in keys:
+            self._queue.add(key)
+        return bool(keys)
 
     async def _try(self, key: str) -> None:
         self.counts.reconciled += 1

@@ -139,18 +139,14 @@ class Runner:
         controller = self._controller
         return Workers(
             controller.name, self._queue, self._reconcile, controller.workers,
-            refill=self._refill, counts=controller.metrics,
+            all_keys=self._all_keys, counts=controller.metrics,
         )  # fmt: skip
 
     async def _reconcile(self, key: str) -> float | None:
         result = await self._controller.reconcile(key)
         return None if result is None else result.requeue_after_s
 
-    def _refill(self) -> None:
-        """Enqueue the keys of all objects, to recover keys that were dropped while the queue was
-        full.
-        """
+    def _all_keys(self) -> Iterator[str]:
         for watch in self._watches:
             for obj in self._controller.informers.of(watch.resource).list():
-                for key in watch.keys(obj):
-                    self._queue.add(key)
+                yield from [*watch.keys(obj)]  # The caches change while this generator is paused.

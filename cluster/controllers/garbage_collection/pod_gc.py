@@ -35,7 +35,11 @@ class PodGarbageCollector(Controller):
         return [Watch("nodes", self._keys_of_node), Watch("pods", self._keys_of_pod)]
 
     def _keys_of_node(self, node: Object) -> Iterable[str]:
-        return [meta.key(p) for p in self._pods.by_index("node", node["metadata"]["name"])]
+        name = meta.name(node)
+        is_missing = name in self._missing_since_s or not self.informers.of("nodes").get(name)
+        if not (is_missing or _out_of_service(node)):
+            return ()
+        return [meta.key(pod) for pod in self._pods.by_index("node", name)]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
         finished = [_FINISHED] if pods.is_terminated(pod) else []

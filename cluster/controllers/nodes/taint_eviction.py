@@ -34,12 +34,13 @@ class TaintEvictionController(Controller):
         return [Watch("nodes", self._keys_of_node), Watch("pods", self._keys_of_pod)]
 
     def _keys_of_node(self, node: Object) -> Iterable[str]:
+        if not _evicts(node):
+            return ()
         return [meta.key(p) for p in self._pods.by_index("node", node["metadata"]["name"])]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Yield a pod's key if its node has taints. A node change enqueues all its pods."""
         node = self.informers.of("nodes").get(pods.node_name(pod)) or {}
-        return [meta.key(pod)] if (node.get("spec") or {}).get("taints") else ()
+        return [meta.key(pod)] if _evicts(node) else ()
 
     async def reconcile(self, key: str) -> Result | None:
         pod = self._pods.get(key)
@@ -70,6 +71,11 @@ class TaintEvictionController(Controller):
         present = (node.get("spec") or {}).get("taints") or []
         due_s = taints.evict_at_s(pod, present, seen_s, self._limit_s)
         return due_s is not None and due_s <= self.clock.wall()
+
+
+def _evicts(node: Object) -> bool:
+    present = (node.get("spec") or {}).get("taints") or ()
+    return any(taint["effect"] == "NoExecute" for taint in present)
 
 
 async def evict(controller: Controller, pod: Object, event: str, manager: str) -> None:

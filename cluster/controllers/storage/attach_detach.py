@@ -47,6 +47,7 @@ class AttachDetach(Controller):
         super().__init__(context)
         of = self.informers
         self._pods = of.indexed("pods", "volumes-node", _nodes_of)
+        self._pods.add_index("claim", claims_of)
         self._claims, self._volumes = of.of(CLAIMS), of.of(VOLUMES)
         self._nodes, self._drivers = of.of("nodes"), of.of(DRIVERS)
         self._attachments = of.indexed(ATTACHMENTS, "node", lambda a: [a["spec"]["nodeName"]])
@@ -66,8 +67,8 @@ class AttachDetach(Controller):
         ]
 
     def _nodes_of_claim(self, claim: Object) -> Iterable[str]:
-        key = meta.key(claim)
-        return {n for p in self._pods.list() if key in claims_of(p) for n in _nodes_of(p)}
+        users = self._pods.by_index("claim", meta.key(claim))
+        return {node for pod in users for node in _nodes_of(pod)}
 
     def _nodes_of_attachment(self, attachment: Object) -> Iterable[str]:
         """Yield an attachment's node and the nodes that wait for its volume."""

@@ -104,6 +104,26 @@ def test_a_full_queue_reports_the_rejection():
     assert queue.overflowed
 
 
+def test_workers_reach_every_key_and_then_rest_although_the_queue_holds_only_some():
+    async def run():
+        keys, reconciled = [str(number) for number in range(1000)], []
+        queue = WorkQueue(ManualClock(), limit=300)
+
+        async def reconcile(key):
+            reconciled.append(key)
+
+        for key in keys:
+            queue.add(key)
+        workers = Workers("test", queue, reconcile, 3, all_keys=lambda: keys)
+        workers.start()
+        for _ in range(5000):
+            await asyncio.sleep(0)
+        await workers.stop()
+        assert reconciled == keys[:300] + keys
+
+    asyncio.run(run())
+
+
 def test_closing_ends_waiting_workers():
     async def run():
         queue = WorkQueue(ManualClock())
