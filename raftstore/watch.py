@@ -13,8 +13,8 @@ from collections.abc import Callable, Collection, Sequence
 
 from raftstore import wire
 from raftstore.errors import Compacted
+from raftstore.mvcc.key_index import in_range
 from raftstore.mvcc.store import MvccStore
-from raftstore.mvcc.txn import in_range
 from raftstore.types import Event, EventType, KeyValue, WatchBatch
 
 MAX_QUEUED_EVENTS = 4096

@@ -20,6 +20,13 @@ from raftstore.types import ALL_FROM, KeyValue
 _REVISION = attrgetter("mod_revision")
 
 
+def in_range(key: bytes, start: bytes, range_end: bytes) -> bool:
+    """Return whether `key` lies in the range given by `start` and `range_end`."""
+    if not range_end:
+        return key == start
+    return start <= key and (range_end == ALL_FROM or key < range_end)
+
+
 class KeyIndex:
     """A sorted index of keys, with the current version (`live`) and the retained versions of
     each.

@@ -9,7 +9,7 @@ from raftstore.errors import Compacted, FutureRevision, NegativeRevision
 from raftstore.mvcc import selection
 from raftstore.mvcc.compression import MIN_VALUE_BYTES, Compressor, expanded
 from raftstore.mvcc.history import History, Records
-from raftstore.mvcc.key_index import KeyIndex
+from raftstore.mvcc.key_index import KeyIndex, in_range
 from raftstore.types import Event, EventType, KeyValue, Range, RangeResult
 
 FIRST_REVISION = 1
@@ -111,11 +111,34 @@ class MvccStore:
             if len(keys) < SCAN_KEYS:
                 break
             start = keys[-1] + b"\0"
+            has_page = request.revision and (request.count_only or len(kvs) == limit)
+            if has_page and self.keys.has_more_than(
+                self.revision - revision, start, request.range_end
+            ):
+                count += yield from self._count_then(revision, start, request.range_end)
+                break
             yield
         if request.count_only:
             return RangeResult(now, [], False, count)
         rest = request._replace(keys_only=request.keys_only and not strips_values)
         return self._result(rest, kvs, count)._replace(revision=now)
+
+    def _count_then(
+        self, revision: int, key: bytes, range_end: bytes
+    ) -> Generator[None, None, int]:
+        """Count the keys at a recent revision, by undoing the creations and deletions since then.
+
+        Visiting the remaining keys for every page would make a paged read take quadratic time.
+        """
+        count, visited = self.keys.count(key, range_end), 0
+        for later in range(revision + 1, self.revision + 1):
+            for record in self.history.at(later):
+                if record.version < 2 and in_range(record.key, key, range_end):
+                    count += -1 if record.version else 1
+                if (visited := visited + 1) % SCAN_KEYS == 0:
+                    yield
+                    self.check_readable(revision)
+        return count
 
     def check_readable(self, revision: int) -> None:
         if revision < 0:

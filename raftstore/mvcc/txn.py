@@ -76,7 +76,9 @@ def is_read_only(txn: Txn) -> bool:
 def check(txn: Txn) -> None:
     """Raise InvalidRequest if the transaction is malformed, regardless of the store's content."""
     match txn:
-        case (compares, [Put() | Delete() as write], [Range() as read]) if len(compares) < 100:
+        case (compares, [Put() | Delete() as write], [Range() as read]) if (
+            len(compares) + 2 <= MAX_OPERATIONS
+        ):
             # Nearly every write of an API server has this form, which cannot change a key twice.
             for compare in compares:
                 _check_compare(compare)
@@ -182,13 +184,6 @@ def _span(keys: Sequence[bytes], delete: Delete) -> tuple[int, int]:
         return bisect_left(keys, delete.key), bisect_right(keys, delete.key)
     last = len(keys) if delete.range_end == ALL_FROM else bisect_left(keys, delete.range_end)
     return bisect_left(keys, delete.key), last
-
-
-def in_range(key: bytes, start: bytes, range_end: bytes) -> bool:
-    """Return whether `key` lies in the range given by `start` and `range_end`."""
-    if not range_end:
-        return key == start
-    return start <= key and (range_end == ALL_FROM or key < range_end)
 
 
 def plan(store: MvccStore, txn: Txn, leases: Collection[int]) -> Plan:

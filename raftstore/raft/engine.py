@@ -45,6 +45,7 @@ REGULAR = b"\x00"
 """The first byte of an entry that holds a command for the state machine."""
 _NO_OP = b"\x01"
 MAX_APPLIED_PER_TICK = 256
+MAX_APPLIED_BYTES_PER_TICK = 256 << 10
 MAX_MESSAGE_ENTRIES = 4096
 MAX_MESSAGE_BYTES = 1 << 20
 _LibraryMessage = dict[str, Any]
@@ -449,11 +450,15 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         if offset < 0:
             return []
         if size_bytes is not None:
-            return _batch(entries[offset : offset + MAX_MESSAGE_ENTRIES])
+            return _batch(entries[offset : offset + MAX_MESSAGE_ENTRIES], MAX_MESSAGE_BYTES)
         if count is None:
             # A follower checks the previous entry, and truncates its log if another one follows.
             count = 2 if self.may_truncate() else 1
-        return entries[offset : offset + min(count, MAX_APPLIED_PER_TICK)]
+        if count <= 2:
+            return entries[offset : offset + count]
+        # Heartbeats wait while entries are applied, and one entry can hold a thousand writes.
+        count = min(count, MAX_APPLIED_PER_TICK)
+        return _batch(entries[offset : offset + count], MAX_APPLIED_BYTES_PER_TICK)
 
     # ---- Hooks
 
@@ -516,10 +521,10 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         """Called when a configuration entry is appended or truncated."""
 
 
-def _batch(entries: list[Entry]) -> list[Entry]:
+def _batch(entries: list[Entry], limit_bytes: int) -> list[Entry]:
     size_bytes = 0
     for count, (command, _, _) in enumerate(entries, 1):
         size_bytes += len(command)
-        if size_bytes >= MAX_MESSAGE_BYTES:
+        if size_bytes >= limit_bytes:
             return entries[:count]
     return entries

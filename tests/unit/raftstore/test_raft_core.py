@@ -6,6 +6,7 @@ import pathlib
 import random
 import socket
 from collections.abc import Callable
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from raftstore.failures import ApplyFailed
 from raftstore.raft import library
 from raftstore.raft.consensus import SafetyViolation
+from raftstore.raft.engine import MAX_APPLIED_BYTES_PER_TICK
 from raftstore.raft.interface import Outcome
 
 MakeCluster = Callable[..., Any]
@@ -355,3 +357,16 @@ def test_a_follower_acknowledges_entries_and_heartbeats_but_not_a_commit_index(
     assert (responses(), b.applied) == (0, [b"x"])
     net.clock.now_s += 0.2
     assert responses() == 1
+
+
+def test_large_entries_are_applied_over_several_ticks(cluster: MakeCluster) -> None:
+    net = cluster("ABC")
+    a = net.elect("A")
+    for _ in range(8):
+        a.propose(bytes(MAX_APPLIED_BYTES_PER_TICK // 2))
+    counts = [len(a.applied)]
+    for _ in range(20):
+        net.run(rounds=1)  # A round has up to two ticks.
+        counts.append(len(a.applied))
+    assert counts[-1] == counts[0] + 8
+    assert max(after - before for before, after in pairwise(counts)) <= 4

@@ -227,6 +227,26 @@ def test_a_scan_returns_the_range_as_of_its_start_whatever_is_written_meanwhile(
         assert _finish(machine.store.scan(request), machine, meanwhile) == expected
 
 
+@given(st.lists(_WRITES, max_size=20), st.lists(_WRITES, max_size=20), st.lists(_WRITES))
+def test_a_page_at_a_recent_revision_is_counted_without_visiting_the_later_keys(
+    before: list[Op], after: list[Op], meanwhile: list[Op]
+) -> None:
+    machine = Machine(lambda revision, events: None)
+    for op in (*before, *(Put(b"b%d" % number, b"") for number in range(100))):
+        _do(machine, op)
+    request = Range(b"a", b"g", machine.store.revision, limit=1)
+    expected, keys = machine.store.range(request), machine.store.keys
+    for op in (*after, Delete(b"b5", b"b6")):
+        _do(machine, op)
+    with (
+        mock.patch.object(store_module, "SCAN_KEYS", 2),
+        mock.patch.object(keys, "version_at", wraps=keys.version_at) as visit,
+    ):
+        result = _finish(machine.store.scan(request), machine, meanwhile)
+    assert result._replace(revision=expected.revision) == expected
+    assert visit.call_count < 10
+
+
 def _finish(scan: Any, machine: Machine, writes: list[Op]) -> Any:
     while True:
         try:

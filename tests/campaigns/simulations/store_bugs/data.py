@@ -8,7 +8,7 @@ from campaigns.patching import Patch, replace
 from raftstore import client, watch, wire
 from raftstore.errors import Unavailable
 from raftstore.mvcc import key_index, selection, sessions, state_machine, store, txn
-from raftstore.mvcc.txn import in_range
+from raftstore.mvcc.key_index import in_range
 from raftstore.types import Put
 from raftstore.watch import Watcher
 
