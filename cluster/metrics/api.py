@@ -81,10 +81,10 @@ class MetricsApi:
         return found
 
     async def _pods(self, namespace: str, labels: str, fields: str) -> list[Object]:
-        known = dict(self._samples.pods(self._seams.clock.wall()))
+        now_s = self._seams.clock.wall()
         found = []
         for about in await self._about("pods", namespace, labels, fields):
-            used = known.get((about["namespace"], about["name"]))
+            used = self._samples.pod((about["namespace"], about["name"]), now_s)
             if used:
                 found.append(kinds.pod(about, used))
         return found

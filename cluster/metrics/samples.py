@@ -6,8 +6,9 @@ This module performs no I/O.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from cluster.metrics import exposition
 
@@ -30,8 +31,7 @@ PodKey = tuple[str, str]
 """(namespace, name)"""
 
 
-@dataclass(frozen=True, slots=True)
-class Point:
+class Point(NamedTuple):
     """One sample: cumulative CPU seconds and current memory in bytes."""
 
     at_s: float
@@ -127,6 +127,7 @@ class Samples:
     def __init__(self) -> None:
         self._last: dict[str, NodeSamples] = {}
         self._before: dict[str, NodeSamples] = {}
+        self._node_of: dict[PodKey, str] = {}
 
     def put(self, node: str, found: NodeSamples) -> None:
         """Store the samples scraped from a node, unless they are too close in time to the last
@@ -140,11 +141,19 @@ class Samples:
                 return
             self._before[node] = last
         self._last[node] = found
+        if last is not None:
+            self._forget_pods(node, last.containers.keys() - found.containers.keys())
+        self._node_of.update(dict.fromkeys(found.containers, node))
+
+    def _forget_pods(self, node: str, pods: Iterable[PodKey]) -> None:
+        for key in pods:
+            if self._node_of.get(key) == node:  # A pod of this name may now run on another node.
+                del self._node_of[key]
 
     def keep(self, nodes: Iterable[str]) -> None:
         """Drop the samples of all nodes except `nodes`."""
         for gone in self._last.keys() - set(nodes):
-            self._last.pop(gone)
+            self._forget_pods(gone, self._last.pop(gone).containers)
             self._before.pop(gone, None)
 
     def node(self, name: str, now_s: float) -> WindowUsage | None:
@@ -153,14 +162,15 @@ class Samples:
             return None
         return used(last.node, before.node) if now_s - last.node.at_s < STALE_S else None
 
-    def pods(self, now_s: float) -> Iterator[tuple[PodKey, dict[str, WindowUsage]]]:
-        """Yield the usage of each pod for which the usage of all containers is known."""
-        for node, last in self._last.items():
-            old = self._before.get(node) or NodeSamples()
-            for key, points in last.containers.items():
-                before = old.containers.get(key) or {}
-                known = {n: used(point, before.get(n)) for n, point in points.items()}
-                fresh = {n: each for n, each in known.items()
-                         if each is not None and now_s - each.at_s < STALE_S}  # fmt: skip
-                if len(fresh) == len(points):
-                    yield key, fresh
+    def pod(self, key: PodKey, now_s: float) -> dict[str, WindowUsage] | None:
+        """Return the usage of each container of a pod, or None if any of them is unknown."""
+        if (node := self._node_of.get(key)) is None:
+            return None
+        before = self._before[node].containers.get(key, {}) if node in self._before else {}
+        usages = {}
+        for name, point in self._last[node].containers[key].items():
+            usage = used(point, before.get(name))
+            if usage is None or now_s - usage.at_s >= STALE_S:
+                return None
+            usages[name] = usage
+        return usages

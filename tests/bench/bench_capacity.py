@@ -23,9 +23,11 @@ from figures import tell
 from whole import MACHINE, Usage, Whole, cpu_s, used_mb, whole
 
 from cluster.chaos import runs
+from cluster.machinery import meta
 
 SECTIONS = ("leases", "pods")
-LEASES_S = 30.0
+LEASES_S = 120.0
+"""More than twice the time after which a node without heartbeats is marked as not Ready."""
 STARTED = re.compile(r"(\d+) pods started")
 
 
@@ -42,7 +44,7 @@ def _grown(before: Mapping[str, float], after: Mapping[str, float]) -> dict[str,
 async def leases(cluster: Whole, nodes: int) -> None:
     cluster.client, empty = cluster.new_client(), cluster.memory_mb()
     cluster.raykube("nodes", "simulate", str(nodes))
-    before = await cluster.usage()
+    before, began_s = await cluster.usage(), time.time()
     await asyncio.sleep(LEASES_S)
     spent = (await cluster.usage()).since(before)
     updates = spent.requests["PUT", "leases"]
@@ -51,7 +53,15 @@ async def leases(cluster: Whole, nodes: int) -> None:
     tell("CPU per lease update", "ms", sum(costs.values()), None, per_s=rate, ms_of=costs)
     sizes = _each(_grown(empty, cluster.memory_mb()), nodes)
     tell("memory per node", "kB", sum(sizes.values()), None, nodes=nodes, kb_of=sizes)
+    listed = (await cluster.client.list("nodes"))["items"]
+    steady = sum(_is_ready_since(node, began_s) for node in listed)
+    tell("nodes that stayed Ready", "nodes", steady, None, nodes=nodes)
     await cluster.client.close()
+
+
+def _is_ready_since(node: meta.Object, since_s: float) -> bool:
+    ready = meta.condition(node, "Ready") or {}
+    return ready.get("status") == "True" and meta.parse_time(ready["lastTransitionTime"]) <= since_s
 
 
 async def _result(cluster: Whole, process: asyncio.subprocess.Process) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from actors.tasks import Tasks, alongside
 from cluster.http import messages
+from cluster.http.connection import TURN_BYTES
 from cluster.streaming.link import Link
 
 log = logging.getLogger(__name__)
@@ -59,7 +60,11 @@ Handler = Callable[[Request], Awaitable[Response | Upgrade]]
 
 
 async def once(data: bytes) -> AsyncIterator[bytes]:
-    yield data
+    """Yield a complete body. Other tasks run between the pieces of a large one."""
+    for start in range(0, len(data), TURN_BYTES):
+        if start:
+            await asyncio.sleep(0)
+        yield data[start : start + TURN_BYTES]
 
 
 class HandlerAdapter:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from cluster.kubelet.pods import admission
 from cluster.kubelet.pods.admission import Refusal
+from cluster.kubelet.simulated.metering import Meter
 from cluster.machinery import host_ports
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
@@ -27,6 +28,8 @@ class Account:
     def __init__(self, node: Object) -> None:
         self.cpu_s = 0.0
         """The total CPU time that the node's pods had used at the last measurement."""
+        self.meters: dict[str, list[Meter]] = {}
+        """The meters of the running containers, by pod UID."""
         self._held: dict[str, dict[str, int]] = {}
         self._used: dict[str, int] = {}
         self._ports: dict[str, tuple[Port, ...]] = {}
@@ -106,6 +109,7 @@ class Account:
     def release(self, uid: str) -> None:
         """Free everything that a deleted pod held."""
         self.give_back(uid)
+        self.meters.pop(uid, None)
         slot = self._slots.pop(uid, None)
         if slot is not None:
             self._taken.discard(slot)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass
 
 from actors.seams import Seams
@@ -19,7 +20,7 @@ CONCURRENT = 128
 LIMIT = 1_000_000
 RENEWALS_PER_S = 200.0
 SLOTS = 200
-"""A fleet with more nodes than this renews their Leases in this many groups per interval."""
+"""A fleet renews its Leases in this many groups per interval."""
 _NO_RANGE = "container runtime network not ready: the Node has no spec.podCIDR"
 
 
@@ -31,6 +32,7 @@ class _Beat:
     """
 
     uid: str
+    number: int
     lease: Object | None = None
     lease_due_s: float = 0.0
     status_due_s: float = 0.0
@@ -56,12 +58,15 @@ class Periods:
         bounded = max(self.lease_s / 4, nodes / RENEWALS_PER_S)
         return min(bounded, self.lease_s / 2)
 
-    def slot_s(self, due_s: float, nodes: int) -> float:
-        """Return when to send a renewal that is due at `due_s`: at the start of its time slot.
+    def next_renewal_s(self, now_s: float, number: int, nodes: int) -> float:
+        """Return the next start of the time slot in which the node `number` renews its Lease.
 
-        Renewals that are sent together share system calls and the store's fsync.
+        Fixed slots keep the rate even after a stall, which would otherwise leave a burst in every
+        later interval. The renewals of one slot share system calls and the store's fsync.
         """
-        return due_s if nodes <= SLOTS else due_s - due_s % (self.renew_s(nodes) / SLOTS)
+        interval_s = self.renew_s(nodes)
+        offset_s = number % SLOTS * interval_s / SLOTS
+        return now_s + interval_s - (now_s - offset_s) % interval_s
 
 
 class Heartbeats:
@@ -82,6 +87,7 @@ class Heartbeats:
         self._address = address
         self._periods = periods
         self._beats: dict[str, _Beat] = {}
+        self._numbers = itertools.count()
         self._queue = WorkQueue(seams.clock, first_backoff_s=0.1, max_backoff_s=10.0, limit=LIMIT)
         self._workers = Workers("node", self._queue, self._reconcile, CONCURRENT)
 
@@ -111,7 +117,7 @@ class Heartbeats:
         uid = found["metadata"]["uid"]
         beat = self._beats.get(name)
         if beat is None or beat.uid != uid:
-            beat = self._beats[name] = _Beat(uid)
+            beat = self._beats[name] = _Beat(uid, next(self._numbers))
         wait_s = await self._report(node, beat)
         await self._renew(name, beat)
         due_s = min(beat.status_due_s, beat.lease_due_s) - self._clock.now()
@@ -143,18 +149,12 @@ class Heartbeats:
             )
             beat.version = found["metadata"]["resourceVersion"]
             # Nodes that register together would otherwise all report together in every period.
-            share = 1.0 if beat.status_due_s else self._uniform(0.1, 1.0)
-            beat.status_due_s = self._next_s(self._periods.status_s * share)
+            share = self._uniform(0.9 if beat.status_due_s else 0.1, 1.0)
+            beat.status_due_s = self._clock.now() + self._periods.status_s * share
             beat.ready = not problem and dict(node.own.conditions).get("Ready", "True") == "True"
         elif seen:
             beat.checked = state
         return boots_in_s if boots_in_s > 0 else None
-
-    def _next_s(self, period_s: float) -> float:
-        """Return the time of a node's next heartbeat, with jitter so that nodes are not
-        synchronized.
-        """
-        return self._clock.now() + period_s * self._uniform(0.9, 1.0)
 
     async def _renew(self, name: str, beat: _Beat) -> None:
         if beat.lease_due_s > self._clock.now():
@@ -166,8 +166,8 @@ class Heartbeats:
             if error.code not in (404, 409):
                 raise
             beat.lease = await self._put_anyway(name, wanted)
-        periods, count = self._periods, len(self._beats)
-        beat.lease_due_s = periods.slot_s(self._next_s(periods.renew_s(count)), count)
+        now_s, count = self._clock.now(), len(self._beats)
+        beat.lease_due_s = self._periods.next_renewal_s(now_s, beat.number, count)
 
     async def _put(self, wanted: Object, known: Object | None) -> Object:
         """Create or update a Lease, and return it as stored."""

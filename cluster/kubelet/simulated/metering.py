@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from actors import prometheus
+from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.usage import Usage
-from cluster.kubelet.stats.exposition import Labels
 from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 
@@ -28,59 +27,64 @@ _FAMILIES = (
 )  # fmt: skip
 
 
-class Meter(NamedTuple):
-    """A container's cumulative CPU seconds at a given age."""
+@dataclass(slots=True)
+class Meter:
+    """The usage of a running container at its last measurement.
 
+    A meter has all inputs of a measurement, so that a scrape does not have to read the pods.
+    """
+
+    container_id: str
+    labels: str
+    """The container's labels in Prometheus' format."""
+    started_at_s: float
+    usage: Usage
+    requested_cores: float
+    requested_bytes: float
     age_s: float = 0.0
     cpu_s: float = 0.0
+    memory_bytes: int = 0
 
-
-class ContainerMeasurement(NamedTuple):
-    """One container's usage. `new_cpu_s` is the CPU time since the last measurement."""
-
-    labels: Labels
-    started_at_s: float
-    cpu_s: float
-    new_cpu_s: float
-    memory_bytes: int
+    def measure(self, now_s: float) -> float:
+        """Update the usage, and return the CPU time since the last measurement."""
+        cpu, cores = self.usage.cpu, self.requested_cores
+        age_s = max(now_s - self.started_at_s, self.age_s)
+        new_cpu_s = max(0.0, cpu.until(age_s, cores) - cpu.until(self.age_s, cores))
+        self.age_s, self.cpu_s = age_s, self.cpu_s + new_cpu_s
+        self.memory_bytes = int(self.usage.memory.at(age_s, self.requested_bytes))
+        return new_cpu_s
 
 
 @dataclass(frozen=True)
 class NodeUsed:
     name: str
     cpu_s: float
-    containers: list[ContainerMeasurement]
+    containers: list[Meter]
 
 
-def measure(
-    pod: Object,
-    running: Iterable[Container],
-    usage: Usage,
-    meters: Mapping[str, Meter],
-    now_s: float,
-) -> tuple[dict[str, Meter], list[ContainerMeasurement]]:
-    """Compute the simulated CPU and memory usage of a pod's running containers.
+def meters_of(
+    pod: Object, containers: Iterable[Container], usage: Usage, earlier: Iterable[Meter]
+) -> list[Meter]:
+    """Return a meter for each of a pod's containers that is running.
 
-    Returns their updated CPU counters and their usage. A change to the configured usage takes
-    effect only from the previous measurement onwards, so cumulative CPU time never decreases.
+    The meters continue from the `earlier` ones. A change to the configured usage therefore takes
+    effect only from the previous measurement onwards, and cumulative CPU time never decreases.
     """
-    specs = {c["name"]: c for c in pod["spec"]["containers"]}
-    specs |= {c["name"]: c for c in pod["spec"].get("initContainers") or ()}
+    specs = {container["name"]: container for container in pod_worker.all_containers(pod)}
     owner = {"namespace": pod["metadata"]["namespace"], "pod": pod["metadata"]["name"]}
-    now, found = {}, []
-    for container in running:
-        cores, size_bytes = requests(specs[container.name])
-        last = meters.get(container.container_id) or Meter()
-        age_s = max(now_s - container.started_at_s, last.age_s)
-        new_cpu_s = usage.cpu.until(age_s, cores) - usage.cpu.until(last.age_s, cores)
-        meter = now[container.container_id] = Meter(age_s, last.cpu_s + max(0.0, new_cpu_s))
-        labels = {"container": container.name, **owner}
-        memory_bytes = int(usage.memory.at(age_s, size_bytes))
-        started_at_s = container.started_at_s
-        found.append(
-            ContainerMeasurement(labels, started_at_s, meter.cpu_s, new_cpu_s, memory_bytes)
+    counters = {meter.container_id: (meter.age_s, meter.cpu_s) for meter in earlier}
+    return [
+        Meter(
+            container.container_id,
+            prometheus.label_set({"container": container.name, **owner}),
+            container.started_at_s,
+            usage,
+            *requests(specs[container.name]),
+            *counters.get(container.container_id, (0.0, 0.0)),
         )
-    return now, found
+        for container in containers
+        if container.running
+    ]
 
 
 def requests(container: Object) -> tuple[float, float]:
@@ -101,21 +105,18 @@ class UsagePage:
         self._parts = [[prometheus.page(prometheus.header(*each)).encode()] for each in _FAMILIES]
 
     def add(self, node: NodeUsed) -> None:
-        own = {"node": node.name} if self._names_nodes else {}
-        used = [
-            (prometheus.label_set(dict(sorted({**each.labels, **own}.items()))), each)
-            for each in node.containers
-        ]
-        samples: tuple[list[tuple[str, float]], ...] = (
-            [(labels, each.cpu_s) for labels, each in used],
-            [(labels, each.memory_bytes) for labels, each in used],
-            [(labels, each.started_at_s) for labels, each in used],
-            [(prometheus.label_set(own), node.cpu_s)],
-            [(prometheus.label_set(own), sum(each.memory_bytes for each in node.containers))],
+        own = prometheus.label_set({"node": node.name} if self._names_nodes else {})
+        last_label, end = f",{own[1:]}" if own else "}", f" {self._timestamp_ms}\n"
+        used = [(meter.labels[:-1] + last_label, meter) for meter in node.containers]
+        samples = (
+            [f"{labels} {meter.cpu_s}{end}" for labels, meter in used],
+            [f"{labels} {meter.memory_bytes}{end}" for labels, meter in used],
+            [f"{labels} {meter.started_at_s}{end}" for labels, meter in used],
+            [f"{own} {node.cpu_s}{end}"],
+            [f"{own} {sum(meter.memory_bytes for meter in node.containers)}{end}"],
         )
-        for (name, _, _), parts, family in zip(_FAMILIES, self._parts, samples, strict=True):
-            lines = [f"{name}{labels} {value} {self._timestamp_ms}\n" for labels, value in family]
-            parts.append("".join(lines).encode())
+        for (name, _, _), parts, lines in zip(_FAMILIES, self._parts, samples, strict=True):
+            parts.append(name.join(["", *lines]).encode())
 
     def body(self) -> bytes:
         return b"".join([part for parts in self._parts for part in parts])

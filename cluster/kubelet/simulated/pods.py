@@ -19,7 +19,7 @@ from cluster.kubelet.simulated import adoption
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.behaviour import Behaviour, Rule, StartError
 from cluster.kubelet.simulated.lifecycle import PodLifecycle, advance
-from cluster.kubelet.simulated.metering import ContainerMeasurement, Meter, NodeUsed, measure
+from cluster.kubelet.simulated.metering import NodeUsed, meters_of
 from cluster.kubelet.simulated.parsing import BehaviourError, of_pod
 from cluster.kubelet.simulated.understood import Node, understood
 from cluster.machinery import meta
@@ -52,8 +52,6 @@ class Record:
     version: int = 0
     wake_at_s: float | None = None
     deleted: bool = False
-    meters: dict[str, Meter] = field(default_factory=dict)
-    """The CPU meters of the containers that were running at the last measurement, by ID."""
 
 
 class Pods:
@@ -144,16 +142,9 @@ class Pods:
         found, account = self._nodes.get(node), self._accounts.get(node)
         if found is None or account is None or not understood(found).own.powered:
             return None
-        used: list[ContainerMeasurement] = []
-        for pod in self.informer.by_index("node", node):
-            record = self._records.get(meta.key(pod))
-            if record is not None and record.uid == pod["metadata"]["uid"]:
-                running = [c for c in record.life.containers if c.running]
-                usage = record.behaviour.usage
-                record.meters, own = measure(pod, running, usage, record.meters, now_s)
-                used += own
-        account.cpu_s += sum(each.new_cpu_s for each in used)
-        return NodeUsed(node, account.cpu_s, used)
+        meters = [meter for own in account.meters.values() for meter in own]
+        account.cpu_s += sum([meter.measure(now_s) for meter in meters])
+        return NodeUsed(node, account.cpu_s, meters)
 
     def pod_address(self, namespace: str, pod: str) -> str:
         record = self._records.get(f"{namespace}/{pod}")
@@ -291,6 +282,7 @@ class Pods:
             return None
         step = advance(record.life, pod, record.behaviour, now_s, self._host_ip, self._limits)
         record.life, record.wake_at_s = step.life, step.wake_at_s
+        self._update_meters(pod, record)
         if step.finished:
             self._give_back(record)
             if deleting:
@@ -298,6 +290,11 @@ class Pods:
                 return None
         await self._tell(pod, record, step.life.status)
         return self._wait_s(record)
+
+    def _update_meters(self, pod: Object, record: Record) -> None:
+        if (account := self._accounts.get(record.node)) is not None:
+            usage, earlier = record.behaviour.usage, account.meters.get(record.uid, ())
+            account.meters[record.uid] = meters_of(pod, record.life.containers, usage, earlier)
 
     def _give_back(self, record: Record) -> None:
         if (account := self._accounts.get(record.node)) is not None:

@@ -17,6 +17,9 @@ class Amount:
     value: float
     of_request: bool = False
 
+    def resolve(self, request: float) -> float:
+        return self.value * request if self.of_request else self.value
+
 
 @dataclass(frozen=True)
 class Course:
@@ -31,9 +34,9 @@ class Course:
 
     def at(self, age_s: float, request: float) -> float:
         """Return the resource usage at `age_s` seconds after the container started."""
+        if len(self.points) == 1:
+            return self.points[0][1].resolve(request)
         points = self._points(request)
-        if len(points) == 1:
-            return points[0][1]
         age_s = age_s % self.every_s if self.every_s else age_s
         for before, after in pairwise(points):
             if age_s < after[0]:
@@ -42,16 +45,16 @@ class Course:
 
     def until(self, age_s: float, request: float) -> float:
         """Return the integral of the usage from the container's start until `age_s`."""
+        if len(self.points) == 1:
+            return self.points[0][1].resolve(request) * age_s
         points = self._points(request)
-        if len(points) == 1:
-            return points[0][1] * age_s
         if not self.every_s:
             return _area(points, age_s)
         times, rest_s = divmod(age_s, self.every_s)
         return times * _area(points, self.every_s) + _area(points, rest_s)
 
     def _points(self, request: float) -> list[Point]:
-        return [(at_s, a.value * (request if a.of_request else 1)) for at_s, a in self.points]
+        return [(at_s, amount.resolve(request)) for at_s, amount in self.points]
 
 
 def _between(before: Point, after: Point, at_s: float) -> float:

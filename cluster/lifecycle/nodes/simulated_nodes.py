@@ -9,9 +9,9 @@ from typing import Any
 from actors import added, control, discovery, files
 from actors.errors import ActorError
 from cluster import compose
-from cluster.client import Client
+from cluster.client import Client, Informer
 from cluster.kubelet.simulated import fleet, parsing, registration
-from cluster.kubelet.simulated.nodes import Model
+from cluster.kubelet.simulated.nodes import FLEET, Model
 from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.certificate_renewal import authority_of
 from cluster.lifecycle.directory import clusters
@@ -20,7 +20,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.machinery import config_files, meta
 
 WAIT_S = 300.0
-POLL_S = 0.5
+POLL_S = 0.2
 
 
 def is_tainted(cluster: compose.ClusterSpec) -> bool:
@@ -41,24 +41,38 @@ def add(
 
     async def work(client: Client) -> None:
         names = await registration.register(client, count, model, fleets=fleets, prefix=prefix)
-        deadline_s = client.seams.clock.now() + wait_s
-        while wait_s > 0 and (waiting := await _unready(client, names)):
-            if client.seams.clock.now() > deadline_s:
-                raise NotReady(
-                    f"{waiting} of {count} nodes are not Ready after {wait_s:.0f} s",
-                    hint="see `kubectl get nodes` and `raykube status`",
-                )
-            progress.detail(f"{count - waiting} of {count}")
-            await client.seams.clock.sleep(POLL_S)
+        if wait_s > 0:
+            await _wait_ready(client, names, wait_s, progress)
 
     with progress.step(f"Simulating {count} nodes"):
         with_api(cluster, work)
 
 
-async def _unready(client: Client, names: Sequence[str]) -> int:
-    nodes = await registration.simulated(client)
-    ready = {node["metadata"]["name"] for node in nodes if meta.condition_is(node, "Ready")}
-    return len(set(names) - ready)
+async def _wait_ready(
+    client: Client, names: Sequence[str], wait_s: float, progress: Progress
+) -> None:
+    """Watch the nodes, because repeated lists of thousands of nodes would delay their startup."""
+    clock, waiting = client.seams.clock, set(names)
+
+    def observe(kind: str, old: meta.Object | None, new: meta.Object | None) -> None:
+        if new is not None and meta.condition_is(new, "Ready"):
+            waiting.discard(meta.name(new))
+
+    informer = Informer(client, "nodes", label_selector=FLEET, compact=True)
+    informer.subscribe(observe)
+    informer.start()
+    deadline_s = clock.now() + wait_s
+    try:
+        while waiting:
+            if clock.now() > deadline_s:
+                raise NotReady(
+                    f"{len(waiting)} of {len(names)} nodes are not Ready after {wait_s:.0f} s",
+                    hint="see `kubectl get nodes` and `raykube status`",
+                )
+            progress.detail(f"{len(names) - len(waiting)} of {len(names)}")
+            await clock.sleep(POLL_S)
+    finally:
+        await informer.stop()
 
 
 def _fleets(cluster: compose.ClusterSpec) -> list[str]:

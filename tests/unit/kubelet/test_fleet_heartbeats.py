@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections import defaultdict
+from collections import Counter, defaultdict
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
@@ -62,9 +62,8 @@ def test_250_renewals_per_second_keep_up_with_an_overloaded_api_server() -> None
     assert max(gaps_s) < periods.lease_s
 
 
-def test_a_large_fleet_sends_renewals_in_groups_and_never_late() -> None:
-    periods, due_s = Periods(), [1000 + number / 250 for number in range(5000)]
-    sent_s = [periods.slot_s(each, nodes=5000) for each in due_s]
-    assert all(0 <= due - sent < 0.11 for due, sent in zip(due_s, sent_s, strict=True))
-    assert len({round(each, 6) for each in sent_s}) in (SLOTS, SLOTS + 1)
-    assert [periods.slot_s(each, nodes=SLOTS) for each in due_s] == due_s
+def test_renewals_that_finish_together_are_spread_over_the_next_interval_in_groups() -> None:
+    periods, now_s = Periods(), 1000.05
+    due_s = Counter(periods.next_renewal_s(now_s, number, 5000) for number in range(5000))
+    assert all(0 < each - now_s <= periods.renew_s(5000) for each in due_s)
+    assert [*due_s.values()] == [5000 // SLOTS] * SLOTS

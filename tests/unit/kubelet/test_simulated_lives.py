@@ -12,7 +12,7 @@ from cluster.kubelet.simulated import adoption, log_entries
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.heartbeats import Periods
 from cluster.kubelet.simulated.lifecycle import PodLifecycle, advance
-from cluster.kubelet.simulated.metering import measure
+from cluster.kubelet.simulated.metering import meters_of
 from cluster.kubelet.simulated.nodes import Model, new_nodes, status
 from cluster.kubelet.simulated.parsing import BehaviourError, of_node, of_pod, parse, rules
 from cluster.kubelet.simulated.understood import understood
@@ -311,10 +311,12 @@ def asking(cpu: str, memory: str) -> Object:
 def test_containers_use_half_of_their_requests_by_default() -> None:
     pod = asking("2", "1Gi")
     running = [container_of(pod, NOON_S)]
-    _, (used,) = measure(pod, running, parse({}).usage, {}, NOON_S + 10)
+    (used,) = meters_of(pod, running, parse({}).usage, [])
+    used.measure(NOON_S + 10)
     assert (used.cpu_s, used.memory_bytes) == (10.0, 512 << 20)
     usage = parse({"usage": {"cpu": "25%", "memory": "1Mi"}}).usage
-    _, (used,) = measure(pod, running, usage, {}, NOON_S + 10)
+    (used,) = meters_of(pod, running, usage, [])
+    used.measure(NOON_S + 10)
     assert (used.cpu_s, used.memory_bytes) == (5.0, 1 << 20)
 
 
@@ -330,9 +332,11 @@ def test_cpu_time_stays_continuous_when_usage_is_lowered() -> None:
     pod = asking("1", "1Gi")
     running = [container_of(pod, NOON_S)]
     busy, idle = (parse({"usage": {"cpu": cpu}}).usage for cpu in (1, "100m"))
-    meters, (before,) = measure(pod, running, busy, {}, NOON_S + 100)
-    _, (after,) = measure(pod, running, idle, meters, NOON_S + 110)
-    assert (before.cpu_s, round(after.cpu_s, 6), round(after.new_cpu_s, 6)) == (100, 101, 1)
+    (before,) = meters_of(pod, running, busy, [])
+    before.measure(NOON_S + 100)
+    (after,) = meters_of(pod, running, idle, [before])
+    new_cpu_s = after.measure(NOON_S + 110)
+    assert (before.cpu_s, round(after.cpu_s, 6), round(new_cpu_s, 6)) == (100, 101, 1)
 
 
 @pytest.mark.parametrize(

@@ -93,15 +93,26 @@ def test_the_last_two_measurements_of_a_node_count() -> None:
     node = samples.node("a", 1011.0)
     assert node is not None
     assert node.cores == 0.5
-    ((key, found),) = samples.pods(1011.0)
-    assert (key, found["c"].cores) == (("n", "p"), 0.1)
+    assert samples.pod(("n", "p"), 1011.0)["c"].cores == 0.1
+    assert samples.pod(("other", "p"), 1011.0) is None
+
+
+def test_a_pod_is_found_on_its_new_node_and_forgotten_with_it() -> None:
+    samples = Samples()
+    samples.put("a", at(1000.0, 10.0, c=1.0))
+    samples.put("b", at(1000.0, 10.0, c=0.0))
+    samples.put("b", at(1010.0, 15.0, c=3.0))
+    samples.put("a", at(1010.0, 15.0))
+    assert samples.pod(("n", "p"), 1011.0)["c"].cores == 0.3
+    samples.keep(["a"])
+    assert samples.pod(("n", "p"), 1011.0) is None
 
 
 def test_a_pod_with_an_unmeasured_container_is_omitted() -> None:
     samples = Samples()
     samples.put("a", at(1000.0, 10.0, c=1.0))
     samples.put("a", at(1010.0, 15.0, c=2.0, new=1.0))
-    assert list(samples.pods(1011.0)) == []
+    assert samples.pod(("n", "p"), 1011.0) is None
 
 
 def test_stale_samples_and_those_of_deleted_nodes_are_dropped() -> None:
@@ -109,7 +120,7 @@ def test_stale_samples_and_those_of_deleted_nodes_are_dropped() -> None:
     samples.put("a", at(1000.0, 10.0, c=1.0))
     samples.put("a", at(1010.0, 15.0, c=2.0))
     assert samples.node("a", 2000.0) is None
-    assert list(samples.pods(2000.0)) == []
+    assert samples.pod(("n", "p"), 2000.0) is None
     samples.keep(["b"])
     assert samples.node("a", 1011.0) is None
 
