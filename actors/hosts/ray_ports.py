@@ -66,8 +66,13 @@ def _random_worker_ports() -> Iterator[int]:
     for process in Path("/proc").glob("[0-9]*") if ports else ():
         with contextlib.suppress(OSError):  # The process has exited, or belongs to another user.
             if (process / "cmdline").read_bytes().startswith(b"ray::"):
-                names = (os.path.basename(link.resolve()) for link in (process / "fd").iterdir())
-                yield from (ports[name] for name in names if name in ports)
+                yield from (ports[name] for name in _open_files(process) if name in ports)
+
+
+def _open_files(process: Path) -> Iterator[str]:
+    for number in os.listdir(process / "fd"):
+        with contextlib.suppress(FileNotFoundError):  # The descriptor was closed meanwhile.
+            yield os.readlink(f"{process}/fd/{number}")
 
 
 def _own_addresses() -> Iterator[str]:

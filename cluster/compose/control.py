@@ -18,7 +18,7 @@ from cluster.compose.layout import (
     own_port,
     scrape_targets,
 )
-from cluster.metrics.registration import HOST as METRICS_HOST
+from cluster.metrics import HOST as METRICS_HOST
 
 INGRESS_CONTROLLERS = ("gateway", "ingress", "ingress-front")
 LOST_S = 5.0

@@ -5,9 +5,7 @@ from __future__ import annotations
 import secrets
 from dataclasses import dataclass
 
-from cluster.machinery import jwt
 from cluster.pki import Authority, KeyPair
-from cluster.storage.encryption.config import document as encryption_document
 
 
 @dataclass(frozen=True)
@@ -28,6 +26,8 @@ def new_keys(cluster: str, encryption: bytes = b"") -> Keys:
 
     Pass `encryption` to reuse a backup's encryption config.
     """
+    from cluster.machinery import jwt  # `raykube up` starts Ray before it needs this.
+
     authority = Authority.create(f"raykube-{cluster}-ca")
     return Keys(
         authority.pair,
@@ -42,5 +42,7 @@ def new_front_proxy(cluster: str) -> KeyPair:
 
 
 def _new_encryption() -> bytes:
+    from cluster.storage.encryption import config
+
     name, key = secrets.token_hex(4), secrets.token_bytes(32)
-    return encryption_document("aesgcm", name, key, ["secrets"]).encode()
+    return config.document("aesgcm", name, key, ["secrets"]).encode()

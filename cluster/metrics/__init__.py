@@ -5,3 +5,6 @@ the usage of nodes and pods between them. `kubectl top` and horizontal autoscali
 package also registers the APIService. Kubelets take the measurements, and the autoscaler decides on
 replicas.
 """
+
+NAMESPACE, NAME = "kube-system", "metrics-server"
+HOST = f"{NAME}.{NAMESPACE}.svc"

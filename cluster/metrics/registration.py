@@ -10,13 +10,11 @@ from cluster.client import Client, ClientError
 from cluster.machinery import resources
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-from cluster.metrics import kinds
+from cluster.metrics import NAME, NAMESPACE, kinds
 
 log = logging.getLogger(__name__)
 
 
-NAMESPACE, NAME = "kube-system", "metrics-server"
-HOST = f"{NAME}.{NAMESPACE}.svc"
 RETRY_S, AGAIN_S = 0.3, 60.0
 LABELS = {"k8s-app": NAME}
 STARTED = "raykube.io/started-at"

@@ -40,7 +40,7 @@ class MetricsServerSettings:
 
 
 class MetricsServer:
-    """The metrics server. Its certificate must be valid for `registration.HOST`."""
+    """The metrics server. Its certificate must be valid for `metrics.HOST`."""
 
     def __init__(self) -> None:
         self.address: str | None = None

@@ -13,7 +13,8 @@ from kubelets import kubelet
 
 from cluster.machinery import meta
 from cluster.machinery.quantity import parse
-from cluster.metrics.registration import HOST, unregister
+from cluster.metrics import HOST
+from cluster.metrics.registration import unregister
 from cluster.metrics.server import MetricsServer
 
 ADDON = """

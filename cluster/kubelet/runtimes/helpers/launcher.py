@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import importlib
 import os
 import signal
 import socket
 import sys
 
-from cluster.kubelet.runtimes.helpers import linux, session, shim
+from cluster.kubelet.runtimes.helpers import linux
 
 _CONTROL = 0
 _PATH_SIZE_BYTES = 8192
@@ -26,6 +27,9 @@ def main() -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     if _PROTECTED not in os.environ:
         _restart_from_read_only_mount()
+    # These imports take most of the startup time, so they come after the restart.
+    for name in ("session", "shim"):
+        importlib.import_module(f"{__package__}.{name}")
     _reset_signals()
     os.umask(0o022)
     os.chdir("/")
@@ -60,6 +64,8 @@ def _reset_signals() -> None:
 def _serve(folder: str, descriptors: list[int]) -> None:
     """Run as a container shim or an exec session in a forked child. This never returns."""
     try:
+        from cluster.kubelet.runtimes.helpers import session, shim
+
         for descriptor in descriptors:
             os.set_inheritable(descriptor, False)
         response = socket.socket(fileno=descriptors[0])
