@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.machinery import meta
+from cluster.machinery.token_volume import ROOT_CA
 
 Object = Mapping[str, Any]
 RANDOM = re.compile(r"(?<![0-9a-zA-Z])(?=[a-f]*[0-9])[0-9a-f]{8,40}(?![0-9a-zA-Z])")
@@ -155,7 +156,7 @@ def is_of_cluster(kind: str, namespace: str, name: str) -> bool:
     """Return whether the object is built into the cluster or is a metrics object."""
     if kind in ("PodMetrics", "NodeMetrics"):
         return True
-    in_its_own = namespace.startswith("kube-") or name == "kube-root-ca.crt"
+    in_its_own = namespace.startswith("kube-") or name == ROOT_CA
     return in_its_own or (namespace, name) == ("default", "kubernetes")
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster.storage import encoding
 from cluster.storage.encoding import Object
 from cluster.storage.entry import Entry
 
@@ -37,12 +36,11 @@ class StoredForm:
         return list(stored)
 
     async def load_cached(self, entries: Sequence[Entry]) -> list[tuple[bytes, Object]]:
-        """Convert cached objects of other versions. Returns each one as served and decoded."""
-        loaded = await self.load([encoding.unsplice(entry.data) for entry in entries])
-        return [
-            (encoding.splice(data, entry.revision), encoding.decode(data))
-            for entry, data in zip(entries, loaded, strict=True)
-        ]
+        """Convert cached objects of other versions. Returns each one as served and decoded.
+
+        Only a form that `uses_webhook` has such objects.
+        """
+        raise NotImplementedError
 
     async def dump(self, data: bytes) -> bytes:
         """Convert an object in this version to its stored form."""

@@ -10,8 +10,8 @@ from cluster.controllers.namespaces import is_active, is_ending
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+from cluster.machinery.token_volume import ROOT_CA
 
-NAME = "kube-root-ca.crt"
 DESCRIPTION = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal "
     "endpoints such as the internal service IP or kubernetes.default.svc. No other usage is "
@@ -32,7 +32,7 @@ class RootCaPublisher(Controller):
         if not is_active(self.informers.of("namespaces").get(key)):
             return None
         data = {"ca.crt": self.context.config["root_ca"]}
-        current = self.informers.of("configmaps").get(f"{key}/{NAME}")
+        current = self.informers.of("configmaps").get(f"{key}/{ROOT_CA}")
         if current is None:
             await self._create(key, data)
         elif current.get("data") != data:
@@ -41,7 +41,7 @@ class RootCaPublisher(Controller):
 
     async def _create(self, namespace: str, data: dict[str, str]) -> None:
         annotations = {"kubernetes.io/description": DESCRIPTION}
-        metadata = {"name": NAME, "namespace": namespace, "annotations": annotations}
+        metadata = {"name": ROOT_CA, "namespace": namespace, "annotations": annotations}
         bundle = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
         try:
             await self.client.create("configmaps", bundle)
@@ -51,4 +51,4 @@ class RootCaPublisher(Controller):
 
 
 def _namespace_of_bundle(obj: Object) -> Iterable[str]:
-    return [meta.namespace(obj)] if obj["metadata"]["name"] == NAME else []
+    return [meta.namespace(obj)] if obj["metadata"]["name"] == ROOT_CA else []

@@ -114,7 +114,7 @@ def compare(old: dict[str, Any], new: dict[str, Any], kind: MapType) -> tuple[Tr
             if not json_codec.same(before, after) if kind.untyped else before != after:
                 _compare_values(before, after, kind.below(name), "f:" + name, changed, removed)
         else:
-            below = kind.fields.get(name) or kind.below(name)
+            below = kind.below(name)
             changed["f:" + name] = LEAF if below is LEAF_TYPE else added(after, below)
     for name in old.keys() - new.keys():
         if name not in zeros:

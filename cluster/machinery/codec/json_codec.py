@@ -37,7 +37,7 @@ def same(one: Any, other: Any) -> bool:
 def count(text: bytes, characters: bytes) -> int:
     """Count the bytes of `text` that are among `characters`."""
     middle = len(text) // 2
-    if middle > _SAMPLE_BYTES and b":" not in text[middle : middle + _SAMPLE_BYTES]:
+    if middle > _SAMPLE_BYTES and b"," not in text[middle : middle + _SAMPLE_BYTES]:
         # The text is probably one long string. `replace` skips it faster than `translate`.
         return sum(len(text) - len(text.replace(b"%c" % each, b"")) for each in characters)
     return len(text.translate(None, _all_except(characters)))
