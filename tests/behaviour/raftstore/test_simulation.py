@@ -112,7 +112,7 @@ def test_a_failure_prints_the_command_that_replays_it() -> None:
 def test_without_our_overrides_the_library_loses_an_acknowledged_write() -> None:
     """This is the example of docs/internals/simulation.md. Update both if the schedule changes."""
     report = _simulate(["store", "--seeds", "2", "--without", "all"], hash_seed="1")
-    assert "VIOLATION C lost the acknowledged write of b'key/2' at revision 116" in report
+    assert "VIOLATION B lost the acknowledged write of b'key/3' at revision 208" in report
     assert "replay: scripts/simulate store --seeds 2 --members 3 --without all" in report
 
 
