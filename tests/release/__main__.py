@@ -26,6 +26,7 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.argument("names", nargs=-1, metavar="[STAGE]...")
 @click.option("--status", is_flag=True, help="Print each stage's latest result, and run nothing.")
 @click.option("--publish", is_flag=True, help="Write this commit's measurements to the docs.")
+@click.option("--note", default="", help="With --publish: the conditions of the conformance run.")
 @click.option("--again", is_flag=True, help="Repeat steps that have passed at this commit.")
 @click.option("--results", type=click.Path(file_okay=False, resolve_path=True, path_type=Path),
               default=ROOT / ".release", help="The directory for results and logs.")  # fmt: skip
@@ -39,7 +40,7 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @OUTPUT
 def main(
     names: tuple[str, ...], *, status: bool, publish: bool, again: bool, results: Path, output: str,
-    **inputs: Any,
+    note: str, **inputs: Any,
 ) -> None:  # fmt: skip
     """Run each STAGE, or all stages, and report them as passed, failed or not run.
 
@@ -54,8 +55,10 @@ def main(
     if publish:
         if names or status or again:
             raise click.UsageError("--publish takes no STAGE, --status or --again")
-        _publish(runner, known)
+        _publish(runner, known, note)
         return
+    if note:
+        raise click.UsageError("--note needs --publish")
     for stage in (known[name] for name in names or known):
         if status:
             rows[stage.name] = runner.result(stage)
@@ -85,9 +88,9 @@ def _save_measurements(runner: Runner, stage: Stage) -> Result:
     return runner.result(stage)
 
 
-def _publish(runner: Runner, known: dict[str, Stage]) -> None:
+def _publish(runner: Runner, known: dict[str, Stage], note: str) -> None:
     try:
-        publishing.publish(runner, known["benchmarks"], known["conformance"])
+        publishing.publish(runner, known["benchmarks"], known["conformance"], note)
     except (OSError, ValueError) as error:
         raise click.ClickException(f"failed to publish the measurements: {error}") from None
 

@@ -25,7 +25,7 @@ PAGE = "docs/reference/measurements.md"
 BEGIN, END = "<!-- measurements -->", "<!-- /measurements -->"
 LOADS_SHOWN = 8
 _UPSTREAM = (API, SCHEDULER, STORE)
-_CONFORMANCE = {
+CONFORMANCE = {
     PASSED: "All 446 conformance tests of Kubernetes 1.36 pass on a two-node cluster, as root.",
     FAILED: "Kubernetes' conformance tests do not all pass at this commit.",
     NOT_RUN: "Kubernetes' conformance tests were not run at this commit.",
@@ -34,7 +34,7 @@ _UNITS = {"per_s": "per s", "pods_per_s": "pods/s", "us an object": "µs per obj
 
 
 def page(results: Results, conformance: str) -> str:
-    """Return Markdown. `conformance` is the status of that stage at the same commit."""
+    """Return Markdown. `conformance` describes the result of that stage at the same commit."""
     host = (
         "The host had {cores} cores ({cpu}), {memory_gb} GB of memory, Python {python} and Ray "
         "{ray}. It was idle before each benchmark, and also ran the load generator. The peers were "
@@ -46,7 +46,7 @@ def page(results: Results, conformance: str) -> str:
         "A speed above 1x means that raykube is faster. [The raw results](measurements.json) have "
         "all loads, with CPU time and memory. `scripts/bench` lists further benchmarks.",
         "## Conformance",
-        f"{_CONFORMANCE[conformance]} The command is `scripts/release-check conformance`.",
+        f"{conformance} The command is `scripts/release-check conformance`.",
     ]
     for benchmark in BENCHMARKS:
         paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]
@@ -73,7 +73,7 @@ def readme(text: str, results: Results, conformance: str) -> str:
     )
     paragraphs = [
         f"These results are from commit {results.commit[:8]}, on {results.host['cores']} cores "
-        f"that also ran the load generator. {_CONFORMANCE[conformance]}",
+        f"that also ran the load generator. {conformance}",
         _table(["measurement", "result"], ([_link(b), cell] for b, cell in summaries.items())),
         f'Compared with upstream, raykube does worst on "{_name(worst)}", with '
         f"{_times(speed(worst))} the speed of {peer}.",

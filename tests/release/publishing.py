@@ -18,13 +18,13 @@ def save(runner: Runner, stage: Stage) -> None:
     path.write_text(json.dumps(benchmarks.read(outputs, runner.commit)._asdict(), indent=1) + "\n")
 
 
-def publish(runner: Runner, stage: Stage, conformance_stage: Stage) -> None:
+def publish(runner: Runner, stage: Stage, conformance_stage: Stage, note: str = "") -> None:
     """Rewrite the page and the README. Raises ValueError without results for this commit."""
     path = runner.directory / RESULTS
     results = benchmarks.Results(**json.loads(path.read_bytes())) if path.exists() else None
     if runner.status(stage) != PASSED or results is None or results.commit != runner.commit:
         raise ValueError(f"there are no results for {runner.commit[:8]}: run the stage benchmarks")
-    conformance = runner.status(conformance_stage)
+    conformance = f"{measurements.CONFORMANCE[runner.status(conformance_stage)]} {note}".strip()
     readme, page = runner.root / "README.md", runner.root / measurements.PAGE
     texts = {
         readme: measurements.readme(readme.read_text(), results, conformance),

@@ -41,8 +41,8 @@ def run_benchmarks(runner: Runner, *api_rows: dict[str, Any]) -> Stage:
     return stage
 
 
-def publish(runner: Runner, stage: Stage) -> tuple[str, str]:
-    publishing.publish(runner, stage, CONFORMANCE)
+def publish(runner: Runner, stage: Stage, note: str = "") -> tuple[str, str]:
+    publishing.publish(runner, stage, CONFORMANCE, note)
     return (runner.root / "README.md").read_text(), (runner.root / measurements.PAGE).read_text()
 
 
@@ -62,6 +62,11 @@ def test_the_slowest_load_is_shown_among_many(runner: Runner, slow: dict[str, An
     assert re.search(r"\| slow \|.*\| 0.25x \|\n\| puts \| 2,000 per s \| 1,000 per s \| 2x", page)
     assert "Over 52 loads" in page
     assert len(page.split()) < 1000
+
+
+def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner) -> None:
+    for text in publish(runner, run_benchmarks(runner), "The images were rebuilt."):
+        assert "at this commit. The images were rebuilt." in text
 
 
 def test_a_failed_stress_test_is_published(runner: Runner) -> None:
