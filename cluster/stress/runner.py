@@ -21,6 +21,8 @@ from cluster.stress.pod_tracker import PodTracker, essentials
 from cluster.stress.session import Aborted, Session
 
 PROGRESS_S, REQUEST_S = 5.0, 60.0
+CONNECTIONS = 512
+"""More than a load normally uses, because waiting for a connection would count as API latency."""
 Say = Callable[[str], None]
 
 
@@ -50,7 +52,9 @@ async def run(
     The caller must delete the objects that the run has created.
     """
     config = ClientConfig.from_kubeconfig(kubeconfig)
-    client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
+    client = Client(
+        config, system_seams(), "raykube-stress", timeout_s=REQUEST_S, requests_at_once=CONNECTIONS
+    )
     session, tasks, seen = Session(client, run_id), Tasks(), Observations(time.monotonic())
     informer = Informer(
         client, "pods", label_selector=session.selector, reduce=essentials, compact=True
