@@ -12,7 +12,7 @@ FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Node:
     """One object: its identity, owner references and deletion state."""
 
@@ -79,12 +79,18 @@ class OwnershipGraph:
     def put(self, node: Node) -> set[str]:
         """Add or replace a node. Return the UIDs of the objects to reconcile as a result."""
         old = self._nodes.get(node.uid)
-        self._link(node.uid, old.owner_uids() if old else set(), node.owner_uids())
         self._nodes[node.uid] = node
-        touched = set(self._waiting(node.owner_uids() | (old.owner_uids() if old else set())))
-        unknown = not all(self._is_visible(uid, node.namespace) for uid in node.owner_uids())
-        if unknown or self._waiting(node.owner_uids()):
-            touched.add(node.uid)
+        touched: set[str] = set()
+        if old is None or old.owners != node.owners:
+            former = old.owner_uids() if old else set()
+            self._link(node.uid, former, node.owner_uids())
+            touched.update(self._waiting(former))
+        for reference in node.owners:
+            owner = self._nodes.get(reference["uid"])
+            if owner is not None and owner.deletes_dependents:
+                touched |= {owner.uid, node.uid}
+            elif not self._is_visible(reference["uid"], node.namespace):
+                touched.add(node.uid)
         if node.deletes_dependents:
             touched |= {node.uid, *self._dependents.get(node.uid, ())}
         if node.orphans_dependents:

@@ -31,6 +31,8 @@ class _Sign:
 
     value: tuple[str, str]
     seen_s: float
+    is_ready: bool = False
+    """Whether the node was Ready at its last reconciliation."""
 
 
 class NodeLifecycleController(Controller):
@@ -49,22 +51,25 @@ class NodeLifecycleController(Controller):
         self._asking_since_s: dict[str, float] = {}
         self._evictions = Evictions()
         self._pods = self.informers.indexed("pods", "node", index_by_node)
+        self.informers.of(LEASES).subscribe(self._on_lease)
 
     def watches(self) -> Sequence[Watch]:
-        return [Watch("nodes"), Watch(LEASES, self._renewed), Watch("pods", self._silent_node)]
+        # Leases have their own handler, but the controller must wait for their cache.
+        return [Watch("nodes"), Watch(LEASES, lambda _lease: ()), Watch("pods", self._silent_node)]
 
-    def _renewed(self, lease: Object) -> Iterable[str]:
-        """Yield a Lease's node, unless it is enough to record the heartbeat.
+    def _on_lease(self, kind: str, old: Object | None, new: Object | None) -> None:
+        """Enqueue a Lease's node, unless it is enough to record the heartbeat.
 
         A Ready node is already queued for the end of its grace period.
         """
-        if meta.namespace(lease) != LEASE_NAMESPACE:
+        metadata = (new or old or {})["metadata"]
+        if metadata.get("namespace") != LEASE_NAMESPACE:
             return
-        node = self.informers.of("nodes").get(name := meta.name(lease))
-        if node is not None and name in self._signs and meta.condition_is(node, "Ready"):
-            self._silent_s(node, self.informers.of(LEASES).get(meta.key(lease)))
-        else:
-            yield name
+        sign = self._signs.get(metadata["name"])
+        if sign is None or not sign.is_ready:
+            self.queue.add(metadata["name"])
+        elif (renewed := _renew_time(new)) != sign.value[0]:
+            sign.value, sign.seen_s = (renewed, sign.value[1]), self.clock.now()
 
     def _silent_node(self, pod: Object) -> Iterable[str]:
         """Yield a pod's node if that node is unreachable, so that the pod is marked unready."""
@@ -107,15 +112,15 @@ class NodeLifecycleController(Controller):
         The node's own timestamps are only checked for changes, so clock skew has no effect.
         """
         name = node["metadata"]["name"]
-        renewed = str(((lease or {}).get("spec") or {}).get("renewTime") or "")
         ready = meta.condition(node, "Ready") or {}
         unknown = ready.get("status") == "Unknown"
         heartbeat = "" if unknown else str(ready.get("lastHeartbeatTime") or "")
         sign = self._signs.get(name)
         previous = sign.value if sign else ("", "")
-        value = (renewed, heartbeat or previous[1])
+        value = (_renew_time(lease), heartbeat or previous[1])
         if sign is None or sign.value != value:
             sign = self._signs[name] = _Sign(value, self.clock.now())
+        sign.is_ready = ready.get("status") == "True"
         return self.clock.now() - sign.seen_s
 
     async def _mark_unknown(self, node: Object) -> Object:
@@ -187,3 +192,7 @@ def _unknown(old: Object | None, type_: str) -> Object:
     heartbeat = (old or {}).get("lastHeartbeatTime")
     told = {"type": type_, "status": "Unknown", "reason": reason, "message": message}
     return told | ({"lastHeartbeatTime": heartbeat} if heartbeat else {})
+
+
+def _renew_time(lease: Object | None) -> str:
+    return str(((lease or {}).get("spec") or {}).get("renewTime") or "")
