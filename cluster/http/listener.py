@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
 import ssl
 from collections.abc import Callable
 
@@ -15,6 +16,8 @@ from cluster.http.messages import Handler
 
 BIND_ATTEMPTS = 50
 BIND_RETRY_S = 0.1
+EAGER_ROUNDS, UNROUTED_S = 6, 1.0
+"""A host without nodes never gets the address for pods, so later attempts are less frequent."""
 STREAMS_S = 3.0
 """Time for watches to close one after another at shutdown. Other streams are cut afterwards."""
 ANSWERS_S = 12.0
@@ -47,13 +50,19 @@ class HttpListener:
         return len(self._connections)
 
     async def start(
-        self, host: str, port: int, tls: ssl.SSLContext | None, *, shared: bool = False
+        self,
+        host: str,
+        port: int,
+        tls: ssl.SSLContext | None,
+        *,
+        shared: bool = False,
+        attempts: int = BIND_ATTEMPTS,
     ) -> None:
         """Bind the address, retrying briefly while a previous process releases it.
 
         With `shared`, other processes that also set SO_REUSEPORT can bind it too.
         """
-        for attempt in range(BIND_ATTEMPTS):
+        for attempt in range(attempts):
             try:
                 listener = await self._seams.network.listen(
                     host, port, self._connection, tls=tls, reuse_port=shared
@@ -61,18 +70,20 @@ class HttpListener:
                 self._listeners.append(listener)
                 return
             except OSError:
-                if attempt == BIND_ATTEMPTS - 1:
+                if attempt == attempts - 1:
                     raise
                 await self._seams.clock.sleep(BIND_RETRY_S)
 
     async def start_when_routed(self, host: str, tls: ssl.SSLContext) -> None:
         """Also listen on `host`, which may exist only after a node has started on this host."""
-        while True:
+        for number in itertools.count():
+            attempts = BIND_ATTEMPTS if number < EAGER_ROUNDS else 1
             try:
-                return await self.start(host, self.port, tls)
+                return await self.start(host, self.port, tls, attempts=attempts)
             except OSError as error:
                 if error.errno != errno.EADDRNOTAVAIL:
                     raise
+            await self._seams.clock.sleep(BIND_RETRY_S if number < EAGER_ROUNDS else UNROUTED_S)
 
     async def stop(self) -> None:
         """Stop accepting connections and shut down the open connections gracefully.

@@ -103,7 +103,9 @@ class NodeLifecycleController(Controller):
             await self._mark_pods(node)
         left_s = self._grace_s - silent_s + 0.05
         if meta.condition_is(node, "Ready", "True"):
-            return Result(max(0.0, left_s))
+            # Most nodes will have renewed by then, and are checked together at a whole second.
+            early_s = (self.clock.now() + left_s) % 1 if left_s > LOOK_AGAIN_S else 0.0
+            return Result(max(0.0, left_s - early_s))
         return Result(min(left_s, LOOK_AGAIN_S) if left_s > 0 else LOOK_AGAIN_S)
 
     def _silent_s(self, node: Object, lease: Object | None) -> float:
