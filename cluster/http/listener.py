@@ -79,7 +79,8 @@ class HttpListener:
         for number in itertools.count():
             attempts = BIND_ATTEMPTS if number < EAGER_ROUNDS else 1
             try:
-                return await self.start(host, self.port, tls, attempts=attempts)
+                await self.start(host, self.port, tls, attempts=attempts)
+                return
             except OSError as error:
                 if error.errno != errno.EADDRNOTAVAIL:
                     raise
