@@ -28,6 +28,7 @@ from cluster.machinery import meta
 SECTIONS = ("leases", "pods")
 LEASES_S = 120.0
 """More than twice the time after which a node without heartbeats is marked as not Ready."""
+UNTAINTED_S = 300.0
 STARTED = re.compile(r"(\d+) pods started")
 
 
@@ -41,9 +42,24 @@ def _grown(before: Mapping[str, float], after: Mapping[str, float]) -> dict[str,
     return {kind: size - before.get(kind, 0.0) for kind, size in after.items()}
 
 
+async def _wait_for_untainting(cluster: Whole) -> None:
+    """Wait for the removal of new nodes' not-ready taints, which is not part of the idle load."""
+    deadline_s = time.monotonic() + UNTAINTED_S
+    while (
+        b'"node.kubernetes.io/not-ready"' in (await cluster.client.raw("GET", "/api/v1/nodes")).body
+    ):
+        if time.monotonic() > deadline_s:
+            print(
+                "some nodes are still tainted, so the costs include their updates", file=sys.stderr
+            )
+            return
+        await asyncio.sleep(5)
+
+
 async def leases(cluster: Whole, nodes: int) -> None:
     cluster.client, empty = cluster.new_client(), cluster.memory_mb()
     cluster.raykube("nodes", "simulate", str(nodes))
+    await _wait_for_untainting(cluster)
     before, began_s = await cluster.usage(), time.time()
     await asyncio.sleep(LEASES_S)
     spent = (await cluster.usage()).since(before)
