@@ -102,7 +102,8 @@ class NodeLifecycleController(Controller):
         if meta.condition_is(node, "Ready", "Unknown"):
             await self._mark_pods(node)
         left_s = self._grace_s - silent_s + 0.05
-        if meta.condition_is(node, "Ready", "True"):
+        self._signs[key].is_ready = is_ready = meta.condition_is(node, "Ready")
+        if is_ready:
             # Most nodes will have renewed by then, and are checked together at a whole second.
             early_s = (self.clock.now() + left_s) % 1 if left_s > LOOK_AGAIN_S else 0.0
             return Result(max(0.0, left_s - early_s))
@@ -122,7 +123,6 @@ class NodeLifecycleController(Controller):
         value = (_renew_time(lease), heartbeat or previous[1])
         if sign is None or sign.value != value:
             sign = self._signs[name] = _Sign(value, self.clock.now())
-        sign.is_ready = ready.get("status") == "True"
         return self.clock.now() - sign.seen_s
 
     async def _mark_unknown(self, node: Object) -> Object:

@@ -33,6 +33,7 @@ class World:
         self.now_s, self._answer_s = 0.0, answer_s
         self.node: dict[str, Any] = NODE
         self.lease = LEASE
+        self.handlers: list[Any] = []
 
     def now(self) -> float:
         return self.now_s
@@ -41,7 +42,9 @@ class World:
 
     def of(self, resource: str) -> Any:
         found = self.node if resource == "nodes" else self.lease
-        return SimpleNamespace(get=lambda key: found, list=lambda: [found])
+        return SimpleNamespace(
+            get=lambda key: found, list=lambda: [found], subscribe=self.handlers.append
+        )
 
     def indexed(self, *_: object) -> Any:
         return SimpleNamespace(by_index=lambda *_: [])
@@ -70,15 +73,18 @@ def controller_of(world: World) -> NodeLifecycleController:
 
 def test_a_renewal_of_a_ready_node_is_recorded_without_a_reconciliation() -> None:
     controller = controller_of(world := World(0))
-    keys = controller.watches()[1].keys
+    (on_lease,) = world.handlers
     asyncio.run(controller.reconcile("node-1"))
     world.now_s, world.lease = 10, LEASE | {"spec": {"renewTime": "2026-01-01T00:00:10.000000Z"}}
-    assert [*keys(LEASE), *keys(world.lease)] == []
+    on_lease("update", LEASE, world.lease)
+    assert not len(controller.queue)
     for now_s, status in ((GRACE_S + 9, "True"), (GRACE_S + 11, "Unknown")):
         world.now_s = now_s
         asyncio.run(controller.reconcile("node-1"))
         assert meta.condition_is(world.node, "Ready", status)
-    assert [*keys(world.lease)] == ["node-1"]
+    on_lease("update", LEASE, world.lease)
+    assert len(controller.queue) == 1
+    assert asyncio.run(controller.queue.get()) == "node-1"
 
 
 @pytest.mark.parametrize(("answer_s", "status"), [(0.01, "Unknown"), (20.0, "True")])
