@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import itertools
 import ssl
@@ -16,7 +17,7 @@ from cluster.http.messages import Handler
 
 BIND_ATTEMPTS = 50
 BIND_RETRY_S = 0.1
-EAGER_ROUNDS, UNROUTED_S = 6, 1.0
+EAGER_ATTEMPTS, UNROUTED_S = 300, 1.0
 """A host without nodes never gets the address for pods, so later attempts are less frequent."""
 STREAMS_S = 3.0
 """Time for watches to close one after another at shutdown. Other streams are cut afterwards."""
@@ -50,41 +51,36 @@ class HttpListener:
         return len(self._connections)
 
     async def start(
-        self,
-        host: str,
-        port: int,
-        tls: ssl.SSLContext | None,
-        *,
-        shared: bool = False,
-        attempts: int = BIND_ATTEMPTS,
+        self, host: str, port: int, tls: ssl.SSLContext | None, *, shared: bool = False
     ) -> None:
         """Bind the address, retrying briefly while a previous process releases it.
 
         With `shared`, other processes that also set SO_REUSEPORT can bind it too.
         """
-        for attempt in range(attempts):
-            try:
-                listener = await self._seams.network.listen(
-                    host, port, self._connection, tls=tls, reuse_port=shared
-                )
-                self._listeners.append(listener)
-                return
-            except OSError:
-                if attempt == attempts - 1:
-                    raise
-                await self._seams.clock.sleep(BIND_RETRY_S)
+        for _ in range(BIND_ATTEMPTS - 1):
+            with contextlib.suppress(OSError):
+                return await self._bind(host, port, tls, shared=shared)
+            await self._seams.clock.sleep(BIND_RETRY_S)
+        return await self._bind(host, port, tls, shared=shared)
 
     async def start_when_routed(self, host: str, tls: ssl.SSLContext) -> None:
         """Also listen on `host`, which may exist only after a node has started on this host."""
-        for number in itertools.count():
-            attempts = BIND_ATTEMPTS if number < EAGER_ROUNDS else 1
+        for attempt in itertools.count():
             try:
-                await self.start(host, self.port, tls, attempts=attempts)
-                return
+                return await self._bind(host, self.port, tls)
             except OSError as error:
                 if error.errno != errno.EADDRNOTAVAIL:
-                    raise
-            await self._seams.clock.sleep(BIND_RETRY_S if number < EAGER_ROUNDS else UNROUTED_S)
+                    break
+            await self._seams.clock.sleep(BIND_RETRY_S if attempt < EAGER_ATTEMPTS else UNROUTED_S)
+        return await self.start(host, self.port, tls)
+
+    async def _bind(
+        self, host: str, port: int, tls: ssl.SSLContext | None, *, shared: bool = False
+    ) -> None:
+        listen = self._seams.network.listen
+        self._listeners.append(
+            await listen(host, port, self._connection, tls=tls, reuse_port=shared)
+        )
 
     async def stop(self) -> None:
         """Stop accepting connections and shut down the open connections gracefully.
