@@ -31,6 +31,7 @@ class ResourceClaimController(Controller):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._claims = self.informers.indexed(CLAIMS, "owner", _owner_uid)
+        self._pods = self.informers.indexed("pods", "claim template", _template_keys)
 
     def watches(self) -> Sequence[Watch]:
         return [
@@ -57,18 +58,13 @@ class ResourceClaimController(Controller):
 
     def _of_template(self, template: Object) -> Iterable[str]:
         """Yield the keys of the pods that may be waiting for this template."""
-        namespace, name = meta.namespace(template), template["metadata"]["name"]
-        for pod in self.informers.of("pods").list():
-            wanted = pod["spec"].get("resourceClaims") or ()
-            if meta.namespace(pod) == namespace and any(
-                each.get("resourceClaimTemplateName") == name for each in wanted
-            ):
-                yield f"pod:{meta.key(pod)}"
+        for pod in self._pods.by_index("claim template", meta.key(template)):
+            yield f"pod:{meta.key(pod)}"
 
     async def reconcile(self, key: str) -> Result | None:
         kind, _, name = key.partition(":")
         if kind == "pod":
-            pod = self.informers.of("pods").get(name)
+            pod = self._pods.get(name)
             if pod is not None and not pods.is_deleting(pod) and not pods.is_terminated(pod):
                 await self._make(pod)
         else:
@@ -203,6 +199,14 @@ def claim_of(pod: Object, name: str, template: Object) -> Object:
             "ownerReferences": [meta.owner_reference(pod)],
         },
         "spec": copy.deepcopy(template["spec"].get("spec") or {}),
+    }
+
+
+def _template_keys(pod: Object) -> set[str]:
+    return {
+        f"{meta.namespace(pod)}/{name}"
+        for claim in pod["spec"].get("resourceClaims") or ()
+        if (name := claim.get("resourceClaimTemplateName"))
     }
 
 
