@@ -1,10 +1,12 @@
-"""Measures the current process's resource usage, and exports the standard Prometheus metrics."""
+"""Measures a process's resource usage, and exports the standard Prometheus metrics."""
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from actors import prometheus
 
@@ -16,6 +18,13 @@ def lines() -> Iterator[str]:
     for name, value in _process().items():
         kind = "counter" if name.endswith("_total") else "gauge"
         yield from prometheus.family(name, kind, [({}, value)])
+
+
+def open_files(process: Path) -> Iterator[str]:
+    """Yield the targets of a process's descriptors, given its directory in /proc."""
+    for number in os.listdir(process / "fd"):
+        with contextlib.suppress(FileNotFoundError):  # The descriptor was closed meanwhile.
+            yield os.readlink(f"{process}/fd/{number}")
 
 
 class Usage:

@@ -11,6 +11,7 @@ from pathlib import Path
 import ray
 
 from actors.hosts.ray_reservations import RayCalls
+from actors.process_metrics import open_files
 
 Ranges = list[tuple[int, int]]
 """The first and last port of each range."""
@@ -66,13 +67,7 @@ def _random_worker_ports() -> Iterator[int]:
     for process in Path("/proc").glob("[0-9]*") if ports else ():
         with contextlib.suppress(OSError):  # The process has exited, or belongs to another user.
             if (process / "cmdline").read_bytes().startswith(b"ray::"):
-                yield from (ports[name] for name in _open_files(process) if name in ports)
-
-
-def _open_files(process: Path) -> Iterator[str]:
-    for number in os.listdir(process / "fd"):
-        with contextlib.suppress(FileNotFoundError):  # The descriptor was closed meanwhile.
-            yield os.readlink(f"{process}/fd/{number}")
+                yield from (ports[name] for name in open_files(process) if name in ports)
 
 
 def _own_addresses() -> Iterator[str]:

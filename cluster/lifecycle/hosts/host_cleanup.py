@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from actors.placement import Machine
+from actors.process_metrics import open_files
 from cluster.kubelet.runtimes import reap
 from cluster.rootless import namespaces, node
 
@@ -57,15 +58,8 @@ def kill_actors(folder: str) -> None:
         with contextlib.suppress(OSError):
             if not (process / "cmdline").read_bytes().startswith(_ACTOR_TITLES):
                 continue
-            if any(os.path.dirname(_target(fd)) == logs for fd in (process / "fd").iterdir()):
+            if logs in map(os.path.dirname, open_files(process)):
                 os.kill(int(process.name), signal.SIGKILL)
-
-
-def _target(link: Path) -> str:
-    try:
-        return os.readlink(link)
-    except FileNotFoundError:  # The process has closed the file.
-        return ""
 
 
 def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
