@@ -52,7 +52,7 @@ STORE = Benchmark(
 )
 SCHEDULER = Benchmark(
     "Scheduler",
-    "scripts/bench scheduler --only cluster --nodes 1000 --pods 1000 --peer KUBECONFIG --rounds 5",
+    "scripts/bench scheduler --only cluster --nodes 1000 --pods 1000 --peer KUBECONFIG --rounds 3",
     "measures from the first pod's creation to the last binding. Results are medians.",
     "kube-scheduler",
 )
