@@ -46,7 +46,7 @@ def _is_dense(request: Request) -> bool:
         return is_long and protobuf.may_exceed(body, DENSE_VALUES)
     if body[:1] in (b"{", b"[") and "yaml" not in media_type:
         return False
-    has_aliases = b"*" in body and b"&" in body
+    has_aliases = ord("*") in body and b"&" in body
     return has_aliases or (
         is_long and ("yaml" not in media_type or yaml_codec.tokens(body) > DENSE_VALUES)
     )

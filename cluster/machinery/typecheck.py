@@ -165,7 +165,7 @@ def _bytes(value: Any, struct: str, path: str, found: Findings) -> None:
 def _quantity(value: Any, struct: str, path: str, found: Findings) -> None:
     if value is None:  # Null is allowed in a map or a list.
         return
-    if not isinstance(value, str | int | float) or isinstance(value, bool):
+    if not isinstance(value, (str, int, float)) or isinstance(value, bool):
         found.append(_wrong(value, schema.QUANTITY, struct, path))
         return
     try:
@@ -191,7 +191,7 @@ def _is_time(text: str) -> bool:
 
 
 def _int_or_string(value: Any, struct: str, path: str, found: Findings) -> None:
-    if isinstance(value, bool) or not isinstance(value, int | str):
+    if isinstance(value, bool) or not isinstance(value, (int, str)):
         found.append(_wrong(value, schema.INT_OR_STRING, struct, path))
 
 

@@ -219,9 +219,9 @@ class ServiceAccountTokens:
     def _refuse_times(self, claims: Claims) -> None:
         now_s = self._clock.wall()
         ends, begins = claims.get("exp"), claims.get("nbf", 0)
-        if not isinstance(ends, int | float) or ends <= now_s:
+        if not isinstance(ends, (int, float)) or ends <= now_s:
             raise InvalidToken("service account token has expired")
-        if not isinstance(begins, int | float) or begins > now_s + LEEWAY_S:
+        if not isinstance(begins, (int, float)) or begins > now_s + LEEWAY_S:
             raise InvalidToken("service account token is not valid yet")
 
     async def _refuse_gone(self, bound: BoundObject) -> None:

@@ -75,7 +75,8 @@ class EventStrategy(Strategy):
         """
         found = super().fields(obj)
         source = (obj.get("source") or {}).get("component")
-        return found | {"source": source or obj.get("reportingComponent") or ""}
+        found["source"] = source or obj.get("reportingComponent") or ""
+        return found
 
 
 class NewEventStrategy(Strategy):

@@ -149,7 +149,7 @@ _HAS_DEPTH_LIMIT = not _is_encodable(0, limits.MAX_DEPTH - 1 + _EXTRA_LEVELS)
 def escaped(text: bytes) -> bytes:
     """Escape JSON text as Go does, because some clients compare raw JSON fields as text."""
     for character, escape in _ESCAPES:
-        if character in text:
+        if character[0] in text:  # A search for one integer is much faster than for bytes.
             text = text.replace(character, escape)
     return text
 

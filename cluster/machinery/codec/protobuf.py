@@ -138,7 +138,9 @@ def _open(body: bytes) -> tuple[str, str, bytes]:
     if not body.startswith(MAGIC):
         raise BadRequest("provided data does not appear to be a protobuf message")
     parts: dict[int, bytes] = {}
-    for number, _, value in wire.fields(body[len(MAGIC) :]):
+    at = len(MAGIC)
+    while at < len(body):
+        number, _, value, at = wire.read_field(body, at)
         if isinstance(value, bytes):
             parts[number] = value
     type_meta = parts.get(1, b"")
@@ -188,29 +190,27 @@ def _decode_into(
             inner = inline_layout(type_name, slot.wire)
             name = slot.wire if schema.find(slot.wire) else type_name
             _decode_into(out, _bytes(value), inner, name, depth + 1)
-        else:
-            _store(out, slot, kind, value, depth)
+        elif slot.label != "optional":
+            _add_items(out, slot, kind, value, depth)
+        elif (item := _value(slot.wire, kind, value, depth)) or _keeps_empty(item, slot):
+            out[slot.name] = item
     if at > end:
         raise BadRequest("protobuf: unexpected end of data")
 
 
-def _store(out: dict[str, Any], slot: Slot, kind: int, value: wire.Value, depth: int) -> None:
+def _add_items(out: dict[str, Any], slot: Slot, kind: int, value: wire.Value, depth: int) -> None:
     if slot.label == "map":
         key, item = _map_entry(_bytes(value), slot.wire, depth)
         out.setdefault(slot.name, {})[key] = item
-    elif slot.label == "repeated":
-        out.setdefault(slot.name, []).extend(_elements(slot.wire, kind, value, depth))
     else:
-        item = _value(slot.wire, kind, value, depth)
-        if _counts(item, slot):
-            out[slot.name] = item
+        out.setdefault(slot.name, []).extend(_elements(slot.wire, kind, value, depth))
 
 
-def _counts(item: Any, slot: Slot) -> bool:
-    """Return whether to keep a decoded value. Zero values of non-pointer fields are dropped."""
+def _keeps_empty(item: Any, slot: Slot) -> bool:
+    """Return whether to keep an empty value. Zero values of non-pointer fields are dropped."""
     if item is None:
         return False
-    if isinstance(item, dict | list) or item or slot.keep_zero:
+    if isinstance(item, (dict, list)) or slot.keep_zero:
         return True
     return slot.wire in SPECIAL and (item != "" or slot.wire.endswith("JSON"))
 
@@ -294,15 +294,23 @@ def _message_encoder(type_name: str, embedded: str) -> _Encoder:
     slots = message.slots.values()
     fields = {slot.name: _field_encoder(slot) for slot in slots if not slot.inline}
     inlined = [(slot.number, _message_encoder(owner, slot.wire)) for slot in slots if slot.inline]
+    strings = {
+        slot.name: _short_heads(wire.tag(slot.number, wire.BYTES))
+        for slot in slots
+        if (slot.wire, slot.label) == ("string", "optional")
+    }
 
     def encode_fields(obj: dict[str, Any]) -> bytes:
         parts = []
-        for name, value in obj.items():
-            if name in fields and value is not None:
-                try:
+        try:
+            for name, value in obj.items():
+                # Most fields are short strings, which are not worth a call.
+                if type(value) is str and name in strings and len(data := value.encode()) < 0x80:
+                    parts.append(strings[name][len(data)] + data)
+                elif name in fields and value is not None:
                     parts.append(fields[name](value))
-                except (TypeError, ValueError, AttributeError) as error:
-                    raise BadRequest(f"protobuf: {name}: {error}") from error
+        except (TypeError, ValueError, AttributeError) as error:
+            raise BadRequest(f"protobuf: {name}: {error}") from error
         for number, encode_inlined in inlined:
             if inner := encode_inlined(obj):
                 parts.append(wire.delimited(number, inner))
@@ -337,8 +345,7 @@ def _value_encoder(number: int, name: str) -> _Encoder:
         number_tag = wire.tag(number, wire.VARINT)
         return lambda value: number_tag + varint(int(value))
     tag = wire.tag(number, wire.BYTES)
-
-    heads = _short_heads(tag)
+    heads, encode_special = _short_heads(tag), _form(name)[1] if name in SPECIAL else None
 
     def text(value: Any) -> bytes:
         data = f"{value}".encode()
@@ -346,10 +353,10 @@ def _value_encoder(number: int, name: str) -> _Encoder:
         return (heads[size] if size < 0x80 else tag + varint(size)) + data
 
     def delimited(value: Any) -> bytes:
-        if name == "bytes":
+        if encode_special is not None:
+            data = encode_special(name, value)
+        elif name == "bytes":
             data = special.base64_bytes(value)
-        elif name in SPECIAL:
-            data = _form(name)[1](name, value)
         else:  # The encoder is looked up here, because JSON schemas are recursive.
             data = _message_encoder(name, "")(value)
         size = len(data)

@@ -59,7 +59,10 @@ def _from_lines(text: str) -> dict[str, Any]:
             level, node = parents.pop()
         if indent != level or (dash and type(node) is dict) or len(parents) >= DEPTH_MAX:
             raise ValueError
-        value = plain(word) if word else quoted[1:-1] if quoted else _inline(other, len(parents))
+        if word:
+            value = plain(word)
+        else:
+            value = _inline(other, len(parents)) if other else quoted[1:-1] if quoted else None
         open_key = "" if has_value else key
         if dash and has_value and not key:
             node.append(value)
@@ -77,8 +80,8 @@ def _from_lines(text: str) -> dict[str, Any]:
 def _inline(text: str, depth: int) -> Any:
     if text.startswith(("|", ">")):
         raise ValueError
-    if text in ("", "[]", "{}"):
-        return {"[]": [], "{}": {}}.get(text)
+    if text in ("[]", "{}"):
+        return [] if text == "[]" else {}
     return _from_events(f"k: {text}".encode(), DEPTH_MAX - depth)["k"]
 
 
