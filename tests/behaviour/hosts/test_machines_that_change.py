@@ -123,5 +123,6 @@ def test_two_clusters_on_the_same_hosts_do_not_disturb_each_other() -> None:
 
 
 def addresses(machine: Machine, name: str) -> set[str]:
-    told = json.loads(machine.raykube("status", "--name", name, "-o", "json"))
-    return {address for entry in told.values() for address in entry.get("addresses", ())}
+    status = json.loads(machine.raykube("status", "--name", name, "-o", "json"))
+    del status["supervisor"]  # It has no port and reports only its host, which clusters share.
+    return {address for entry in status.values() for address in entry.get("addresses", ())}
