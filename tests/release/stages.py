@@ -43,11 +43,9 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
     needs_root = "needs root" if os.geteuid() else ""
     needs_peer = "" if inputs.peer else "needs --peer"
     peer = quote(inputs.peer or "")
-    others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS))
-    tests = [Step("scripts/check"), Step(f"scripts/test --all {others}", _SOME_PASSED)]
     planted = ("simulate planted", "simulate controllers-planted", "chaos planted")
     return [
-        Stage("tests", tests, needs_root),
+        Stage("tests", [Step("scripts/check"), *_suite()], needs_root),
         Stage("seeds", _simulations(inputs.seeds, commit)),
         Stage("planted", [Step(f"scripts/{command}") for command in planted], needs_root),
         Stage("profiles", [_test(path) for path in _PROFILE_TESTS], needs_root),
@@ -61,6 +59,16 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
             needs_root or needs_peer,
         ),
         *_upstream(inputs, needs_root),
+    ]
+
+
+def _suite() -> list[Step]:
+    """Split the tests, so that resuming after a failure does not repeat hours of them."""
+    others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS))
+    hosts = "tests/behaviour/hosts"
+    return [
+        Step(f"scripts/test --all -rfEs {part} {others}", _SOME_PASSED)
+        for part in ("-m 'not more'", f"-m more {hosts}", f"-m more --ignore={hosts}")
     ]
 
 
