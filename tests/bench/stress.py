@@ -4,6 +4,7 @@ usage: scripts/stress [--hosts 2] [OPTION of scripts/bench nodes...]
 
 The hosts are network namespaces with a raylet each, which requires root. The cluster's components
 and one fleet per host are spread over them. The measurements are those of `scripts/bench nodes`.
+`cpu_s` covers the components on the first host, and the rest count towards `cpu_s_of_others`.
 """
 
 from __future__ import annotations

@@ -18,8 +18,8 @@ pytestmark = pytest.mark.more
 FOLDER = pathlib.Path(__file__).parent
 
 
-def figures(script: str, *options: str) -> dict[str, dict[str, Any]]:
-    command = [sys.executable, str(FOLDER / script), "--members", "1", *options]
+def figures(script: str, *options: str, prefix: tuple[str, ...] = ()) -> dict[str, dict[str, Any]]:
+    command = [*prefix, sys.executable, str(FOLDER / script), "--members", "1", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(150))
     assert done.returncode == 0, done.stderr
     lines = map(json.loads, done.stdout.splitlines())
@@ -39,8 +39,8 @@ def test_nodes_and_pods_are_measured_with_the_cost_of_each_component() -> None:
 @pytest.mark.cluster
 def test_the_starts_of_real_pods_and_their_kubelet_are_measured() -> None:
     found = figures("bench_nodes.py", "real", "--real-pods", "0,3", "--idle", "0.2")
-    assert found["process: created to Running, 50 at once"]["pods"] == 50
-    assert found["process: kubelet with 3 pods"]["memory_mb"] > 20
+    assert found["builtin: created to Running, 50 at once"]["pods"] == 50
+    assert found["builtin: kubelet with 3 pods"]["memory_mb"] > 20
 
 
 @pytest.mark.cluster
@@ -64,9 +64,11 @@ def test_scheduling_is_measured_end_to_end_on_simulated_nodes() -> None:
 @pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("ip"), reason="needs root and iproute2 (namespaces)"
 )
-def test_a_cluster_runs_on_two_hosts_and_removes_them() -> None:
-    found = figures("stress.py", "--nodes", "4", "--pods", "4", "--idle", "0")
+def test_a_cluster_runs_on_two_hosts_and_removes_them(tmp_path: pathlib.Path) -> None:
+    # Concurrent tests also create network namespaces, so this test lists its own in `tmp_path`.
+    script = 'mkdir -p /run/netns && mount --bind "$0" /run/netns && exec "$@"'
+    prefix = ("unshare", "--mount", "sh", "-c", script, str(tmp_path))
+    found = figures("stress.py", "--nodes", "4", "--pods", "4", "--idle", "0", prefix=prefix)
     assert found["pods deleted"]["requests"]["DELETE pods"] >= 4
     assert found["4 nodes Ready"]["memory_mb"]["fleet"] > 150  # two processes
-    listed = subprocess.run(["ip", "netns"], capture_output=True, text=True, check=True)
-    assert "rk" not in listed.stdout
+    assert not list(tmp_path.iterdir())

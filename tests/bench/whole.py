@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from etcd import resident_bytes
 from figures import tell
 
 from actors import discovery
@@ -123,11 +122,11 @@ class Whole(Reached):
                 yield entry["kind"], entry["pid"]
 
     def memory_mb(self) -> dict[str, float]:
-        """Return resident memory by component kind."""
-        found: Counter[str] = Counter()
-        for kind, pid in self._processes():
-            found[kind] += resident_bytes(pid)
-        return {kind: round(size / 1e6, 1) for kind, size in found.items()}
+        """Return the resident memory that components on all hosts report, by their kind."""
+        sizes: Counter[str] = Counter()
+        for entry in discovery.read(self.folder).values():
+            sizes[entry["kind"]] += entry["facts"].get("memory_bytes", 0)
+        return {kind: round(size / 1e6, 1) for kind, size in sizes.items()}
 
     async def usage(self) -> Usage:
         spent_s = dict((await super().usage()).cpu_s)
