@@ -18,8 +18,11 @@ pytestmark = pytest.mark.more
 FOLDER = pathlib.Path(__file__).parent
 
 
-def figures(script: str, *options: str, prefix: tuple[str, ...] = ()) -> dict[str, dict[str, Any]]:
-    command = [*prefix, sys.executable, str(FOLDER / script), "--members", "1", *options]
+def figures(script: str, *options: str) -> dict[str, dict[str, Any]]:
+    return run_benchmark(sys.executable, str(FOLDER / script), "--members", "1", *options)
+
+
+def run_benchmark(*command: str) -> dict[str, dict[str, Any]]:
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(150))
     assert done.returncode == 0, done.stderr
     lines = map(json.loads, done.stdout.splitlines())
@@ -67,8 +70,11 @@ def test_scheduling_is_measured_end_to_end_on_simulated_nodes() -> None:
 def test_a_cluster_runs_on_two_hosts_and_removes_them(tmp_path: pathlib.Path) -> None:
     # Concurrent tests also create network namespaces, so this test lists its own in `tmp_path`.
     script = 'mkdir -p /run/netns && mount --bind "$0" /run/netns && exec "$@"'
-    prefix = ("unshare", "--mount", "sh", "-c", script, str(tmp_path))
-    found = figures("stress.py", "--nodes", "4", "--pods", "4", "--idle", "0", prefix=prefix)
+    found = run_benchmark(
+        *("unshare", "--mount", "sh", "-c", script, str(tmp_path)),
+        *("env", "--unset=PYTHONPATH", str(FOLDER.parents[1] / "scripts/stress")),
+        *("--members", "1", "--nodes", "4", "--pods", "4", "--idle", "0"),
+    )
     assert found["pods deleted"]["requests"]["DELETE pods"] >= 4
     assert found["4 nodes Ready"]["memory_mb"]["fleet"] > 150  # two processes
     assert not list(tmp_path.iterdir())
