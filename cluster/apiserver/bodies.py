@@ -224,10 +224,16 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
 
 def _prune(request: Request, obj: Object, form: Kind, *, known: bool) -> Kind:
     if form.merge_type:
-        is_partial = request.path.endswith(("/status", "/resize"))  # The fields are discarded.
-        request.warnings += leniency.of({**obj, "spec": None} if is_partial else obj)
+        request.warnings += leniency.of(_without_discarded_spec(obj, request.path))
     form.prune(obj, known=known)
     return form
+
+
+def _without_discarded_spec(obj: Object, path: str) -> Object:
+    if path.endswith("/ephemeralcontainers"):
+        containers = (obj.get("spec") or {}).get("ephemeralContainers")
+        return {**obj, "spec": {"ephemeralContainers": containers}}
+    return {**obj, "spec": None} if path.endswith(("/status", "/resize")) else obj
 
 
 def _is_json(request: Request) -> bool:

@@ -111,6 +111,8 @@ def compare(old: dict[str, Any], new: dict[str, Any], kind: MapType) -> tuple[Tr
     for name, after in new.items():
         if name in old or name in zeros:
             before = old[name] if name in old else zeros[name]
+            if after is None and before == [] and name in zeros:
+                continue  # Upstream stores an empty list as null.
             if not json_codec.same(before, after) if kind.untyped else before != after:
                 _compare_values(before, after, kind.below(name), "f:" + name, changed, removed)
         else:

@@ -19,11 +19,12 @@ def validate(new: Object, old: Object, errors: ErrorList) -> None:
     if not _is_supported(status):
         errors.forbidden("spec", "Pod running on node without support for resize")
     whole, previous = after.get("resources"), before.get("resources")
-    if whole or previous:
+    has_amounts = any((each or {}).get(part) for each in (whole, previous) for part in _PARTS)
+    if has_amounts:
         _whole(whole, previous, errors)
     if all([_same_containers(part, after, before, errors) for part in _KINDS]):
         _containers(after, before, errors)
-    if not errors and not (whole or previous) and whole != previous:
+    if not errors and not has_amounts and whole != previous:
         errors.forbidden("spec", "only cpu and memory resources are mutable")
 
 

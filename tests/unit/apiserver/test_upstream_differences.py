@@ -223,3 +223,31 @@ def test_empty_brackets_in_a_printer_column_select_the_first_item(api: RunningAp
     path, route = LAMPS.replace("lamps", "routes"), {"metadata": {"name": "a"}, "hosts": ["x", "y"]}
     eventually(lambda: api.json("POST", path, route)[0] == 201)
     assert api.json("GET", path, Accept=TABLE)[1]["rows"][0]["cells"] == ["a", "x"]
+
+
+def test_applying_null_does_not_conflict_with_an_empty_list(api: RunningApi) -> None:
+    path = "/api/v1/namespaces/default/limitranges/none?fieldManager="
+    limits = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "none"}}
+    headers = {"Content-Type": "application/apply-patch+yaml"}
+    for manager, value, code in (("a", [], 201), ("b", None, 200), ("c", [{"type": "Pod"}], 409)):
+        body = limits | {"spec": {"limits": value}}
+        assert api.json("PATCH", path + manager, body, **headers)[0] == code
+
+
+def test_a_resize_with_only_pod_level_claims_is_rejected_for_the_claims(api: RunningApi) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    pod = {"metadata": {"name": "claims"}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+    stored = api.json("POST", pods, pod)[1]
+    stored["spec"]["resources"] = {"claims": [{"name": "b"}]}
+    causes = api.json("PUT", f"{pods}/claims/resize", stored)[1]["details"]["causes"]
+    assert {cause["field"].removesuffix("[0]") for cause in causes} == {"spec.resources.claims"}
+
+
+def test_fields_that_a_subresource_discards_cause_no_warning(api: RunningApi) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    pod = {"metadata": {"name": "debug"}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+    assert api.json("POST", pods, pod)[0] == 201
+    patch = b'{"spec": {"resources": {"claims": []}}}'
+    sent = {"Content-Type": "application/merge-patch+json"}
+    code, headers, _ = api.raw("PATCH", f"{pods}/debug/ephemeralcontainers", patch, sent)
+    assert (code, headers.get("warning")) == (200, None)
