@@ -126,9 +126,11 @@ def _compare(ours: Response, peer: Response) -> Iterator[tuple[str, str, str, st
         yield "status", f"{ours.code}, peer {peer.code}", _summary(ours), _summary(peer)
         return
     if ours.succeeded:
-        yield from _compare_objects(ours.body, peer.body)
+        differences = list(_compare_objects(ours.body, peer.body))
+        yield from differences
         yield from _compare_objects(ours.scaled or {}, peer.scaled or {})
-        if ours.wrote != peer.wrote:
+        # A change of ownership on only one server is already reported, and implies a write there.
+        if ours.wrote != peer.wrote and all(each[0] != "managedFields" for each in differences):
             yield "write", "new resourceVersion", str(ours.wrote), str(peer.wrote)
     else:
         yield from _compare_failures(ours, peer)

@@ -76,6 +76,14 @@
   ours: "False"
   peer: "True"
   continues: true
+- name: writes without a change
+  # Upstream stores empty metadata fields that it omits from its responses.
+  kind: Widget|Gadget
+  verb: apply
+  aspect: write
+  body: '.*"(ownerReferences": \[\]|finalizers": \[\]).*'
+  ours: "False"
+  peer: "True"
 - name: custom resource validation
   kind: Widget
   place: spec\.ratio .*
@@ -162,7 +170,7 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*(finalizers"(, "value")?: \[("[^"]*"), \3\]|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
+  body: '.*(finalizers"(, "value")?: \[[^]]*("[^", ]*"), [^]]*\3|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
 - name: lists without keys
   kind: Widget|Gadget
   verb: apply
