@@ -10,6 +10,7 @@ import functools
 import hashlib
 import io
 import os
+import sys
 import zipfile
 from collections.abc import Iterator
 from importlib import metadata
@@ -120,3 +121,12 @@ def _files_below(directory: Path) -> Iterator[tuple[str, Path]]:
     for path in sorted(directory.rglob("*")):
         if "__pycache__" not in path.parts and path.is_file():
             yield str(path.relative_to(ROOT)), path
+
+
+def python_links() -> list[str]:
+    """Return the symbolic links that lead to this interpreter, such as uv's in ~/.local/bin."""
+    links, path = [], sys.executable
+    while os.path.islink(path) and path not in links:
+        links.append(path)
+        path = os.path.normpath(os.path.join(os.path.dirname(path), os.readlink(path)))
+    return links

@@ -291,6 +291,7 @@ class Hosts:
         paths = [
             *(self.disk, self.shared, Path(self._folder, ray_head.TOKEN_FILE)),
             *(sys.prefix, sys.base_prefix, os.path.realpath(sys.base_prefix), package.ROOT),
+            *map(os.path.dirname, package.python_links()),
             *(Path(python).parents[1] for python in self._pythons.values()),
             *(self._clients, *(link.resolve() for link in self._clients.glob("*"))),
             *([f"/run/netns/{self._switch}"] if self.profile.is_root else []),

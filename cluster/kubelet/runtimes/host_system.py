@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from actors.hosts import package
 from cluster.kubelet.runtimes import host_mounts
 
 _SYSTEM = ("usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32", "etc", "opt", "nix", "gnu")
@@ -95,9 +96,14 @@ def _scan(private: Iterable[str]) -> dict[str, Any]:
     hidden = {path for path in (*private, *_homes()) if _is_below(path, folders)}
     hidden |= {path for top, depth in _DEPTHS.items() for path in _closed(top, depth)}
     seen = [each for each in host_mounts.real() if _is_below(each, folders)]
+    python = _python(folders)
+    for link in package.python_links():
+        if not _is_in(link, [*folders, *system["links"], *python]):
+            system["directories"].append(os.path.dirname(link))
+            system["links"][link] = os.path.realpath(link)
     return system | {
         "hidden": _topmost(hidden),
-        "mounts": [*(each for each in seen if not _is_in(each, hidden)), *_python(folders)],
+        "mounts": [*(each for each in seen if not _is_in(each, hidden)), *python],
     }
 
 

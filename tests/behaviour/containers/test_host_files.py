@@ -202,6 +202,28 @@ def test_files_that_are_not_world_readable_are_hidden(
     assert not {"open", "a", "keys/one"} & hidden
 
 
+def test_python_runs_through_a_link_in_a_hidden_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    link = tmp_path / "bin/python"
+    link.parent.mkdir()
+    link.symlink_to(sys.executable)
+    link.with_name("private").touch()
+
+    async def run() -> str:
+        runtime = ProcessRuntime(str(tmp_path / "node"))
+        await runtime.start(lambda _uid: None)
+        try:
+            monkeypatch.setattr(sys, "executable", str(link))
+            program = f"import os; print(*os.listdir('{link.parent}'))"
+            return await printed(runtime, str(link), "-c", program)
+        finally:
+            await runtime.stop()
+            reap(runtime.data_dir)
+
+    assert asyncio.run(run()) == "python"
+
+
 def test_a_python_in_usr_does_not_make_usr_read_only(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "base_prefix", "/usr")
     system = host_system.HostSystem([]).record()
