@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings, strategies
 from patience import Limit
 
 import cluster  # noqa: F401  # Imported first, or tests/behaviour/cluster would take its name.
@@ -103,6 +103,8 @@ def pytest_collection() -> Generator[None, Any, Any]:
     """Keep the garbage collector from scanning the imported modules and the tests repeatedly."""
     with collector.paused():
         result = yield
+    # Hypothesis warns if a frozen object holds the random generator that its first test creates.
+    given(strategies.none())(lambda _: None)()
     gc.collect()
     gc.freeze()
     return result

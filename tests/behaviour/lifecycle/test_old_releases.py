@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -26,6 +27,8 @@ def install(cluster: StatefulCluster, commit: str = "") -> None:
     """Put a commit, or this checkout, at the path from which the cluster imports its code."""
     source = cluster.home / commit if commit else PROJECT
     if commit:
+        if sys.version_info >= (3, 14):
+            pytest.skip("releases before 0.3 require backports.zstd, which excludes Python 3.14")
         archive = subprocess.run(
             ["git", "-C", PROJECT, "archive", commit, ":!tests"], capture_output=True
         )
