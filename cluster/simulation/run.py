@@ -99,8 +99,8 @@ def _numbered() -> Any:
         def __hash__(self) -> int:
             return self._number
 
-    def make(loop: asyncio.AbstractEventLoop, coro: Any, context: Any = None) -> Any:
-        return Task(coro, loop=loop, context=context)
+    def make(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> Any:
+        return Task(coro, loop=loop, **options)
 
     return make
 
