@@ -43,7 +43,11 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
     needs_root = "needs root" if os.geteuid() else ""
     needs_peer = "" if inputs.peer else "needs --peer"
     peer = quote(inputs.peer or "")
-    planted = ("simulate planted", "simulate controllers-planted", "chaos planted")
+    planted = (
+        "simulate planted --workers $(nproc)",
+        "simulate controllers-planted --workers $(nproc)",
+        "chaos planted",
+    )
     return [
         Stage("tests", [Step("scripts/check"), *_suite()], needs_root),
         Stage("seeds", _simulations(inputs.seeds, commit)),

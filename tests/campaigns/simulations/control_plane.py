@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -12,8 +13,9 @@ from typing import Any
 
 import click
 
-from campaigns.simulations.controller_bugs import PLANTED
+from campaigns.simulations.controller_bugs import PLANTED, SCENARIO_OF
 from campaigns.simulations.controller_bugs import planted as plant
+from campaigns.simulations.scenarios import SCENARIOS, Scenario
 from cluster.search.shrinking import smallest
 from cluster.simulation import scheduling
 from cluster.simulation.__main__ import FORK, SEEDS, experiment, print_report, run_seeds, seed_range
@@ -41,6 +43,7 @@ def main() -> None:
 @click.option("--bug", default="", help="plant this bug")
 @FAULTS
 @SHRINK
+@click.option("--scenario", type=click.Choice([*SCENARIOS]), help="replaces the random faults")
 def controllers(seeds: str, bare: str, **options: Any) -> None:
     """Simulate control planes. Prints one JSON line per seed and exits with 1 on a violation."""
     _run(World, bare or seeds, **options)
@@ -62,9 +65,14 @@ main.add_command(experiment)
 
 
 def _run(
-    kind: type[World], seeds: str, workers: int, verbose: bool, bug: str, faults: str, shrink: bool
-) -> None:
-    schedule = AtRandom([int(number) for number in faults.split(",")]) if faults else AT_RANDOM
+    kind: type[World], seeds: str, workers: int, verbose: bool, bug: str, faults: str, shrink: bool,
+    scenario: str | None = None,
+) -> None:  # fmt: skip
+    if scenario and (faults or shrink):
+        raise click.UsageError("--scenario has no random faults: omit --faults and --shrink")
+    schedule: Schedule = Scenario(scenario) if scenario else AT_RANDOM
+    if faults:
+        schedule = AtRandom([int(number) for number in faults.split(",")])
 
     def tell(report: Report) -> bool:
         failed = print_report(report, verbose)
@@ -127,15 +135,21 @@ def run_with(
 
 
 def find(seeds: int, bug: str) -> Report | None:
-    """Run each seed with a deliberate bug, and return the first failing run's report."""
-    reports = (run_with(bug, seed) for seed in range(1, seeds + 1))
-    return next((report for report in reports if report.violations), None)
+    """Return the report of the first seed that fails with a deliberate bug, and only with it."""
+    schedule = Scenario(SCENARIO_OF[bug]) if bug in SCENARIO_OF else AT_RANDOM
+    for seed in range(1, seeds + 1):
+        if (report := run_with(bug, seed, schedule=schedule)).violations:
+            if (control := run_seed(seed, schedule=schedule)).violations:
+                raise RuntimeError(f"`{control.replay}` fails without a bug: {control.violations}")
+            return report
+    return None
 
 
 def _tell_found(name: str, report: Report | None) -> bool:
     line = {"bug": name, "seed": report.seed if report else None}
     if report is not None:
-        line |= {"shown": report.violations[0][:200], "replay": f"{report.replay} --bug '{name}'"}
+        replay = f"{report.replay} --bug {shlex.quote(name)}"
+        line |= {"shown": report.violations[0][:200], "replay": replay}
     click.echo(json.dumps(line))
     return report is not None
 

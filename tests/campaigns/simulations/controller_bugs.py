@@ -195,6 +195,14 @@ PLANTED: dict[str, Patch] = {
         pod_gc.PodGarbageCollector, "_keys_of_node", lambda original: lambda self, node: ()
     ),
 }
+SCENARIO_OF = {
+    "adopted for an owner that is gone": "deleted-owner",
+    "job acts on a status older than its own": "stale-job",
+    "a silent node's pods are removed": "silent-node",
+    "evictions spend nothing": "spent-budget",
+    "pods of nodes that are gone stay": "deleted-node",
+}
+"""The bugs that need one of `scenarios.SCENARIOS` to have an effect."""
 
 
 @contextlib.contextmanager

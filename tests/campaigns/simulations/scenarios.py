@@ -1,0 +1,131 @@
+"""Scripted situations that random faults and users rarely or never produce.
+
+A scenario replaces a seed's faults. The seed's users still act, in another namespace.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+from unittest import mock
+
+from cluster.client import Client
+from cluster.client.reflector import Reflector
+from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
+from cluster.simulation import manifests
+from cluster.simulation.nemesis import Nemesis
+from cluster.simulation.schedules import FAULTY_S
+from cluster.simulation.world import World
+from cluster.verify.history import History
+
+_NAMESPACE, _NAME = "scenario", "subject"
+_LABELS = {"app": _NAME}
+_POD = {"containers": [{"name": "c", "image": "sim:v1"}]}
+_WORKLOAD = {
+    "selector": {"matchLabels": _LABELS},
+    "template": {"metadata": {"labels": _LABELS}, "spec": _POD},
+}
+_REACTION_S = 6.0
+"""Enough virtual time for controllers and kubelets to act on a change."""
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """The schedule that plays one of `SCENARIOS`."""
+
+    name: str
+    command = ""
+
+    @property
+    def options(self) -> str:
+        return f" --scenario {self.name}"
+
+    async def play(
+        self, world: World, nemesis: Nemesis, client: Client, history: History
+    ) -> tuple[list[Any], list[str]]:
+        await client.create("namespaces", manifests.namespace(_NAMESPACE))
+        await asyncio.sleep(_REACTION_S)
+        await SCENARIOS[self.name](world, client, history)
+        await asyncio.sleep(max(0.0, FAULTY_S - world.loop.time()))
+        return [self.name], []
+
+
+async def _create(client: Client, resource: str, spec: Object, wait_s: float = _REACTION_S) -> None:
+    obj = {"metadata": {"name": _NAME, "labels": _LABELS}, "spec": spec}
+    await client.create(resource, obj, "" if resource == "nodes" else _NAMESPACE)
+    await asyncio.sleep(wait_s)
+
+
+@contextlib.contextmanager
+def _stale_caches(kind: str) -> Iterator[None]:
+    """Delay the watch events of one kind until the block exits."""
+    take, delayed = Reflector._take, []
+
+    def delay(reflector: Reflector, event_type: str, obj: Object) -> None:
+        if obj.get("kind") == kind:
+            delayed.append((reflector, event_type, obj))
+        else:
+            take(reflector, event_type, obj)
+
+    with mock.patch.object(Reflector, "_take", delay):
+        yield
+    for event in delayed:
+        take(*event)
+
+
+async def _deleted_owner(world: World, client: Client, history: History) -> None:
+    """Create a pod that matches a deleted ReplicaSet, which is still cached."""
+    await _create(client, "replicasets.apps", _WORKLOAD | {"replicas": 0})
+    with _stale_caches("ReplicaSet"):
+        await client.delete("replicasets.apps", _NAME, _NAMESPACE)
+        await asyncio.sleep(2.0)
+        await _create(client, "pods", _POD, 1.0)
+
+
+async def _stale_job(world: World, client: Client, history: History) -> None:
+    """Let a Job's pods finish while the controller does not see its own status updates."""
+    metadata = {"annotations": {"sim/run-s": "5", "sim/exit": "0"}}
+    template = {"metadata": metadata, "spec": _POD | {"restartPolicy": "Never"}}
+    await _create(client, "jobs.batch", {"completions": 1, "template": template}, 4.0)
+    with _stale_caches("Job"):
+        await asyncio.sleep(_REACTION_S)
+
+
+async def _silent_node(world: World, client: Client, history: History) -> None:
+    """Kill the kubelet of a StatefulSet's pod, whose container keeps running."""
+    await _create(client, "statefulsets.apps", _WORKLOAD | {"serviceName": _NAME})
+    pod = await client.get("pods", f"{_NAME}-0", _NAMESPACE)
+    world.kill(pod["spec"]["nodeName"])
+
+
+async def _deleted_node(world: World, client: Client, history: History) -> None:
+    """Delete a Node that has a pod and no kubelet."""
+    await _create(client, "nodes", {"taints": [{"key": _NAME, "effect": "NoSchedule"}]}, 1.0)
+    await _create(client, "pods", _POD | {"nodeName": _NAME}, 1.0)
+    await client.delete("nodes", _NAME)
+
+
+async def _spent_budget(world: World, client: Client, history: History) -> None:
+    """Evict all pods of a budget that allows one disruption."""
+    await _create(client, "replicasets.apps", _WORKLOAD | {"replicas": 3})
+    budget = {"selector": _WORKLOAD["selector"], "minAvailable": 2}
+    await _create(client, "poddisruptionbudgets.policy", budget)
+    for pod in (await client.list("pods", _NAMESPACE))["items"]:
+        name = pod["metadata"]["name"]
+        history.blamed.add(pod["metadata"]["uid"])
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        with contextlib.suppress(ApiError):
+            await client.create("pods", eviction, _NAMESPACE, subresource="eviction", name=name)
+
+
+SCENARIOS = {
+    "deleted-owner": _deleted_owner,
+    "stale-job": _stale_job,
+    "silent-node": _silent_node,
+    "deleted-node": _deleted_node,
+    "spent-budget": _spent_budget,
+}
