@@ -267,6 +267,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="that release cannot be installed here")
 def test_containers_of_a_release_without_bundles_keep_working(node: Node, tmp_path: Path) -> None:
     packages = ("actors", "cluster")
     archive = ["git", "-C", str(PROJECT), "archive", RELEASE_WITHOUT_BUNDLES, *packages]
