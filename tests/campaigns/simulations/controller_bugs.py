@@ -200,6 +200,8 @@ SCENARIO_OF = {
     "job acts on a status older than its own": "stale-job",
     "a silent node's pods are removed": "silent-node",
     "evictions spend nothing": "spent-budget",
+    "a leader writes on after its term": "paused-leader",
+    "a broken watch goes on too late": "broken-watch",
     "pods of nodes that are gone stay": "deleted-node",
 }
 """The bugs that need one of `scenarios.SCENARIOS` to have an effect."""

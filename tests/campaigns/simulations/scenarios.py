@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -122,10 +123,31 @@ async def _spent_budget(world: World, client: Client, history: History) -> None:
             await client.create("pods", eviction, _NAMESPACE, subresource="eviction", name=name)
 
 
+async def _paused_leader(world: World, client: Client, history: History) -> None:
+    """Pause the leading manager for longer than its Lease, while it creates pods."""
+    lease = await client.get("leases.coordination.k8s.io", "kube-controller-manager", "kube-system")
+    host = world.machines[lease["spec"]["holderIdentity"].partition("_")[0]]
+    world.when_pods_change.append(host.pause)
+    await _create(client, "replicasets.apps", _WORKLOAD | {"replicas": 6}, 2 * _REACTION_S)
+    host.resume()
+
+
+async def _broken_watch(world: World, client: Client, history: History) -> None:
+    """Reset the managers' connections between two changes of a StatefulSet."""
+    await _create(client, "statefulsets.apps", _WORKLOAD | {"serviceName": _NAME})
+    await client.patch("statefulsets.apps", _NAME, {"metadata": {"labels": None}}, _NAMESPACE)
+    await asyncio.sleep(0.05)
+    for manager, server in itertools.product(world.managers, world.servers):
+        world.fabric.reset_some(manager, server, 1.0)
+    await client.patch("statefulsets.apps", _NAME, {"spec": {"replicas": 2}}, _NAMESPACE)
+
+
 SCENARIOS = {
     "deleted-owner": _deleted_owner,
     "stale-job": _stale_job,
     "silent-node": _silent_node,
     "deleted-node": _deleted_node,
     "spent-budget": _spent_budget,
+    "paused-leader": _paused_leader,
+    "broken-watch": _broken_watch,
 }
