@@ -79,13 +79,30 @@ def _fixed_name(obj: Object) -> _Findings:
         yield "metadata.generateName", "a prefix that differs from the name"
 
 
+def _definition(obj: Object) -> _Findings:
+    yield from _fixed_name(obj)
+    for index, version in enumerate(at(obj, ("spec", "versions")) or ()):
+        pending = [at(version or {}, ("schema", "openAPIV3Schema"))]
+        while pending:
+            if not isinstance(schema := pending.pop(), dict):
+                continue
+            if schema.get("additionalItems") in ({}, False):
+                yield f"spec.versions[{index}].schema", "additionalItems; omit the keyword"
+                return
+            for name, value in schema.items():
+                if name == "properties" and isinstance(value, dict):
+                    pending += value.values()
+                elif name in ("items", "additionalProperties", "not", "allOf", "anyOf", "oneOf"):
+                    pending += value if isinstance(value, list) else [value]
+
+
 _RULES: dict[str, Callable[[Object], _Findings]] = {
     **dict.fromkeys(
         ("Deployment", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"), _workload
     ),
     "APIService": _fixed_name,
     "CronJob": partial(_empty, "spec.jobTemplate.spec.template.spec.resources.claims"),
-    "CustomResourceDefinition": _fixed_name,
+    "CustomResourceDefinition": _definition,
     "DaemonSet": _daemon_set,
     "Event": partial(_timestamps, ("eventTime", "series.lastObservedTime")),
     "Lease": partial(_timestamps, ("spec.acquireTime", "spec.renewTime")),

@@ -278,7 +278,7 @@
 - name: empty values
   kind: (?!Widget|Gadget).*
   aspect: managedFields
-  ours: (alpha|beta|gamma) (Update|Apply) .*
+  ours: (alpha|beta|gamma|before-first-apply) (Update|Apply) .*
   peer: (alpha|beta|gamma) Update .*
   sent: '\[.*(\[\]|\{\}).*\]'
 - name: empty values

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -251,3 +252,11 @@ def test_fields_that_a_subresource_discards_cause_no_warning(api: RunningApi) ->
     sent = {"Content-Type": "application/merge-patch+json"}
     code, headers, _ = api.raw("PATCH", f"{pods}/debug/ephemeralcontainers", patch, sent)
     assert (code, headers.get("warning")) == (200, None)
+
+
+def test_a_schema_that_forbids_additional_items_gets_a_warning(api: RunningApi) -> None:
+    names = {"type": "array", "items": {"type": "string"}, "additionalItems": False}
+    body = json.dumps(definition("rosters", {"names": names})).encode()
+    code, headers, _ = api.raw("POST", DEFINITIONS, body, {"Content-Type": "application/json"})
+    assert code == 201
+    assert "Kubernetes rejects additionalItems" in headers["warning"]
