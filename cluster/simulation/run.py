@@ -33,6 +33,8 @@ MAX_VIOLATIONS = 50
 REVISIONS_MIN = 100
 """Minimum number of revisions. A run with almost no writes would pass trivially."""
 HEARTBEATS = ("coordination.k8s.io/leases/", "events/", "events.k8s.io/")
+ELECTIONS = ("/kube-controller-manager", "/kube-scheduler")
+"""Other Leases differ: a restarted API server takes over its identity Lease at once."""
 
 
 @dataclass
@@ -135,7 +137,7 @@ class Simulation:
             if not change.key.startswith(HEARTBEATS):
                 self.last_write = now_s, change.key
             wrong = [*self.workloads.check(change), *self.nodes.check(change, self.history)]
-            if change.kind == "Lease":
+            if change.kind == "Lease" and change.key.endswith(ELECTIONS):
                 wrong += self._check_takeover(change)
             for text in wrong:
                 self._violated(f"{now_s:.3f} s, revision {revision}: {text}")
