@@ -21,7 +21,8 @@ from cluster.simulation.schedules import AT_RANDOM, Schedule
 from cluster.simulation.users import Users
 from cluster.simulation.world import ELECTION, NODE_GRACE_S, World
 from cluster.verify import quiet, statefulsets
-from cluster.verify.history import Change, History
+from cluster.verify.elections import Elections
+from cluster.verify.history import History
 from cluster.verify.nodes import Nodes
 from cluster.verify.workloads import Workloads
 from raftstore.types import Event
@@ -33,8 +34,6 @@ MAX_VIOLATIONS = 50
 REVISIONS_MIN = 100
 """Minimum number of revisions. A run with almost no writes would pass trivially."""
 HEARTBEATS = ("coordination.k8s.io/leases/", "events/", "events.k8s.io/")
-ELECTIONS = ("/kube-controller-manager", "/kube-scheduler")
-"""Other Leases differ: a restarted API server takes over its identity Lease at once."""
 
 
 @dataclass
@@ -121,8 +120,8 @@ class Simulation:
         self.loop, self.seed = loop, seed
         self.history, self.violations = History(), list[str]()
         self.workloads, self.nodes = Workloads(self.history), Nodes(NODE_GRACE_S)
+        self.elections = Elections(ELECTION["renew_s"])
         self.revisions = 0
-        self._renewed_s: dict[str, float] = {}
         self.last_write: tuple[float, str] = (0.0, "")
         self.world = kind(loop, seed, self._observe, self._started, self._late)
         self.client = client = self.world.client()
@@ -137,22 +136,9 @@ class Simulation:
             if not change.key.startswith(HEARTBEATS):
                 self.last_write = now_s, change.key
             wrong = [*self.workloads.check(change), *self.nodes.check(change, self.history)]
-            if change.kind == "Lease" and change.key.endswith(ELECTIONS):
-                wrong += self._check_takeover(change)
+            wrong += self.elections.check(change)
             for text in wrong:
                 self._violated(f"{now_s:.3f} s, revision {revision}: {text}")
-
-    def _check_takeover(self, change: Change) -> list[str]:
-        """Check that no Lease is taken from a holder that may still act as the leader."""
-        old, new = (
-            (lease or {}).get("spec", {}).get("holderIdentity")
-            for lease in (change.old, change.new)
-        )
-        age_s = change.now_s - self._renewed_s.get(change.key, 0.0)
-        self._renewed_s[change.key] = change.now_s
-        if old and new and old != new and age_s < ELECTION["renew_s"]:
-            return [f"{new} took {change.key} only {age_s:.1f} s after {old} renewed it"]
-        return []
 
     def _started(self, node: str, container: Container) -> None:
         forced = self.users.forced

@@ -204,7 +204,7 @@ SCENARIO_OF = {
     "a broken watch goes on too late": "broken-watch",
     "pods of nodes that are gone stay": "deleted-node",
 }
-"""The bugs that need one of `scenarios.SCENARIOS` to have an effect."""
+"""The bugs that random faults rarely trigger, and the scripted scenario that triggers each."""
 
 
 @contextlib.contextmanager
