@@ -90,7 +90,7 @@ def _node(raw: Any, path: str, errors: ErrorList, place: _NodeContext) -> None:
     _resource_fields(raw, path, errors, place)
     _list(raw, path, errors)
     _children(raw, path, errors, place)
-    _values(raw, path, errors, raw, path)
+    _values(raw, path, errors, raw if place.root else None, path)
 
 
 def _keywords(raw: Raw, path: str, errors: ErrorList) -> None:
@@ -100,7 +100,7 @@ def _keywords(raw: Raw, path: str, errors: ErrorList) -> None:
     if raw.get("uniqueItems"):
         text = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         errors.forbidden(f"{path}.uniqueItems", text)
-    if isinstance(raw.get("items"), list):
+    if isinstance(raw.get("items"), list) and (raw["items"] or raw.get("type") == "array"):
         errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
     if raw.get("pattern"):
         try:
@@ -140,13 +140,9 @@ def _root_type(type_: str, path: str, errors: ErrorList) -> None:
 
 
 def _extensions(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> None:
-    type_ = raw.get("type") or ""
     if raw.get("x-kubernetes-preserve-unknown-fields") is False:
         name = "x-kubernetes-preserve-unknown-fields"
         errors.invalid(f"{path}.{name}", False, "must be true or undefined")
-    elif raw.get("x-kubernetes-preserve-unknown-fields") and type_ not in ("", "object", "array"):
-        text = "must be object or array if x-kubernetes-preserve-unknown-fields is true"
-        errors.invalid(f"{path}.type", type_, text)
     if raw.get("x-kubernetes-int-or-string"):
         _int_or_string(raw, path, errors)
     if raw.get("x-kubernetes-embedded-resource"):
@@ -310,14 +306,16 @@ def _children(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> No
 
 
 def _values(
-    raw: Raw, path: str, errors: ErrorList, structure: Raw, origin: str, depth: int = 0
+    raw: Raw, path: str, errors: ErrorList, structure: Raw | None, origin: str, depth: int = 0
 ) -> None:
-    """Check that `allOf`, `anyOf`, `oneOf` and `not` add no structure and use only known fields."""
-    int_or_string = raw is structure and raw.get("x-kubernetes-int-or-string")
+    """Check that `allOf`, `anyOf`, `oneOf` and `not` add no structure.
+
+    With a `structure`, they may use only its fields. Upstream requires that only at the root.
+    """
     for junctor in JUNCTORS:
         for at, each in enumerate(raw.get(junctor) or ()):
             place = f"{path}.{junctor}[{at}]"
-            if int_or_string and _is_int_or_string(raw, junctor, at):
+            if depth == 0 and _is_int_or_string(raw, junctor, at):
                 continue
             _below_junctor(each, place, errors, structure, origin, depth + 1)
     if raw.get("not") is not None:
@@ -332,11 +330,14 @@ def _is_int_or_string(raw: Raw, junctor: str, at: int) -> bool:
     """
     if junctor == "anyOf":
         return list(raw["anyOf"]) == INT_OR_STRING
-    return junctor == "allOf" and at == 0 and raw["allOf"][0].get("anyOf") == INT_OR_STRING
+    first = raw[junctor][0] or {}
+    if len(first) > 1 and not raw.get("x-kubernetes-int-or-string"):
+        return False
+    return junctor == "allOf" and at == 0 and first.get("anyOf") == INT_OR_STRING
 
 
 def _below_junctor(
-    raw: Any, path: str, errors: ErrorList, structure: Raw, origin: str, depth: int
+    raw: Any, path: str, errors: ErrorList, structure: Raw | None, origin: str, depth: int
 ) -> None:
     if depth > MAX_JUNCTORS:
         text = f"must not be nested more than {MAX_JUNCTORS} levels deep"
@@ -349,20 +350,21 @@ def _below_junctor(
         if raw.get(name) not in (None, "", False, []):
             errors.forbidden(f"{path}.{name}", f"must be {wanted} to be structural")
     _keywords(raw, path, errors)
-    known = structure.get("properties") or {}
+    known = (structure or {}).get("properties") or {}
     if "metadata" in (raw.get("properties") or ()):
         text = "must not be specified in a nested context"
         errors.forbidden(f"{path}.properties[metadata]", text)
     for name, child in (raw.get("properties") or {}).items():
         place = f"{path}.properties[{name}]"
-        if name not in known:
+        if structure is not None and name not in known:
             text = f"because it is defined in {place}"
             errors.required(f"{origin}.properties[{name}]", text)
             continue
-        _below_junctor(child, place, errors, known[name], f"{origin}.properties[{name}]", depth + 1)
+        declared = known.get(name)
+        _below_junctor(child, place, errors, declared, f"{origin}.properties[{name}]", depth + 1)
     if isinstance(raw.get("items"), Mapping):
-        items = structure.get("items")
-        if not isinstance(items, Mapping):
+        items = (structure or {}).get("items")
+        if structure is not None and not isinstance(items, Mapping):
             errors.required(f"{origin}.items", f"because it is defined in {path}.items")
         else:
             _below_junctor(

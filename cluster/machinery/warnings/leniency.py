@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from cluster.machinery.scale import at
+from cluster.machinery.structural import tolerated
 from cluster.machinery.warnings.found import Object
 
 _Findings = Iterator[tuple[str, str]]
@@ -82,18 +83,9 @@ def _fixed_name(obj: Object) -> _Findings:
 def _definition(obj: Object) -> _Findings:
     yield from _fixed_name(obj)
     for index, version in enumerate(at(obj, ("spec", "versions")) or ()):
-        pending = [at(version or {}, ("schema", "openAPIV3Schema"))]
-        while pending:
-            if not isinstance(schema := pending.pop(), dict):
-                continue
-            if schema.get("additionalItems") in ({}, False):
-                yield f"spec.versions[{index}].schema", "additionalItems; omit the keyword"
-                return
-            for name, value in schema.items():
-                if name == "properties" and isinstance(value, dict):
-                    pending += value.values()
-                elif name in ("items", "additionalProperties", "not", "allOf", "anyOf", "oneOf"):
-                    pending += value if isinstance(value, list) else [value]
+        schema = at(version or {}, ("schema", "openAPIV3Schema"))
+        for text in tolerated.keywords(schema):
+            yield f"spec.versions[{index}].schema", f"{text}; omit the keyword"
 
 
 _RULES: dict[str, Callable[[Object], _Findings]] = {

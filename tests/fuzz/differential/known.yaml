@@ -77,6 +77,13 @@
   peer: "True"
   continues: true
 - name: writes without a change
+  # Upstream stores a null value differently from the empty value that its responses show.
+  kind: Secret
+  aspect: write
+  stored: '.*"data": \{[^}]*: "".*'
+  ours: "False"
+  peer: "True"
+- name: writes without a change
   # Upstream stores empty metadata fields that it omits from its responses.
   kind: Widget|Gadget
   verb: apply

@@ -17,6 +17,7 @@ from cluster.machinery.structural import (
     parse,
     pruning,
     rules,
+    tolerated,
     values,
 )
 from cluster.machinery.structural.embedded import validate_embedded
@@ -91,9 +92,10 @@ EMBEDDED = {"type": "object", "x-kubernetes-embedded-resource": True}
         (root(a=INT | {"anyOf": [{"type": "integer"}]}), "s.properties[a].anyOf[0].type: "
          "Forbidden: "
          "must be empty to be structural"),
-        (root(a={"type": "object", "anyOf": [{"properties": {"b": {"minimum": 1}}}]}),
-         "s.properties[a].properties[b]: Required value: because it is defined in "
-         "s.properties[a].anyOf[0].properties[b]"),
+        (root() | {"anyOf": [{"properties": {"b": {"minimum": 1}}}]},
+         "s.properties[b]: Required value: because it is defined in s.anyOf[0].properties[b]"),
+        (root(a=ANY | {"anyOf": [{"properties": {"b": INT}}]}),
+         "s.properties[a].anyOf[0].properties[b].type: Forbidden: must be empty to be structural"),
         (root(a={"type": "object", "x-kubernetes-embedded-resource": True}), "s.properties[a]."
          "properties: Required value: must not be empty if x-kubernetes-embedded-resource is true "
          "without x-kubernetes-preserve-unknown-fields"),
@@ -128,6 +130,9 @@ def test_additional_properties_true_is_allowed_with_properties() -> None:
         root(a={"x-kubernetes-preserve-unknown-fields": True}),
         root(a=ANY | {"x-kubernetes-embedded-resource": True}),
         root(a=MAP_LIST),
+        root(a=ANY | TEXT),
+        root(a={"x-kubernetes-preserve-unknown-fields": True, "anyOf": [INT, TEXT]}),
+        root(a=ANY | {"oneOf": [{"properties": {"undeclared": {"minimum": 1}}}]}),
         root(metadata={"type": "object", "properties": {"name": TEXT | {"maxLength": 9}}}),
         root(a={"type": "object", "properties": {"b": INT},
                 "oneOf": [{"required": ["b"]}, {"properties": {"b": {"minimum": 3}}}]}),
@@ -135,7 +140,26 @@ def test_additional_properties_true_is_allowed_with_properties() -> None:
     ],
 )  # fmt: skip
 def test_a_structural_schema_is_accepted(schema: Any) -> None:
-    assert refused(schema) == []
+    assert refused(schema) == tolerated.keywords(schema) == []
+
+
+def test_a_junctor_validates_a_field_that_the_schema_only_preserves() -> None:
+    schema = ANY | {"allOf": [{"properties": {"b": {"minimum": 1}}}]}
+    assert wrong(schema, {"b": 1}) == []
+    assert [error[0] for error in wrong(schema, {"b": 0})] == ["x.b"]
+
+
+@pytest.mark.parametrize(
+    ("schema", "keyword"),
+    [
+        (TEXT | {"$ref": ""}, "$ref"),
+        (MAP_LIST | {"items": MAP_LIST["items"] | {"nullable": True}}, "nullable"),
+        (ANY | {"not": {"properties": {"b": {"default": False}}}}, "default"),
+    ],
+)
+def test_an_accepted_keyword_that_kubernetes_rejects_is_named(schema: Any, keyword: str) -> None:
+    assert refused(root(a=schema)) == []
+    assert [text.split()[0] for text in tolerated.keywords(root(a=schema, b=schema))] == [keyword]
 
 
 @pytest.mark.parametrize(
