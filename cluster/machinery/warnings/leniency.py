@@ -38,13 +38,17 @@ def _empty(path: str, obj: Object) -> _Findings:
         yield path, _EMPTY
 
 
+def _is_new(obj: Object) -> bool:
+    """Whether this is neither a stored object nor the part of one that a patch changes."""
+    metadata = obj.get("metadata") or {}
+    return bool(metadata.get("name") or metadata.get("generateName")) and not metadata.get("uid")
+
+
 def _pod(obj: Object) -> _Findings:
     spec = obj.get("spec") or {}
     if "resources" in spec:
         yield from _empty("spec.resources.claims", obj)
-    if spec.get("overhead") == {} and not (
-        spec.get("runtimeClassName") or at(obj, ("metadata", "uid"))
-    ):
+    if spec.get("overhead") == {} and not spec.get("runtimeClassName") and _is_new(obj):
         yield "spec.overhead", _EMPTY
     for index, container in enumerate(spec.get("ephemeralContainers") or ()):
         if any(value in ([], {}) for value in ((container or {}).get("resources") or {}).values()):

@@ -179,6 +179,9 @@
   peer: <absent>
   body: '.*(finalizers"(, "value")?: \[[^]]*("[^", ]*"), [^]]*\3|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
 - name: lists without keys
+  verb: apply
+  peer: 500 failed to create typed live object .* has an element that omits all key fields .*
+- name: lists without keys
   kind: Widget|Gadget
   verb: apply
   peer: '500 (errors: )?(\.spec\.template)?\.metadata\.(ownerReferences|finalizers): duplicate entries for key .*'

@@ -260,3 +260,12 @@ def test_a_schema_that_forbids_additional_items_gets_a_warning(api: RunningApi) 
     code, headers, _ = api.raw("POST", DEFINITIONS, body, {"Content-Type": "application/json"})
     assert code == 201
     assert "Kubernetes rejects additionalItems" in headers["warning"]
+
+
+def test_patching_an_empty_overhead_into_a_pod_causes_no_warning(api: RunningApi) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    pod = {"metadata": {"name": "light"}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+    assert api.json("POST", pods, pod)[0] == 201
+    sent = {"Content-Type": "application/strategic-merge-patch+json"}
+    code, headers, _ = api.raw("PATCH", f"{pods}/light", b'{"spec": {"overhead": {}}}', sent)
+    assert (code, headers.get("warning")) == (200, None)
