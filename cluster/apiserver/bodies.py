@@ -230,10 +230,10 @@ def _prune(request: Request, obj: Object, form: Kind, *, known: bool) -> Kind:
 
 
 def _without_discarded_spec(obj: Object, path: str) -> Object:
-    if path.endswith("/ephemeralcontainers"):
-        containers = (obj.get("spec") or {}).get("ephemeralContainers")
-        return {**obj, "spec": {"ephemeralContainers": containers}}
-    return {**obj, "spec": None} if path.endswith(("/status", "/resize")) else obj
+    for suffix, kept in (("/ephemeralcontainers", "ephemeralContainers"), ("/resize", "resources")):
+        if path.endswith(suffix):
+            return {**obj, "spec": {kept: (obj.get("spec") or {}).get(kept)}}
+    return {**obj, "spec": None} if path.endswith("/status") else obj
 
 
 def _is_json(request: Request) -> bool:

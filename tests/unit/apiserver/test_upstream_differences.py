@@ -252,6 +252,7 @@ def test_fields_that_a_subresource_discards_cause_no_warning(api: RunningApi) ->
     sent = {"Content-Type": "application/merge-patch+json"}
     code, headers, _ = api.raw("PATCH", f"{pods}/debug/ephemeralcontainers", patch, sent)
     assert (code, headers.get("warning")) == (200, None)
+    assert "claims" in api.raw("PATCH", f"{pods}/debug/resize", patch, sent)[1]["warning"]
 
 
 def test_a_schema_that_forbids_additional_items_gets_a_warning(api: RunningApi) -> None:
