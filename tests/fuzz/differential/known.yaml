@@ -198,7 +198,7 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*"/status/replicas", "value": "text".*'
+  body: '.*("/status/replicas", "value"|"status": \{.*"replicas"): \[?"text".*'
 - name: lists without keys
   kind: Widget|Gadget
   aspect: managedFields
