@@ -88,7 +88,7 @@
   kind: Widget|Gadget
   verb: apply
   aspect: write
-  body: '.*"(ownerReferences": \[\]|finalizers": \[\]).*'
+  body: '.*"((ownerReferences|finalizers)": \[\]|(labels|annotations)": \{\}).*'
   ours: "False"
   peer: "True"
 - name: custom resource validation
