@@ -171,7 +171,7 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)"|(secrets|conditions|ports)/[-\d](/name|/type|/port)?", "value": (null|"")).*'
+  body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)"|(secrets|conditions|ports)/[-\d](/name|/type|/port)?", "value": (null|"")|"(secrets|conditions|ports)": \[(\{[^{}]*\}, )*null).*'
 - name: lists without keys
   kind: Widget|Gadget
   aspect: managedFields
@@ -214,6 +214,13 @@
   kind: .*WebhookConfiguration|CustomResourceDefinition
   aspect: cause
   place: .*[cC]lientConfig\.service\.name(space)? FieldValueRequired .*
+- name: misplaced causes
+  kind: Service
+  aspect: cause
+  stored: "null"
+  body: '.*"port": (\d+)\b.*"port": \1\b.*'
+  ours: '422 spec\.ports\[\d\]\.nodePort: Invalid value: \d+: provided port is .*'
+  peer: '422 spec\.ports\[\d\]\.nodePort: Invalid value: \d+: provided port is .*'
 - name: misplaced causes
   kind: ReplicationController
   verb: (?!create).*
@@ -401,6 +408,12 @@
   aspect: cause
   ours: .*name or generateName is required.*
   peer: '.*spec\.parentRef\.name: Required value'
+- name: deletion response
+  verb: delete
+  url: .*dryRun=All&propagationPolicy=Background.*
+  stored: '.*"deletionTimestamp".*"finalizers": \["(orphan|foregroundDeletion)"\].*'
+  aspect: object|managedFields
+  peer: <absent>|""
 - name: deletion response
   verb: delete
   url: .*propagationPolicy=Background.*
