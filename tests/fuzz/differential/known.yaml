@@ -494,3 +494,8 @@
   ours: (alpha|beta|gamma) (Update|Apply) .*
   peer: (alpha|beta|gamma) Update .*
   sent: '\[\[.*: "(0\.5|1024Mi)".*\]\]'
+- name: fractions of a second
+  kind: Job
+  subresource: status
+  place: status\.(start|completion)Time .*(only peer|peer 422)\)
+  body: '.*:00\.5Z".*'
