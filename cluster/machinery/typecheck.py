@@ -175,6 +175,8 @@ def _quantity(value: Any, struct: str, path: str, found: Findings) -> None:
 
 
 def _time(value: Any, struct: str, path: str, found: Findings) -> None:
+    if value is None:  # Null is allowed in a map.
+        return
     if not isinstance(value, str):
         found.append(_wrong(value, schema.TIME, struct, path))
     elif not _TIME.fullmatch(value) or not _is_time(value):

@@ -9,6 +9,12 @@
   ours: <absent>|\[\]
   peer: "null"
   continues: true
+- name: null fields
+  kind: PodDisruptionBudget
+  aspect: managedFields
+  place: status\.disruptedPods\..*
+  ours: <absent>
+  sent: '\[null\]'
 - name: accepted with a warning
   announced: "True"
 - name: status of malformed patches
