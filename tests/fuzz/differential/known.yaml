@@ -83,6 +83,13 @@
   peer: "True"
   continues: true
 - name: writes without a change
+  # The next write removes an empty metadata field that an apply has stored.
+  kind: Widget|Gadget
+  aspect: write
+  stored: '.*"f:metadata": \{.*"f:(labels|annotations)": \{\}.*'
+  ours: "False"
+  peer: "True"
+- name: writes without a change
   # Upstream stores a null value differently from the empty value that its responses show.
   kind: Secret
   aspect: write
@@ -184,6 +191,13 @@
   place: all
   peer: <absent>
   body: '.*(finalizers"(, "value")?: \[[^]]*("[^", ]*"), [^]]*\3|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
+- name: lists without keys
+  kind: Widget|Gadget
+  aspect: managedFields
+  place: all
+  peer: <absent>
+  stored: '.*"finalizers": \[".*'
+  body: '.*/finalizers/[-\d]", "value".*'
 - name: lists without keys
   verb: apply
   peer: 500 failed to create typed live object .* has an element that omits all key fields .*
@@ -304,6 +318,14 @@
   ours: (alpha|beta|gamma|before-first-apply) (Update|Apply) .*
   peer: (alpha|beta|gamma) Update .*
   sent: '\[.*(\[\]|\{\}).*\]'
+- name: empty values
+  # The writer already shared the atomic list, so the only difference is the other owner.
+  kind: (Cluster)?Role
+  verb: (?!apply).*
+  aspect: managedFields
+  place: rules
+  peer: <absent>
+  sent: '\[.*": \[\].*\]'
 - name: empty values
   kind: ConfigMap|Secret
   aspect: managedFields
