@@ -22,6 +22,8 @@ from cluster.storage.service_networks import Network
 from raftstore.types import Compare, Delete, Op, Put, Store
 
 NODE_PORTS = range(30000, 32768)
+_DYNAMIC_PORTS = NODE_PORTS[len(NODE_PORTS) // 32 :]
+"""Lower ports are kept for explicit requests, until all of these are taken (KEP-3668)."""
 RANDOM_ATTEMPTS = 8
 _LISTED_MAX = 1 << 20
 """Maximum number of a network's addresses that are enumerated."""
@@ -60,7 +62,7 @@ class Allocator:
     def propose(self, kind: str, family: str = "") -> str:
         """Return a random node port or IP address. Raises 500 if the IP family has no network."""
         if kind == PORT_CLAIMS:
-            return str(self._randomness.choice(NODE_PORTS))
+            return str(self._randomness.choice(_DYNAMIC_PORTS))
         found = self.networks(family)
         if not found:
             raise _full(kind)
@@ -79,7 +81,17 @@ class Allocator:
         free = [value for value in self._values(kind, family) if value not in taken]
         if not free:
             raise _full(kind)
-        return self._randomness.choice(free)
+        kept = self._reserved_values(kind, family)
+        return self._randomness.choice([value for value in free if value not in kept] or free)
+
+    def _reserved_values(self, kind: str, family: str) -> set[str]:
+        if kind == PORT_CLAIMS:
+            return {str(port) for port in range(NODE_PORTS.start, _DYNAMIC_PORTS.start)}
+        return {
+            str(address)
+            for network in self.networks(family)
+            for address in islice(network, reserved(network.num_addresses))
+        }
 
     def _values(self, kind: str, family: str) -> Iterable[str]:
         if kind == PORT_CLAIMS:
