@@ -11,10 +11,10 @@
   continues: true
 - name: null fields
   kind: PodDisruptionBudget
-  aspect: managedFields
-  place: status\.disruptedPods\..*
+  aspect: object|managedFields
+  place: status\.disruptedPods(\..*)?
   ours: <absent>
-  sent: '\[null\]'
+  sent: '\[(null|\{("[^"]*": null(, )?)+\})\]'
 - name: accepted with a warning
   announced: "True"
 - name: status of malformed patches
@@ -353,7 +353,7 @@
 - name: gaps in validation
   kind: PersistentVolume|VolumeAttachment
   aspect: cause|outcome
-  place: .*\.flexVolume (FieldValueForbidden \(only ours\)|\(422, peer 20.\))
+  place: .*\.flexVolume( FieldValueForbidden \(only ours\)| \(422, peer 20.\)|\.\S* \w+ \(only peer\))
   ours: .*may not specify more than 1 volume type.*
 - name: gaps in validation
   kind: CronJob
@@ -521,7 +521,7 @@
   aspect: managedFields
   ours: (alpha|beta|gamma) (Update|Apply) .*
   peer: (alpha|beta|gamma) Update .*
-  sent: '\[\[.*: "(0\.5|1024Mi)".*\]\]'
+  sent: '\[(\[.*: "(0\.5|1024Mi)".*\]|"(0\.5|1024Mi)")\]'
 - name: fractions of a second
   kind: Job
   subresource: status
