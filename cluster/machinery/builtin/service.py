@@ -118,9 +118,7 @@ class ServiceStrategy(Strategy):
             for name in ("clusterIP", "clusterIPs"):
                 if not spec.get(name) and before.get(name):
                     spec[name] = before[name]
-            is_changed = spec.get("clusterIP") != before.get("clusterIP")
-            if is_changed and spec.get("clusterIPs") == before.get("clusterIPs"):
-                spec["clusterIPs"] = [spec["clusterIP"]]  # older clients set only this field
+        _follow_cluster_ip(spec, before)
         if _wants_ports(spec) and _wants_ports(before):
             _keep_ports(spec, before)
         if has_health_port(spec) and has_health_port(before) and not spec.get(_HEALTH_PORT):
@@ -172,6 +170,18 @@ class ServiceStrategy(Strategy):
 
 
 _HEALTH_PORT = "healthCheckNodePort"
+
+
+def _follow_cluster_ip(spec: Object, before: Object) -> None:
+    """Update `clusterIPs` for a client that knows only `clusterIP`."""
+    address = spec.get("clusterIP")
+    if address == before.get("clusterIP"):
+        if address and not spec.get("clusterIPs"):
+            spec["clusterIPs"] = before.get("clusterIPs") or [address]
+    elif spec.get("clusterIPs") == before.get("clusterIPs"):
+        spec.pop("clusterIPs", None)
+        if address:
+            spec["clusterIPs"] = [address]
 
 
 def _drop_what_the_old_type_needed(spec: Object, before: Object) -> None:

@@ -720,3 +720,12 @@ def test_a_null_time_in_a_map_is_dropped(api: RunningApi) -> None:
     patch = [{"op": "add", "path": "/status/disruptedPods", "value": kept | {"b": None}}]
     budget = Subject(api, "PodDisruptionBudget").create().patch("json", patch, "/status")
     assert budget.body["status"]["disruptedPods"] == kept
+
+
+@pytest.mark.parametrize("cleared", [{"clusterIP": ""}, {"clusterIP": None}, {"clusterIPs": None}])
+def test_a_service_becomes_an_external_name_with_either_address_field_cleared(
+    api: RunningApi, cleared: dict[str, str | None]
+) -> None:
+    spec = {"type": "ExternalName", "externalName": "db.invalid"} | cleared
+    service = Subject(api, "Service").create().patch("merge", {"spec": spec})
+    assert service.body["spec"].keys().isdisjoint(["clusterIP", "clusterIPs"])
