@@ -527,3 +527,10 @@
   subresource: status
   place: status\.(start|completion)Time .*(only peer|peer 422)\)
   body: '.*:00\.5Z".*'
+- name: follow-up causes
+  # Upstream reports an unsupported keyword again when it checks the selectable fields.
+  kind: CustomResourceDefinition
+  aspect: cause
+  place: \S*openAPIV3Schema FieldValueInvalid \(only peer\)
+  ours: .* is not supported.*
+  peer: .*OpenAPIV3Schema '\S*' is not supported.*
