@@ -727,5 +727,6 @@ def test_a_service_becomes_an_external_name_with_either_address_field_cleared(
     api: RunningApi, cleared: dict[str, str | None]
 ) -> None:
     spec = {"type": "ExternalName", "externalName": "db.invalid"} | cleared
-    service = Subject(api, "Service").create().patch("merge", {"spec": spec})
+    service = Subject(api, "Service").create(spec={"ports": [{"port": 80}]})
+    assert service.patch("merge", {"spec": spec}).code == 200
     assert service.body["spec"].keys().isdisjoint(["clusterIP", "clusterIPs"])
