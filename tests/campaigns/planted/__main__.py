@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -22,6 +23,7 @@ CLUSTER = ("--api-servers", "2", "--nodes", "2", "--no-metrics", "--no-ingress",
 DURATION_S = 25.0
 RECOVERY = "25s"
 """Long enough for a correct cluster. A cluster with the bug may never recover."""
+_CRASH = re.compile(r"\b(TypeError|AttributeError|NameError)\b.*")
 
 
 def main() -> int:
@@ -55,9 +57,20 @@ def _run(home: Path, experiment: str, bug: str, seed: int) -> Row:
         if up.returncode:
             return _unknown(f"no cluster: {up.stderr.strip()}")
         run = _raykube(home, bug, "chaos", "run", str(file), "--seed", str(seed), "-o", "json")
-        return _result(run)
+        return _unknown(crash) if (crash := first_crash(home / "planted/logs")) else _result(run)
     finally:
         _raykube(home, bug, "down", "-q")
+
+
+def first_crash(logs: Path) -> str:
+    """Describe a programming error in the logs, or return "".
+
+    A patch that no longer fits the code can fail an experiment for the wrong reason.
+    """
+    for log in sorted(logs.glob("*.log")):
+        if crash := _CRASH.search(log.read_text(errors="replace")):
+            return f"{log.stem} raised {crash[0]}; check that the patch still fits the code"
+    return ""
 
 
 def _shortened(experiment: str) -> bytes:

@@ -29,7 +29,7 @@ def _impatient(original: Any) -> Any:
 
 async def _go_on_from_now(self: Any) -> None:
     """Resume at the current revision, dropping all events since the last one."""
-    page = await self._page("")
+    page = await self._page("", 1)
     self._version = page["metadata"]["resourceVersion"]
 
 
