@@ -176,8 +176,8 @@ def _follow_cluster_ip(spec: Object, before: Object) -> None:
     """Update `clusterIPs` for a client that knows only `clusterIP`."""
     address = spec.get("clusterIP")
     if address == before.get("clusterIP"):
-        if address and not spec.get("clusterIPs"):
-            spec["clusterIPs"] = before.get("clusterIPs") or [address]
+        if before.get("clusterIPs") and not spec.get("clusterIPs"):
+            spec["clusterIPs"] = before["clusterIPs"]
     elif spec.get("clusterIPs") == before.get("clusterIPs"):
         spec.pop("clusterIPs", None)
         if address:
