@@ -39,9 +39,9 @@ class Session:
 class Binder:
     """Binds pods to nodes. `bind` returns only when the outcome is known for certain.
 
-    Each binding includes the scheduler's identity and the latest pod resource version that the
-    scheduler has seen. raykube's API server rejects the binding if another scheduler has bound pods
-    to the node since that version.
+    Each binding includes the scheduler's identity and the pods' resource version at which the node
+    was chosen. raykube's API server rejects the binding if another scheduler has bound pods to the
+    node since that version.
     """
 
     parallel = 64
@@ -52,11 +52,12 @@ class Binder:
         seams: Seams,
         events: EventRecorder,
         session: Session,
-        seen: Callable[[], str],
+        seen: Callable[[str], str],
     ) -> None:
         """Create a binder.
 
-        `seen` returns the latest pod resource version that has been observed.
+        `seen` returns the version of the decision for a pod's UID. The current version would hide
+        the pods that were bound while the binding waited for a plugin or a free slot.
         """
         self._session, self._seen = session, seen
         self._client = client
@@ -79,7 +80,7 @@ class Binder:
 
     async def _bind(self, pod: Object, node: str) -> bool:
         metadata = pod["metadata"]
-        writer = {IDENTITY: self._session.identity, SEEN: self._seen()}
+        writer = {IDENTITY: self._session.identity, SEEN: self._seen(metadata["uid"])}
         binding = {
             "apiVersion": "v1",
             "kind": "Binding",

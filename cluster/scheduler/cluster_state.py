@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 from actors.seams import Clock
 from cluster.machinery import meta
@@ -35,22 +35,35 @@ CATALOGUED = (
 """Resources that plugins look up."""
 
 
+class AssumedPod(NamedTuple):
+    """A pod that is being bound, with the time and the pods' resource version of the decision."""
+
+    pod: PodInfo
+    since_s: float
+    pods_version: str
+
+
 class ClusterState:
     """The scheduler's cached cluster state, and the informer handlers that update it.
 
-    Everything runs on one event loop, so the state is consistent between awaits. `assumed` maps the
-    UID of each pod that is being bound to the pod and the time at which its binding started.
+    Everything runs on one event loop, so the state is consistent between awaits. `pods_version`
+    returns the resource version up to which `on_pod` has received all changes.
     """
 
     def __init__(
-        self, clock: Clock, profiles: Mapping[str, Profile], backoff_s: tuple[float, float]
+        self,
+        clock: Clock,
+        profiles: Mapping[str, Profile],
+        backoff_s: tuple[float, float],
+        pods_version: Callable[[], str] = lambda: "",
     ) -> None:
         self.profiles = profiles
         self.columns = Columns()
         self.queue = SchedulingQueue(clock, rules(self.columns, profiles), *backoff_s)
         self.nominations = Nominations()
-        self.assumed: dict[str, tuple[PodInfo, float]] = {}
-        self._clock = clock
+        self.assumed: dict[str, AssumedPod] = {}
+        """By UID."""
+        self._clock, self._pods_version = clock, pods_version
 
     def on_node(self, kind: str, old: Object | None, new: Object | None) -> None:
         if new is None:
@@ -129,13 +142,17 @@ class ClusterState:
     # Assumed pods
 
     def assume(self, pod: PodInfo, node: str) -> None:
-        self.assumed[pod.uid] = (pod, self._clock.now())
+        self.assumed[pod.uid] = AssumedPod(pod, self._clock.now(), self._pods_version())
         self.columns.put_pod(node, pod)
         self.nominations.remove(pod.uid)
 
+    def decided_at(self, uid: str) -> str:
+        """Return the pods' resource version at which an assumed pod's node was chosen, or ""."""
+        return self.assumed[uid].pods_version if uid in self.assumed else ""
+
     def overdue(self, before_s: float) -> list[tuple[str, PodInfo]]:
         """Return the pods whose binding started before `before_s` and is still unconfirmed."""
-        return [(uid, pod) for uid, (pod, since_s) in self.assumed.items() if since_s < before_s]
+        return [(uid, each.pod) for uid, each in self.assumed.items() if each.since_s < before_s]
 
     def confirm(self, uid: str, pod: PodInfo, found: Object | None) -> None:
         """Update a pod whose binding is unconfirmed with `found`, its current state in the API.

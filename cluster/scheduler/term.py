@@ -39,7 +39,7 @@ class Term:
         self._client, self._seams = client, seams
         profiles = {profile.name: profile for profile in settings.profiles}
         backoff_s = (settings.first_backoff_s, settings.max_backoff_s)
-        self._state = ClusterState(seams.clock, profiles, backoff_s)
+        self._state = ClusterState(seams.clock, profiles, backoff_s, self._pods_version)
         self._queue, self._columns = self._state.queue, self._state.columns
         self._nominations = nominations = self._state.nominations
         choose = seams.randomness.randrange
@@ -85,8 +85,10 @@ class Term:
             self._informers = [i for i in self._informers if i.resource.group != group]
 
     def _binder(self, client: Client, events: EventRecorder) -> Binder:
-        pods = self._informers[-1]
-        return Binder(client, self._seams, events, self._session, lambda: pods.version)
+        return Binder(client, self._seams, events, self._session, self._state.decided_at)
+
+    def _pods_version(self) -> str:
+        return self._informers[-1].version
 
     def facts(self) -> dict[str, Any]:
         attempts: Counter[str] = Counter()

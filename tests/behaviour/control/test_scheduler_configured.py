@@ -72,7 +72,7 @@ def test_a_scheduler_sees_the_bindings_of_another_scheduler(control_plane, make)
         for name, scheduler in (("first", "default-scheduler"), ("late", "other")):
             await plane.client.create("pods", make.pod(name, schedulerName=scheduler))
         await nodes_of(plane, 1)
-        binder = Binder(plane.client, plane.seams, None, Session("other"), seen=lambda: "1")
+        binder = Binder(plane.client, plane.seams, None, Session("other"), seen=lambda _: "1")
         with pytest.raises(Overtaken, match="n0"):
             await binder.bind(await plane.client.get("pods", "late", "default"), "n0")
 
@@ -247,6 +247,8 @@ def test_a_group_of_pods_is_scheduled_at_once_or_waits(control_plane, make):
 
 
 PLUGIN = """
+import asyncio
+
 from cluster.scheduler.framework import FilterPlugin, Rejection
 from cluster.scheduler.framework.effects import BindPlugin, Unbindable
 
@@ -260,6 +262,15 @@ class FailsOnce(BindPlugin):
             self.failed += 1
             raise Unbindable("not now")
         return None
+
+
+class WaitsForRival(BindPlugin):
+    name = "WaitsForRival"
+
+    async def bind(self, handle, pod, node):
+        await handle.binder.nominate(pod.pod, node)
+        while not any(placed.name == "rival" for _, placed in handle.columns.placed()):
+            await asyncio.sleep(0.01)
 
 
 class OnlyBlue(FilterPlugin):
@@ -284,7 +295,7 @@ class Broken(FilterPlugin):
 def plugins(tmp_path, monkeypatch):
     (tmp_path / "own_plugins.py").write_text(PLUGIN)
     monkeypatch.syspath_prepend(str(tmp_path))
-    yield ["own_plugins:OnlyBlue", "own_plugins:Broken", "own_plugins:FailsOnce"]
+    yield [f"own_plugins:{name}" for name in ("OnlyBlue", "Broken", "FailsOnce", "WaitsForRival")]
     sys.modules.pop("own_plugins", None)
 
 
@@ -338,5 +349,30 @@ def test_a_group_continues_after_one_binding_fails(control_plane, make, plugins)
         await plane.until(told_of_it)
         assert set((await nodes_of(plane, 3)).values()) == {"n0"}
         assert {p["metadata"]["uid"] for p in await plane.items("pods")} == uids
+
+    control_plane(test)
+
+
+def test_a_slow_binding_fails_if_another_scheduler_has_filled_the_node(
+    control_plane, make, plugins
+):
+    async def test(plane):
+        enabled = [{"name": "WaitsForRival"}, {"name": "DefaultBinder"}]
+        binds = {"disabled": [{"name": "*"}], "enabled": enabled}
+        configuration = {**VERSION, "profiles": [{"plugins": {"bind": binds}}]}
+        await plane.client.create("nodes", make.node("n0", cpu="1"))
+        await plane.scheduler(configuration=configuration, plugins=plugins)
+        await plane.client.create("pods", make.pod("slow", cpu="1"))
+        await plane.client.create("pods", make.pod("rival", cpu="1", schedulerName="other"))
+
+        async def status_field(name):
+            return (await plane.client.get("pods", "slow", "default"))["status"].get(name)
+
+        await plane.until(lambda: status_field("nominatedNodeName"))
+        binding = {"metadata": {"name": "rival"}, "target": {"name": "n0"}}
+        await plane.client.create("pods", binding, "default", subresource="binding", name="rival")
+        [scheduled] = await plane.until(lambda: status_field("conditions"))
+        assert scheduled["status"] == "False"
+        assert "Insufficient cpu" in scheduled["message"]
 
     control_plane(test)
