@@ -10,12 +10,13 @@ from cluster.machinery import meta, resources, status
 from cluster.machinery.status import Cause
 from cluster.storage import offload
 from cluster.storage.binding_conflicts import Writer
+from cluster.storage.options import Preconditions
 
 IDENTITY, SEEN = "scheduling.raykube.dev/scheduler", "scheduling.raykube.dev/seen"
 
 
 async def bind(call: Call) -> Response:
-    """Assign a pod to a node. Raises a 409 if it already has one or is being deleted."""
+    """Assign a pod to a node. Raises a 409 if the pod is bound, replaced or being deleted."""
     if not call.target.name:  # Admission must see the resource `bindings`, not `pods`.
         call.resource = resources.find("v1/bindings")
     binding = await offload.compute(bodies.read, call.request, "v1", "Binding")
@@ -26,8 +27,12 @@ async def bind(call: Call) -> Response:
     node, writer = _node(binding, name), _writer(binding)
     await call.admit("create", binding, None)
     await call.validate("create", binding, None)
+    metadata = binding["metadata"]
+    preconditions = Preconditions(metadata.get("uid", ""), metadata.get("resourceVersion", ""))
 
     async def change(pod: Object) -> Object:
+        if conflict := preconditions.refusal(resources.find("v1/pods"), pod):
+            raise conflict
         _refuse_bound(call, pod)
         pod["spec"]["nodeName"] = node
         (pod.get("status") or {}).pop("nominatedNodeName", None)

@@ -60,6 +60,18 @@ def test_a_bound_pod_has_no_nominated_node(api: Any) -> None:
     assert "nominatedNodeName" not in api.json("GET", f"{PODS}/expected")[1]["status"]
 
 
+@pytest.mark.parametrize("field", ["uid", "resourceVersion"])
+def test_a_binding_does_not_apply_to_a_new_pod_of_the_same_name(api: Any, field: str) -> None:
+    name = field.lower()
+    old = api.json("POST", PODS, pod(name))[1]
+    assert api.json("DELETE", f"{PODS}/{name}")[0] == 200
+    new = api.json("POST", PODS, pod(name))[1]
+    for scheduled, code in ((old, 409), (new, 201)):
+        metadata = {"name": name, field: scheduled["metadata"][field]}
+        binding = {"metadata": metadata, "target": {"name": "new"}}
+        assert api.json("POST", f"{PODS}/{name}/binding", binding)[0] == code
+
+
 def test_a_pod_cannot_grow_beyond_its_node(api: Any) -> None:
     assert api.json("POST", PODS, pod("growing", "new"))[0] == 201
     code, answer = resized(api, "growing", "2500m")
