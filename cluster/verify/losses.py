@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from cluster.machinery import meta
-from cluster.verify.history import Change, History, is_going, is_ready
+from cluster.verify.history import Change, History, is_going, is_ready, replicas
+
+_DESIRED = "deployment.kubernetes.io/desired-replicas"
 
 
 def taken_by_controller(change: Change, history: History) -> bool:
@@ -32,3 +34,23 @@ def note(change: Change, history: History) -> None:
     above = meta.controller_of(owner) if owner else None
     for uid in [*uids, *([above["uid"]] if above else [])]:
         history.note_loss(uid, change.now_s)
+
+
+def note_proportional_scaling(change: Change, history: History) -> None:
+    """Record the pods that a ReplicaSet loses when its Deployment shrinks during a rollout.
+
+    As in Kubernetes, all active ReplicaSets then shrink in proportion, regardless of
+    maxUnavailable and of which pods are ready.
+    """
+    old, new = change.old, change.new
+    if change.kind != "ReplicaSet" or old is None or new is None:
+        return
+    before, after = (
+        (each["metadata"].get("annotations") or {}).get(_DESIRED) for each in (old, new)
+    )
+    if before == after or (owner := meta.controller_of(new)) is None:
+        return
+    others = (each for each in history.of(owner["uid"], "ReplicaSet") if each is not new)
+    if any(replicas(each["spec"]) for each in others):
+        for _ in range(replicas(old["spec"]) - replicas(new["spec"])):
+            history.note_loss(owner["uid"], change.now_s)

@@ -39,3 +39,4 @@ class Workloads:
         for check in self._checks:
             yield from check(change, self.history)
         losses.note(change, self.history)
+        losses.note_proportional_scaling(change, self.history)
