@@ -142,8 +142,9 @@ class RunningComponents:
             await self.inject(source, replace(injection, settings={**injection.settings, "to": to}))
 
         running = [] if one_way else [n for n in others if picture.get(n, {}).get("pid")]
-        await impair(name, others)
-        await asyncio.gather(*(impair(other, [name]) for other in running))
+        # Both directions begin together. The store can elect a leader between two requests, and a
+        # former leader that learns the new term has not experienced a partition.
+        await asyncio.gather(*(impair(other, [name]) for other in running), impair(name, others))
         return [name, *running]
 
     async def _ask(self, request: dict[str, Any], timeout_s: float = REQUEST_TIMEOUT_S) -> Any:

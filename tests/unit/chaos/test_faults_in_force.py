@@ -15,6 +15,7 @@ from actors.seams.randomness import seeded_randomness
 from actors.simulation.loop import VirtualLoop
 from cluster.chaos import evidence
 from cluster.chaos.actions import Actions
+from cluster.chaos.components import RunningComponents
 from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import read
 
@@ -182,3 +183,22 @@ def test_a_monotonic_clock_that_goes_back_is_a_side_effect(cluster: Cluster) -> 
 def test_only_running_containers_are_killed(cluster: Cluster) -> None:
     cluster.start("a", 1, "waiting")
     assert sorted(cluster.run(action="KillContainer", target=ALL)["targets"]) == ["b", "c"]
+
+
+def test_the_second_direction_of_a_partition_does_not_wait_for_the_first() -> None:
+    class SlowComponents(RunningComponents):
+        def picture(self) -> dict[str, Any]:
+            return {name: {"pid": 1} for name in "abc"}
+
+        def addresses(self) -> dict[str, list[str]]:
+            return {name: [f"{name}:1"] for name in "abc"}
+
+        async def inject(self, name: str, injection: Injection) -> dict[str, Any]:
+            events.append(f"{name} cuts {' '.join(injection.settings['to'])}")
+            await asyncio.sleep(0)
+            events.append("acknowledged")
+            return {}
+
+    events: list[str] = []
+    asyncio.run(SlowComponents("").break_links("a", ["b", "c"], Injection("links"), one_way=False))
+    assert sorted(events[:3]) == ["a cuts b:1 c:1", "b cuts a:1", "c cuts a:1"]
