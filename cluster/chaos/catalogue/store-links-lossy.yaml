@@ -7,5 +7,6 @@ spec:
   - action: Network
     target: {kind: store, leader: true}
     after: 5s
-    for: 20s
+    every: 8s  # The fault can cause an election. Each repetition targets the current leader.
+    for: 7s
     network: {lossPercent: 10}
