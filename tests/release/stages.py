@@ -46,7 +46,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
     planted = (
         "simulate planted --workers $(nproc)",
         "simulate controllers-planted --workers $(nproc)",
-        "chaos planted",
+        "chaos planted --workers $(nproc)",
     )
     return [
         Stage("tests", [Step("scripts/check"), *_suite()], needs_root),

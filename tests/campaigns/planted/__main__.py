@@ -9,6 +9,8 @@ import re
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from importlib import resources
 from pathlib import Path
 
@@ -23,23 +25,30 @@ CLUSTER = ("--api-servers", "2", "--nodes", "2", "--no-metrics", "--no-ingress",
 DURATION_S = 25.0
 RECOVERY = "25s"
 """Long enough for a correct cluster. A cluster with the bug may never recover."""
+HOST_WIDE = ("cpu-busy", "memory-used")
+"""These experiments run alone, because their faults would also affect other clusters."""
 _CRASH = re.compile(r"\b(TypeError|AttributeError|NameError)\b.*")
 
 
 def main() -> int:
-    """Return the number of bugs that were not found, as the exit code."""
+    """Return the exit code, which is 1 if any bug was not found."""
     parser = argparse.ArgumentParser(prog="scripts/chaos planted")
     parser.add_argument("--only", default="", metavar="TEXT", help="in the experiment or the bug")
     parser.add_argument("--seed", type=int, default=1)
-    given = parser.parse_args()
-    chosen = {e: bug for e, bug in sorted(EXPERIMENTS.items()) if given.only in f"{e}: {bug}"}
+    parser.add_argument("--workers", type=int, default=1, help="concurrent clusters")
+    options = parser.parse_args()
+    chosen = [e for e, bug in sorted(EXPERIMENTS.items()) if options.only in f"{e}: {bug}"]
     if not chosen:
-        parser.error(f"no experiment and no bug has {given.only!r} in it")
-    missed = sum(not _found(experiment, bug, given.seed) for experiment, bug in chosen.items())
-    return min(missed, 1)
+        parser.error(f"no experiment and no bug has {options.only!r} in it")
+    finds_bug = partial(_finds_bug, seed=options.seed)
+    results = [finds_bug(name) for name in chosen if name in HOST_WIDE]
+    with ThreadPoolExecutor(options.workers) as pool:
+        results += pool.map(finds_bug, [name for name in chosen if name not in HOST_WIDE])
+    return int(not all(results))
 
 
-def _found(experiment: str, bug: str, seed: int) -> bool:
+def _finds_bug(experiment: str, seed: int) -> bool:
+    bug = EXPERIMENTS[experiment]
     with tempfile.TemporaryDirectory(prefix="rk-") as home:
         result = _run(Path(home), experiment, bug, seed)
     found = bool(result["verdict"] == FAILED)

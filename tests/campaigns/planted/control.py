@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 from typing import Any
 
+from actors.hosts import priority
 from actors.supervision import SupervisionState
 from campaigns.patching import Patch, replace, several
 from cluster.client import elected, reflector, rest, term, transport
@@ -20,7 +21,8 @@ from raftstore.types import Compare
 SCHEDULER = "kube-scheduler"
 IMPATIENT_S = 0.4
 QUIET_S = 4.0
-SILENT_S = 0.05
+SILENT_S = 0.25
+STARVED = "components lower their CPU priority, and are restarted after a slow health probe"
 
 
 def _impatient(original: Any) -> Any:
@@ -220,8 +222,9 @@ PLANTED: dict[str, Patch] = {
     "a new controller manager acts on changes alone": replace(
         framework.Runner, "_workers", _only_news_of_sets
     ),
-    "components that answer late are started again": replace(
-        SupervisionState, "probed", _probes_in_a_hurry
+    STARVED: several(
+        replace(priority, "NICE", lambda _: 19),
+        replace(SupervisionState, "probed", _probes_in_a_hurry),
     ),
 }
 
@@ -237,6 +240,6 @@ EXPERIMENTS = {
     "scheduler-leader-killed": "a new scheduler drops the pods that wait",
     "controller-manager-leader-paused": "a leader works on after its term",
     "controller-manager-leader-killed": "a new controller manager acts on changes alone",
-    "cpu-busy": "components that answer late are started again",
+    "cpu-busy": STARVED,
     "node-cut-off": "a watch that broke is not taken up again",
 }
