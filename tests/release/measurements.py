@@ -38,7 +38,7 @@ def page(results: Results, conformance: str) -> str:
     host = (
         "The host had {cores} cores ({cpu}), {memory_gb} GB of memory, Python {python} and Ray "
         "{ray}. It was idle before each benchmark, and also ran the load generator. The peers were "
-        "Kubernetes {kubernetes} and, for the store, etcd {etcd}."
+        "Kubernetes {kubernetes} and, for the store, etcd {etcd}, at raykube's CPU priority."
     ).format_map(results.host)
     paragraphs = [
         "# Measurements",
