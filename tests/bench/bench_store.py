@@ -107,9 +107,7 @@ class Bench:
             peer, peer_passed = await asyncio.to_thread(check_perf, self._etcd.gateways, load)
             facts = {"clients": clients, "passed": passed, "peer_passed": peer_passed}
             tell(f"etcdctl check perf, load {load}", "per_s", own, peer, **facts)
-        native = await self._own.put(500, self._duration_s, 1024)
-        facts = {"clients": 500, "peer_client": "etcdctl check perf"}
-        tell("puts of 1 KiB, each by its own client", "per_s", native.per_s, peer, **facts)
+        await self._compare("puts of 1 KiB, each by its own client", "put", 500, 1024)
 
     async def keys(self) -> None:
         """Measure memory with many keys, and the time from a power failure to the first read."""

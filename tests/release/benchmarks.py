@@ -46,8 +46,8 @@ STORE = Benchmark(
     "Store",
     "scripts/bench store --rounds 5 gateway etcdctl keys",
     "compares three members with fsync on. Both stores get the same requests in etcd's protocol, "
-    "except where each has its own client. The gateway's results are medians, and the others are "
-    "from one run. etcdctl limits its request rate.",
+    "except where each has its own client. etcdctl, which limits its request rate, and the restart "
+    "run once. The other results are medians.",
     "etcd",
 )
 SCHEDULER = Benchmark(
@@ -58,7 +58,7 @@ SCHEDULER = Benchmark(
 )
 API = Benchmark(
     "API server",
-    "scripts/bench api --peer KUBECONFIG --rounds 5 --seconds 2",
+    "scripts/bench api --peer KUBECONFIG --rounds 3 --seconds 2",
     "sends the same load to both servers in turn, with TLS and RBAC. Rates are for concurrent "
     "clients and times for a single client. Results are medians. A raykube API server uses one "
     "core, while kube-apiserver can use all cores.",
