@@ -26,6 +26,7 @@ from cluster.kubelet.simulated.nodes import Model
 from cluster.kubelet.simulated.registration import register
 
 CONNECTIONS = 32
+CLEANUP_TIMEOUT_S = 1800
 ZONES = tuple(f"zone-{number}" for number in range(10))
 MEASURED = "raykube.dev/measured"
 NODES = "/api/v1/nodes"
@@ -175,6 +176,11 @@ class Bench:
             with contextlib.suppress(ClientError):  # Deleting many pods times out after a minute.
                 await client.raw("DELETE", f"{path}?gracePeriodSeconds=0")
         await client.delete("namespaces", name)
+        # Deleting the namespace's Events would otherwise take CPU time from the other cluster.
+        async with asyncio.timeout(CLEANUP_TIMEOUT_S):
+            selector = f"metadata.name={name}"
+            while (await client.list("namespaces", field_selector=selector))["items"]:
+                await asyncio.sleep(0.2)
 
     def _request(
         self, method: str, target: str, body: Any, kind: str = "application/json"
