@@ -42,7 +42,7 @@ def page(results: Results, conformance: str) -> str:
     ).format_map(results.host)
     paragraphs = [
         "# Measurements",
-        f"`scripts/release-check` generated this page at commit {results.commit[:8]}. {host}",
+        f"`scripts/release-check` measured these results at commit {results.commit[:8]}. {host}",
         "A speed above 1x means that raykube is faster. [The raw results](measurements.json) have "
         "all loads, with CPU time and memory. `scripts/bench` lists further benchmarks.",
         "## Conformance",
@@ -63,7 +63,7 @@ def readme(text: str, results: Results, conformance: str) -> str:
     rows = results.rows
     summaries = {
         STARTUP: "; ".join(f"{row['figure']}: {_value(row)}" for row in rows[STARTUP.title]),
-        CAPACITY: "; ".join(map(": ".join, _verdicts(rows[CAPACITY.title]).items())),
+        CAPACITY: _capacity_summary(rows[CAPACITY.title]),
         **{each: f"{_range(rows[each.title])} the speed of {each.peer}" for each in _UPSTREAM},
         PROFILES: f"{_range(rows[PROFILES.title])} of root's throughput to a Redis pod",
     }
@@ -101,11 +101,26 @@ def _results(benchmark: Benchmark, rows: Sequence[Row]) -> str:
 def _capacity(rows: Sequence[Row]) -> str:
     verdicts = _verdicts(rows)
     values = {(row["figure"], _size(row)): _value(row) for row in rows}
+    limits = {row["figure"]: _value(row, "limit") if "limit" in row else "" for row in rows}
     cells = [
-        [name, *(values.get((name, size), "not measured") for size in verdicts)]
-        for name in dict.fromkeys(row["figure"] for row in rows)
+        [name, *(values.get((name, size), "not measured") for size in verdicts), limit]
+        for name, limit in limits.items()
     ]
-    return _table(["measurement", *verdicts], [*cells, ["verdict", *verdicts.values()]])
+    head = ["measurement", *verdicts, "objective"]
+    return _table(head, [*cells, ["verdict", *verdicts.values(), ""]])
+
+
+def _capacity_summary(rows: Sequence[Row]) -> str:
+    """Return each size's verdict, with the objective that it misses by the largest factor."""
+    missed = [row for row in rows if "limit" in row and row["raykube"] > row["limit"]]
+    summaries = []
+    for size, verdict in _verdicts(rows).items():
+        reason = ""
+        if candidates := [row for row in missed if _size(row) == size]:
+            worst = min(candidates, key=lambda row: row["limit"] / row["raykube"])
+            reason = f" ({worst['figure']} {_value(worst)}, objective {_value(worst, 'limit')})"
+        summaries.append(f"{size}: {verdict}{reason}")
+    return "; ".join(summaries)
 
 
 def _verdicts(rows: Sequence[Row]) -> dict[str, str]:

@@ -27,8 +27,9 @@ def outputs(*api_rows: dict[str, Any]) -> list[str]:
     rows = {each: [row("puts", "per_s", 2004, 1000)] for each in BENCHMARKS}
     rows[API] += api_rows
     rows[CAPACITY] = [
-        row("p99", "s", 0.5, None, nodes=5, pods=10, verdict="Passed"),
-        row("failed requests", "%", 9, None, nodes=5, pods=1000, verdict="Failed"),
+        row("p99", "s", 0.5, None, limit=1, nodes=5, pods=10, verdict="Passed"),
+        row("lists", "s", 60, None, limit=30, nodes=5, pods=1000, verdict="Failed"),
+        row("failed requests", "%", 9, None, limit=0, nodes=5, pods=1000, verdict="Failed"),
     ]
     return ["\n".join(["a log", *map(json.dumps, [*own, {"host": HOST}])]) for own in rows.values()]
 
@@ -71,8 +72,10 @@ def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner)
 
 def test_a_failed_stress_test_is_published(runner: Runner) -> None:
     readme, page = publish(runner, run_benchmarks(runner))
-    assert "1,000 pods on 5 simulated nodes: Failed" in readme
-    assert "| p99 | 0.5 s | not measured |" in page
+    assert (
+        "Passed; 1,000 pods on 5 simulated nodes: Failed (failed requests 9 %, objective" in readme
+    )
+    assert "| p99 | 0.5 s | not measured | 1 s |" in page
 
 
 def test_only_results_of_this_commit_are_published(runner: Runner) -> None:
