@@ -7,11 +7,12 @@ release wakes only one contender. When a lease expires, its claims are released.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
 from typing import NamedTuple
 
-from raftstore.errors import StoreError
+from raftstore.errors import Compacted, StoreError
 from raftstore.types import Compare, Delete, KeyValue, Put, Range, RangeResult, Store
 
 
@@ -51,58 +52,61 @@ class Claim(NamedTuple):
 async def acquire(store: Store, name: bytes, lease: int, value: bytes = b"") -> Claim:
     """Acquire a lock or win an election, by waiting until this lease's key is the oldest.
 
-    Cancelling the call withdraws the claim. Raises LeaseNotFound or NotHeld.
+    Cancelling the call withdraws the claim, unless an earlier call's claim holds the lock.
+    Raises LeaseNotFound or NotHeld.
     """
-    claim = await _claim(store, name, lease, value)
+    # A cancelled write can still commit, so the withdrawal must wait for the write's result.
+    write = asyncio.ensure_future(_claim(store, name, lease, value))
     try:
+        claim, _ = await asyncio.shield(write)
         await _wait_until_oldest(store, name, claim)
         held = await store.txn([claim.stands], [Range(claim.key)])
         if not held.succeeded:
             raise NotHeld("the lease expired while waiting")
     except BaseException:
-        await store.txn([claim.stands], [Delete(claim.key)])
+        claim, created = await write
+        if created or (await _read_predecessor(store, name, claim)).kvs:
+            await resign(store, claim)
         raise
     return claim
 
 
-async def _claim(store: Store, name: bytes, lease: int, value: bytes) -> Claim:
-    """Create the contender key for a lease, or return the existing claim if the key exists."""
+async def _claim(store: Store, name: bytes, lease: int, value: bytes) -> tuple[Claim, bool]:
+    """Return the claim of a lease, and whether this call created its key."""
     key = b"%s/%x" % (name, lease)
     new = Compare(key, "create", "=", 0)
     result = await store.txn([new], [Put(key, value, lease)], [Range(key)])
     if result.succeeded:
-        return Claim(key, result.revision, lease)
+        return Claim(key, result.revision, lease), True
     [there] = result.responses
     assert isinstance(there, RangeResult)
     found = there.kvs[0]
     claim = Claim(key, found.create_revision, lease)
     if found.value != value:
         await proclaim(store, claim, value)
-    return claim
+    return claim, False
 
 
 async def _wait_until_oldest(store: Store, name: bytes, claim: Claim) -> None:
-    while True:
-        before = await _newest_before(store, name, claim.revision)
-        if before is None:
-            return
-        await _wait_deleted(store, before.key, before.mod_revision)
+    while (result := await _read_predecessor(store, name, claim)).kvs:
+        # Watch from the read's revision, because the key may be older than the last compaction.
+        with suppress(Compacted):
+            await _wait_deleted(store, result.kvs[0].key, result.revision)
 
 
-async def _newest_before(store: Store, name: bytes, revision: int) -> KeyValue | None:
+async def _read_predecessor(store: Store, name: bytes, claim: Claim) -> RangeResult:
     prefix = name + b"/"
-    result = await store.execute(
+    result: RangeResult = await store.execute(
         Range(
             prefix,
             prefix_end(prefix),
             limit=1,
             sort_target="create",
             sort_order="descend",
-            max_create_revision=revision - 1,
+            max_create_revision=claim.revision - 1,
         )
     )
-    found: Sequence[KeyValue] = result.kvs
-    return found[0] if found else None
+    return result
 
 
 async def _wait_deleted(store: Store, key: bytes, revision: int) -> None:

@@ -34,12 +34,13 @@ pytestmark = pytest.mark.skipif(
 BRIEFLY_S = 0.4
 """How long to observe a call that is expected to block."""
 LOCK, ELECTION, LEASE = "v3lockpb.Lock", "v3electionpb.Election", "etcdserverpb.Lease"
+KV = "etcdserverpb.KV"
 _ANSWERS = {
     "Lock": pb.LockResponse, "Unlock": pb.HeaderOnly, "Campaign": pb.CampaignResponse,
     "Proclaim": pb.HeaderOnly, "Leader": pb.LeaderResponse, "Resign": pb.HeaderOnly,
     "Observe": pb.LeaderResponse, "LeaseGrant": pb.LeaseGrantResponse,
     "LeaseRevoke": pb.HeaderOnly, "LeaseTimeToLive": pb.LeaseTimeToLiveResponse,
-    "Range": pb.RangeResponse,
+    "Range": pb.RangeResponse, "Put": pb.PutResponse, "Compact": pb.HeaderOnly,
 }  # fmt: skip
 
 
@@ -93,7 +94,7 @@ class Caller:
         """Return the keys and values below a prefix, in order of creation."""
         end = prefix[:-1] + bytes([prefix[-1] + 1])
         request = pb.RangeRequest(key=prefix, range_end=end)
-        found = self.call("etcdserverpb.KV", "Range", request).kvs
+        found = self.call(KV, "Range", request).kvs
         by_age = sorted(found, key=lambda kv: kv.create_revision)
         return [(self.plain(kv.key), kv.value) for kv in by_age]
 
@@ -188,9 +189,22 @@ def a_call_that_is_cancelled_waits_no_more(caller: Caller) -> Any:
     caller.lock(b"cancel", holder).result()
     waiting = caller.lock(b"cancel", waiter)
     caller.wait_for(b"cancel/", 2)
+    # etcd leaves the key behind if the call is cancelled before its write has returned.
+    assert waits(waiting)
     waiting.cancel()
     caller.wait_for(b"cancel/", 1)
     return caller.keys(b"cancel/")
+
+
+def a_lock_older_than_a_compaction_passes_on(caller: Caller) -> Any:
+    held = caller.lock(b"old", caller.lease("holder")).result()
+    for _ in range(2):
+        revision = caller.call(KV, "Put", pb.PutRequest(key=b"other")).header.revision
+    caller.call(KV, "Compact", pb.CompactionRequest(revision=revision))
+    waiting = caller.lock(b"old", caller.lease("waiter"))
+    waited = waits(waiting)
+    caller.call(LOCK, "Unlock", pb.UnlockRequest(key=held.key))
+    return [waited, caller.plain(waiting.result().key)]
 
 
 def what_is_wrong_with_locks_is_told(caller: Caller) -> Any:
@@ -281,6 +295,7 @@ CASES: list[Callable[[Caller], Any]] = [
     a_lock_ends_with_a_lease_that_runs_out,
     a_lock_without_a_lease_gets_one_of_a_minute,
     a_call_that_is_cancelled_waits_no_more,
+    a_lock_older_than_a_compaction_passes_on,
     what_is_wrong_with_locks_is_told,
     elections_are_won_in_the_order_of_asking,
     a_campaign_again_proclaims,
@@ -323,3 +338,16 @@ def test_a_lock_waiter_whose_lease_expires_gets_an_error(both: tuple[Caller, Cal
     etcd, ours = outcomes
     assert etcd.result().key
     assert told(ours) == ("UNKNOWN", "mutex: session is expired")
+
+
+def test_a_call_that_is_cancelled_early_leaves_no_key(both: tuple[Caller, Caller]) -> None:
+    """Another client can read the key before the write of the lock call has returned."""
+    _, ours = both
+    holder, waiter = ours.lease("holder", 3600), ours.lease("waiter", 3600)
+    ours.lock(b"early", holder).result()
+    for _ in range(20):
+        waiting = ours.lock(b"early", waiter)
+        while len(ours.keys(b"early/")) < 2:
+            assert not waiting.done()
+        waiting.cancel()
+        ours.wait_for(b"early/", 1)

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
+from typing import Any
 
 import pytest
 
@@ -17,6 +18,14 @@ from raftstore.coordination import (
     resign,
 )
 from raftstore.testing import MemoryStore
+from raftstore.types import Op
+
+
+class _RemoteStore(MemoryStore):
+    """Requests and responses are delayed, and a cancelled request still takes effect."""
+
+    async def execute(self, op: Op, *, serializable: bool = False) -> Any:
+        return await asyncio.shield(super().execute(op, serializable=serializable))
 
 
 async def _settle() -> None:
@@ -94,18 +103,24 @@ def test_a_waiter_whose_lease_expires_gets_an_error() -> None:
     asyncio.run(main())
 
 
-def test_a_cancelled_contender_leaves_no_key_behind() -> None:
-    async def main() -> None:
-        store = MemoryStore()
-        first, second = await _leases(store, 2)
-        await acquire(store, b"lock", first)
-        waiting = asyncio.create_task(acquire(store, b"lock", second))
+@pytest.mark.parametrize("caller", ["holder", "waiter"])
+def test_cancelling_at_any_step_leaves_only_the_key_of_the_holder(caller: str) -> None:
+    async def main(steps: int) -> None:
+        store = _RemoteStore()
+        holder, waiter = await _leases(store, 2)
+        held = await acquire(store, b"lock", holder)
+        lease = holder if caller == "holder" else waiter
+        call = asyncio.create_task(acquire(store, b"lock", lease))
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        call.cancel()
+        await asyncio.gather(call, return_exceptions=True)
         await _settle()
-        waiting.cancel()
-        await asyncio.gather(waiting, return_exceptions=True)
-        assert (await store.range(b"lock/", b"lock0")).count == 1
+        keys = [kv.key for kv in (await store.range(b"lock/", b"lock0")).kvs]
+        assert keys == [held.key], f"cancelled after {steps} steps"
 
-    asyncio.run(main())
+    for steps in range(30):
+        asyncio.run(main(steps))
 
 
 def test_a_leader_proclaims_until_it_resigns() -> None:
