@@ -37,6 +37,7 @@ class Inputs:
     images: str | None
     go_tests: Sequence[str]
     histories: str | None
+    api_peer: str | None = None
 
 
 def stages(inputs: Inputs, commit: str) -> list[Stage]:
@@ -56,7 +57,11 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         *_versions(),
         Stage("install", [Step(f"tests/release/install.sh {way}") for way in ("wheel", "git")]),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
-        Stage("differential", [Step(f"scripts/fuzz differential --peer {peer}")], needs_peer),
+        Stage(
+            "differential",
+            [Step(f"scripts/fuzz differential --peer {quote(inputs.api_peer or '')}")],
+            "" if inputs.api_peer else "needs --api-peer",
+        ),
         Stage(
             "benchmarks",
             [_benchmark(each.command, peer) for each in BENCHMARKS],
