@@ -14,11 +14,13 @@ def validate(new: Object, old: Object, errors: ErrorList) -> None:
     """Validate a resize, in addition to the rules for all pods."""
     after, before, status = new.get("spec") or {}, old.get("spec") or {}, old.get("status") or {}
     kind = status.get("qosClass") or qos.class_of(before)
-    if qos.class_of(after) != kind:
+    whole, previous = after.get("resources"), before.get("resources")
+    # As in Kubernetes, a resize of other pod-level resources is classified without the containers.
+    resized = {"resources": whole} if whole and _fixed(whole) != _fixed(previous) else after
+    if qos.class_of(resized) != kind:
         errors.invalid("spec", kind, "Pod QOS Class may not change as a result of resizing")
     if not _is_supported(status):
         errors.forbidden("spec", "Pod running on node without support for resize")
-    whole, previous = after.get("resources"), before.get("resources")
     has_amounts = any((each or {}).get(part) for each in (whole, previous) for part in _PARTS)
     if has_amounts:
         _whole(whole, previous, errors)

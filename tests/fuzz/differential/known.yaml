@@ -14,7 +14,7 @@
   aspect: object|managedFields
   place: status\.disruptedPods(\..*)?
   ours: <absent>
-  sent: '\[(null|\{("[^"]*": null(, )?)+\})\]'
+  sent: '\[(null|\{("[^"]*": null(, )?)+("\$patch": "replace")?\})\]'
 - name: accepted with a warning
   announced: "True"
 - name: status of malformed patches
@@ -476,7 +476,7 @@
   aspect: cause
   place: spec FieldValueInvalid \(only peer\)
   peer: .*Pod QOS Class may not change.*
-  ours: '.*spec\.resources\.((requests|limits)\[[^]]*\]: Unsupported value|claims: Forbidden|requests: Forbidden: pod-level).*'
+  ours: '.*spec\.resources\.(claims: Forbidden|requests: Forbidden: pod-level).*'
 - name: QoS class
   kind: Pod
   aspect: object

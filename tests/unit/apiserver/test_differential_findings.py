@@ -730,3 +730,16 @@ def test_a_service_becomes_an_external_name_with_either_address_field_cleared(
     service = Subject(api, "Service").create(spec={"ports": [{"port": 80}]})
     assert service.patch("merge", {"spec": spec}).code == 200
     assert service.body["spec"].keys().isdisjoint(["clusterIP", "clusterIPs"])
+
+
+@pytest.mark.parametrize("is_burstable", [False, True])
+def test_a_rejected_pod_level_resize_is_classified_without_the_containers(
+    api: RunningApi, is_burstable: bool
+) -> None:
+    containers = [CONTAINERS[0] | {"resources": {"requests": {"memory": "2"}}}]
+    pod = Subject(api, "Pod").create(
+        spec={"containers": containers if is_burstable else CONTAINERS}
+    )
+    spec = {"containers": containers, "resources": {"requests": {"ex.test/gpu": "1"}}}
+    assert pod.patch("strategic", {"spec": spec}, "/resize").code == 422
+    assert ("QOS Class may not change" in pod.body["message"]) == is_burstable
