@@ -150,6 +150,7 @@ KINDS = {
         strategy=JobStrategy(),
         apply_defaults=apply_defaults,
         validate=job_rules.validate,
+        validate_new=job_rules.validate_new,
         validate_update=job_rules.validate_update,
         printer=Printer(
             (

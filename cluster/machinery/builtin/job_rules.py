@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from cluster.machinery import meta
 from cluster.machinery import selectors as matching
 from cluster.machinery.builtin import job_policy_rules, job_status_rules
@@ -15,18 +17,23 @@ MAX_OF_MANY = 10_000
 MAX_MANAGER_BYTES = 63
 UID_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 NAME_LABELS = ("job-name", "batch.kubernetes.io/job-name")
+_PREFIXED_LABELS = {UID_LABELS[1], NAME_LABELS[1]}
+"""An update needs these labels only if the Job already had both."""
 _COUNTS = ("parallelism", "completions", "activeDeadlineSeconds", "backoffLimit",
            "ttlSecondsAfterFinished", "backoffLimitPerIndex", "maxFailedIndexes")  # fmt: skip
 _MODES = ("NonIndexed", "Indexed")
 _REPLACEMENT = ("Failed", "TerminatingOrFailed")
 
 
+def validate_new(obj: Object, errors: ErrorList) -> None:
+    _own_labels(obj, errors, needs_prefixed=True)
+    validate(obj, errors)
+
+
 def validate(obj: Object, errors: ErrorList) -> None:
     """Validate the counts, policies, template and selector."""
     spec = spec_of(obj)
     selector = spec.get("selector")
-    if selector is not None and not spec.get("manualSelector"):
-        _own_labels(obj, selector, errors)
     validate_spec(spec, "spec", errors)
     before = len(errors)
     if selector is None:
@@ -38,11 +45,20 @@ def validate(obj: Object, errors: ErrorList) -> None:
     _hostnames(obj, spec, errors)
 
 
-def _own_labels(obj: Object, selector: Object, errors: ErrorList) -> None:
+def _template_labels(job: Object) -> Object:
+    return ((spec_of(job).get("template") or {}).get("metadata") or {}).get("labels") or {}
+
+
+def _own_labels(obj: Object, errors: ErrorList, *, needs_prefixed: bool) -> None:
     """Require the generated labels, which ensure that only this Job's pods are selected."""
-    found = ((spec_of(obj).get("template") or {}).get("metadata") or {}).get("labels") or {}
+    selector = spec_of(obj).get("selector")
+    if selector is None or spec_of(obj).get("manualSelector"):
+        return
+    found = _template_labels(obj)
     own = dict.fromkeys(UID_LABELS, obj["metadata"].get("uid") or "")
     own |= dict.fromkeys(NAME_LABELS, obj["metadata"].get("name") or "")
+    if not needs_prefixed:
+        own = {name: value for name, value in own.items() if name not in _PREFIXED_LABELS}
     for name, value in own.items():
         path, detail = f"spec.template.metadata.labels[{name}]", f"must be '{value}'"
         if name not in found:
@@ -163,6 +179,8 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
     """
     after, before = spec_of(new), spec_of(old)
     if after is not before and after != before:
+        had_prefixed = _PREFIXED_LABELS.issubset(_template_labels(old))
+        errors.made_worse(partial(_own_labels, needs_prefixed=had_prefixed), new, old)
         for name in _FIXED:
             metadata.immutable(new, old, f"spec.{name}", errors)
         if after.get("completions") != before.get("completions"):

@@ -67,7 +67,7 @@ def _by_type(spec: Object, errors: ErrorList) -> None:
 def _external_name(spec: Object, errors: ErrorList) -> None:
     """Require an external name, and forbid the address fields."""
     for name in ("clusterIPs", "ipFamilies", "ipFamilyPolicy"):
-        if spec.get(name) or (name == "clusterIPs" and spec.get("clusterIP")):
+        if spec.get(name) not in (None, []) or (name == "clusterIPs" and spec.get("clusterIP")):
             errors.forbidden(f"spec.{name}", "may not be set for ExternalName services")
     name = (spec.get("externalName") or "").removesuffix(".")
     if name:

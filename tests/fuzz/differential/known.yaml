@@ -15,6 +15,13 @@
   place: status\.disruptedPods(\..*)?
   ours: <absent>
   sent: '\[(null|\{("[^"]*": null(, )?)+("\$patch": "replace")?\})\]'
+- name: null fields
+  # The entry above cannot match a key with a dot, because `sent` splits the place at dots.
+  kind: PodDisruptionBudget
+  aspect: managedFields
+  place: status\.disruptedPods\.ex\.test/k
+  ours: <absent>
+  change: '.*"disruptedPods": \{[^}]*"ex\.test/k": null.*'
 - name: accepted with a warning
   announced: "True"
 - name: status of malformed patches

@@ -743,3 +743,19 @@ def test_a_rejected_pod_level_resize_is_classified_without_the_containers(
     spec = {"containers": containers, "resources": {"requests": {"ex.test/gpu": "1"}}}
     assert pod.patch("strategic", {"spec": spec}, "/resize").code == 422
     assert ("QOS Class may not change" in pod.body["message"]) == is_burstable
+
+
+def test_an_external_name_service_rejects_an_empty_family_policy(api: RunningApi) -> None:
+    spec = {"type": "ExternalName", "externalName": "db.invalid"}
+    service = Subject(api, "Service").create(spec=spec)
+    assert service.patch("merge", {"spec": {"ipFamilyPolicy": ""}}).code == 422
+    assert "spec.ipFamilyPolicy: Forbidden" in service.body["message"]
+
+
+def test_a_job_update_needs_the_prefixed_labels_only_if_the_job_had_them(api: RunningApi) -> None:
+    job = Subject(api, "Job").create(spec=JOB | {"suspend": True})
+    removal = {"template": {"metadata": {"labels": {"batch.kubernetes.io/job-name": None}}}}
+    assert "job-name]: Required" in job.patch("merge", {"spec": removal}).body["message"]
+    assert job.patch("merge", {"spec": removal | {"manualSelector": True}}).code == 200
+    assert job.patch("merge", {"spec": {"manualSelector": None}}).code == 422
+    assert [cause["field"] for cause in job.body["details"]["causes"]] == ["spec.selector"]
