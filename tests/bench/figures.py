@@ -17,6 +17,8 @@ class Load(NamedTuple):
 
 
 def load_of(latencies_s: Sequence[float], duration_s: float) -> Load:
+    if not latencies_s:
+        raise RuntimeError(f"no request succeeded within {duration_s:g} s: raise --seconds")
     ordered = sorted(latencies_s)
     p50, p99 = (ordered[len(ordered) * share // 100] * 1e3 for share in (50, 99))
     return Load(len(ordered) / duration_s, p50, p99)

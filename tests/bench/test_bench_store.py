@@ -19,7 +19,7 @@ TOOLS = ("etcd", "etcdctl", "h2load")
 @pytest.mark.skipif(not all(map(shutil.which, TOOLS)), reason=f"needs {', '.join(TOOLS)}")
 def test_the_store_is_compared_with_a_real_etcd_with_a_ratio_for_each_result():
     script = pathlib.Path(__file__).with_name("bench_store.py")
-    options = ["--seconds", "0.3", "--rounds", "1", "txn", "lease"]
+    options = ["--seconds", "2", "--rounds", "1", "txn", "lease"]
     done = subprocess.run(
         [sys.executable, str(script), *options],
         capture_output=True,
