@@ -24,6 +24,7 @@ from cluster.client import ClientError
 from cluster.client.config import ClientConfig
 from cluster.kubelet.simulated.nodes import Model
 from cluster.kubelet.simulated.registration import register
+from release.host import wait_until_idle
 
 CONNECTIONS = 32
 CLEANUP_TIMEOUT_S = 1800
@@ -231,6 +232,8 @@ async def _compare(
         found: list[list[Measured]] = [[] for _ in sides]
         for round_ in range(rounds):
             for side, measured in zip(sides, found, strict=True):
+                if len(sides) > 1:  # A cluster can stay busy after its namespace is gone.
+                    await asyncio.to_thread(wait_until_idle, sample_s=2)
                 measured.append(await side.measure(case, f"bench-{os.getpid()}-{number}-{round_}"))
         own, *peers = found
         _tell(case, own, peers[0] if peers else (), **facts)

@@ -52,8 +52,9 @@ STORE = Benchmark(
 )
 SCHEDULER = Benchmark(
     "Scheduler",
-    "scripts/bench scheduler --only cluster --nodes 1000 --pods 1000 --peer KUBECONFIG --rounds 3",
-    "measures from the first pod's creation to the last binding. Results are medians.",
+    "scripts/bench scheduler --only cluster --nodes 500 --pods 500 --peer KUBECONFIG --rounds 3",
+    "measures from the first pod's creation to the last binding. Each round starts on an idle "
+    "host. Results are medians.",
     "kube-scheduler",
 )
 API = Benchmark(

@@ -21,7 +21,7 @@ from cluster.client import Client, ClientConfig
 
 BUSY_CORES_MAX = 0.3
 """Allows for the peer's control plane, which is never completely idle."""
-SAMPLE_S, SAMPLES = 5, 24
+IDLE_TIMEOUT_S = 120
 
 
 def _busy_s() -> float:
@@ -31,13 +31,13 @@ def _busy_s() -> float:
     return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
-def wait_until_idle() -> None:
-    for _ in range(SAMPLES):
+def wait_until_idle(sample_s: int = 5) -> None:
+    for _ in range(IDLE_TIMEOUT_S // sample_s):
         before_s = _busy_s()
-        time.sleep(SAMPLE_S)
-        if (cores := (_busy_s() - before_s) / SAMPLE_S) <= BUSY_CORES_MAX:
+        time.sleep(sample_s)
+        if (cores := (_busy_s() - before_s) / sample_s) <= BUSY_CORES_MAX:
             return
-    raise SystemExit(f"other programs use {cores:.1f} cores: stop them and repeat the stage")
+    raise SystemExit(f"other programs use {cores:.1f} cores: stop them and repeat the benchmark")
 
 
 async def _server_version(kubeconfig: str) -> str:
