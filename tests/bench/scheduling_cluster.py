@@ -232,7 +232,7 @@ async def _compare(
         found: list[list[Measured]] = [[] for _ in sides]
         for round_ in range(rounds):
             for side, measured in zip(sides, found, strict=True):
-                if len(sides) > 1:  # A cluster can stay busy after its namespace is gone.
+                if len(sides) > 1:  # The other scheduler may still be sending queued Events.
                     await asyncio.to_thread(wait_until_idle, sample_s=2)
                 measured.append(await side.measure(case, f"bench-{os.getpid()}-{number}-{round_}"))
         own, *peers = found

@@ -54,7 +54,8 @@ SCHEDULER = Benchmark(
     "Scheduler",
     "scripts/bench scheduler --only cluster --nodes 500 --pods 500 --peer KUBECONFIG --rounds 3",
     "measures from the first pod's creation to the last binding. Each round starts on an idle "
-    "host. Results are medians.",
+    "host. Results are medians. In such a burst, raykube writes most Events after the last "
+    "binding, so their cost is not included, and a sustained rate would be lower.",
     "kube-scheduler",
 )
 API = Benchmark(

@@ -67,6 +67,7 @@ def readme(text: str, results: Results, conformance: str) -> str:
         **{each: f"{_range(rows[each.title])} the speed of {each.peer}" for each in _UPSTREAM},
         PROFILES: f"{_range(rows[PROFILES.title])} of root's throughput to a Redis pod",
     }
+    summaries[SCHEDULER] += " in a burst, during which raykube defers most Events"
     worst, peer = min(
         ((_slowest_first(rows[each.title])[0], each.peer) for each in _UPSTREAM),
         key=lambda pair: speed(pair[0]),
