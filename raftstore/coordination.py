@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from typing import NamedTuple
 
+from actors.tasks import Tasks
 from raftstore.errors import Compacted, StoreError
 from raftstore.types import Compare, Delete, KeyValue, Put, Range, RangeResult, Store
 
@@ -56,7 +57,7 @@ async def acquire(store: Store, name: bytes, lease: int, value: bytes = b"") -> 
     Raises LeaseNotFound or NotHeld.
     """
     # A cancelled write can still commit, so the withdrawal must wait for the write's result.
-    write = asyncio.ensure_future(_claim(store, name, lease, value))
+    write = Tasks().run("lock claim", _claim(store, name, lease, value), expected=Exception)
     try:
         claim, _ = await asyncio.shield(write)
         await _wait_until_oldest(store, name, claim)

@@ -123,6 +123,23 @@ def test_cancelling_at_any_step_leaves_only_the_key_of_the_holder(caller: str) -
         asyncio.run(main(steps))
 
 
+def test_a_free_lock_is_held_only_if_the_call_returns() -> None:
+    async def is_acquired(steps: int) -> bool:
+        store = _RemoteStore()
+        [lease] = await _leases(store, 1)
+        call = asyncio.create_task(acquire(store, b"lock", lease))
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        call.cancel()
+        await asyncio.wait([call])
+        await _settle()
+        keys = [kv.key for kv in (await store.range(b"lock/", b"lock0")).kvs]
+        assert keys == ([] if call.cancelled() else [call.result().key]), f"after {steps} steps"
+        return bool(keys)
+
+    assert {asyncio.run(is_acquired(steps)) for steps in range(40)} == {False, True}
+
+
 def test_a_leader_proclaims_until_it_resigns() -> None:
     async def main() -> None:
         store = MemoryStore()
