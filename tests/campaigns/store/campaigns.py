@@ -63,6 +63,8 @@ class Scene:
         await self.recording.start()
         await faults(self)
         await self.all_answer()
+        if self.broken_s:  # Without a later write, the last fault would have no recovery time.
+            await self.recording.progress(self.broken_s[-1])
         self.recording.raise_errors()
         await self.recording.stop()
         return await self.recording.check()
@@ -179,6 +181,10 @@ async def leader_cuts(folder: pathlib.Path, seed: str, cuts: int) -> Figure:
             scene.broken_s.append(time.monotonic())
             scene.store.cut(ways, reset=reset)
             scene.recording.network.cut([split_address(endpoint)], reset=reset)
+            if number % 4 == 0:
+                # A read can be stale only after a new leader has committed a write. The other
+                # partitions may heal earlier, even during the election.
+                await scene.recording.progress(time.monotonic())
             await scene.load(0.5, 3.5)
             scene.store.cut([])
             scene.recording.network.cut([])
