@@ -43,6 +43,20 @@ async def _leases(store: MemoryStore, number: int) -> list[int]:
     return [(await store.lease_grant(60)).id for _ in range(number)]
 
 
+async def _cancel_acquire(
+    store: MemoryStore, lease: int, steps: int
+) -> tuple[bytes | None, list[bytes]]:
+    """Cancel `acquire` after `steps` iterations. Return its key, if any, and the lock's keys."""
+    call = asyncio.create_task(acquire(store, b"lock", lease))
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    call.cancel()
+    await asyncio.wait([call])
+    await _settle()
+    keys = [kv.key for kv in (await store.range(b"lock/", b"lock0")).kvs]
+    return None if call.cancelled() else call.result().key, keys
+
+
 def test_a_lock_is_exclusive_and_granted_in_request_order() -> None:
     """Invariant: A lock has one holder at a time, and is granted in request order.
 
@@ -110,13 +124,7 @@ def test_cancelling_at_any_step_leaves_only_the_key_of_the_holder(caller: str) -
         holder, waiter = await _leases(store, 2)
         held = await acquire(store, b"lock", holder)
         lease = holder if caller == "holder" else waiter
-        call = asyncio.create_task(acquire(store, b"lock", lease))
-        for _ in range(steps):
-            await asyncio.sleep(0)
-        call.cancel()
-        await asyncio.gather(call, return_exceptions=True)
-        await _settle()
-        keys = [kv.key for kv in (await store.range(b"lock/", b"lock0")).kvs]
+        _, keys = await _cancel_acquire(store, lease, steps)
         assert keys == [held.key], f"cancelled after {steps} steps"
 
     for steps in range(30):
@@ -127,14 +135,8 @@ def test_a_free_lock_is_held_only_if_the_call_returns() -> None:
     async def is_acquired(steps: int) -> bool:
         store = _RemoteStore()
         [lease] = await _leases(store, 1)
-        call = asyncio.create_task(acquire(store, b"lock", lease))
-        for _ in range(steps):
-            await asyncio.sleep(0)
-        call.cancel()
-        await asyncio.wait([call])
-        await _settle()
-        keys = [kv.key for kv in (await store.range(b"lock/", b"lock0")).kvs]
-        assert keys == ([] if call.cancelled() else [call.result().key]), f"after {steps} steps"
+        returned, keys = await _cancel_acquire(store, lease, steps)
+        assert keys == ([returned] if returned else []), f"after {steps} steps"
         return bool(keys)
 
     assert {asyncio.run(is_acquired(steps)) for steps in range(40)} == {False, True}
