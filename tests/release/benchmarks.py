@@ -32,7 +32,8 @@ CAPACITY = Benchmark(
     "Capacity",
     "scripts/bench capacity pods",
     "fills simulated nodes with pods, and then replaces 20 pods per second for a minute, once for "
-    "each size. The verdict is that of a [stress test](../guides/stress.md).",
+    "each size. The verdict is that of a [stress test](../guides/stress.md). It depends on the "
+    "CPU, because these loads can saturate a host with two cores.",
 )
 PROFILES = Benchmark(
     "Without root",

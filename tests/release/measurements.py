@@ -74,7 +74,7 @@ def readme(text: str, results: Results, conformance: str) -> str:
     )
     paragraphs = [
         f"These results are from commit {results.commit[:8]}, on {results.host['cores']} cores "
-        f"that also ran the load generator. {conformance}",
+        f"({results.host['cpu']}) that also ran the load generator. {conformance}",
         _table(["measurement", "result"], ([_link(b), cell] for b, cell in summaries.items())),
         f'Compared with upstream, raykube does worst on "{_name(worst)}", with '
         f"{_times(speed(worst))} the speed of {peer}.",
