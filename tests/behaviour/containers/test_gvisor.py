@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
+import go_clients
 import gvisor
 import pytest
 from containerd import IMAGE, PAUSE, Containerd, needs_containerd
 from dockerd import Dockerd, needs_dockerd
 from node_cluster import Cluster, needs_kubectl
 from node_cluster import pod as any_pod
-from patience import eventually, output_with, timeout
+from patience import eventually, output_with, seconds, timeout
 
 pytestmark = needs_kubectl
 
@@ -87,7 +89,9 @@ def test_a_new_kubelet_adopts_a_running_gvisor_pod(cluster: Cluster) -> None:
 
 
 def test_a_gvisor_container_restarts_after_exit_and_can_be_deleted(cluster: Cluster) -> None:
-    cluster.kubectl("exec", "box", "--", "touch", "/tmp/end")
+    # The container's exit can kill this exec session. Exit code 3 shows that the command ran.
+    touch = cluster.command("exec", "box", "--", "touch", "/tmp/end")
+    subprocess.run(touch, env=go_clients.environment(), timeout=seconds(150), check=False)
     eventually(lambda: container(cluster)["restartCount"] == 1)
     cluster.wait("box", "condition=Ready")
     assert container(cluster)["lastState"]["terminated"]["exitCode"] == 3
