@@ -48,6 +48,8 @@ class PodControl:
         self.pods = controller.informers.indexed("pods", "controller", adoption.indexer)
         self._namespaces = controller.informers.of("namespaces")
         self.expected = Expectations(controller.clock)
+        self._unconfirmed: dict[str, Object] = {}
+        """By key: the latest BURST pods whose creation timed out and may still take effect."""
         self.pods.subscribe(self._observe)
 
     def owns(self, reference: Object | None) -> bool:
@@ -97,7 +99,7 @@ class PodControl:
         """
         if self._is_ending(meta.namespace(owner)):
             return
-        by_name = {pod["metadata"]["name"]: pod for pod in new}
+        by_name = {pod["metadata"]["name"]: pod for pod in self._reuse_unconfirmed(new)}
         self.expected.expect_creations(key, set(by_name))
         tried: set[str] = set()
 
@@ -114,6 +116,24 @@ class PodControl:
         finally:
             for name in by_name.keys() - tried:
                 self.expected.created(key, name)
+
+    def _reuse_unconfirmed(self, new: Sequence[Object]) -> list[Object]:
+        """Replace each pod with an unconfirmed pod that differs only in its name, if there is one.
+
+        With a new name, both requests could succeed and the owner would have a duplicate pod.
+        """
+        spare = [pod for key, pod in self._unconfirmed.items() if self.pods.get(key) is None]
+        chosen = []
+        for pod in new:
+            same = (i for i, earlier in enumerate(spare) if _unnamed(earlier) == _unnamed(pod))
+            index = next(same, None)
+            chosen.append(pod if index is None else spare.pop(index))
+        return chosen
+
+    def _record_unconfirmed(self, pod: Object) -> None:
+        self._unconfirmed[meta.key(pod)] = pod
+        if len(self._unconfirmed) > BURST:
+            del self._unconfirmed[next(iter(self._unconfirmed))]
 
     def _is_ending(self, namespace: str) -> bool:
         found = self._namespaces.get(namespace)
@@ -134,17 +154,20 @@ class PodControl:
 
     async def _create_surely(self, pod: Object) -> None:
         """Create a pod, and retry if there is no response. Its fixed name makes that safe."""
-        repeated = False
+        repeated = meta.key(pod) in self._unconfirmed
         for attempt in range(ATTEMPTS):
             try:
                 await self._controller.client.create("pods", pod)
                 return
             except UnknownOutcome:
+                self._record_unconfirmed(pod)
                 if attempt == ATTEMPTS - 1:
                     raise
             except ApiError as error:
                 if repeated and error.reason == "AlreadyExists" and await self._is_there(pod):
                     return
+                if error.reason == "Timeout":
+                    self._record_unconfirmed(pod)
                 if error.reason != "Timeout" or attempt == ATTEMPTS - 1:
                     raise
             repeated = True
@@ -187,9 +210,14 @@ class PodControl:
     def _observe(self, kind: str, old: Object | None, new: Object | None) -> None:
         """Update expectations. A terminating pod counts as deleted."""
         pod = new or old or {}
+        self._unconfirmed.pop(meta.key(pod), None)
         self.expected.appeared(meta.namespace(pod), pod["metadata"]["name"])
         if kind == "delete" or pods.is_deleting(pod):
             self.expected.vanished(pod["metadata"]["uid"])
+
+
+def _unnamed(pod: Object) -> Object:
+    return pod | {"metadata": pod["metadata"] | {"name": ""}}
 
 
 def pod_of(owner: Object, name: str, template: Object | None = None) -> Object:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import contextlib
 
-from cluster.client import Informers
+import pytest
+
+from cluster.client import Informers, UnknownOutcome
 from cluster.controllers.framework import Context
 from cluster.controllers.workloads.job import JobController
 from cluster.controllers.workloads.replicaset import ReplicaSetController
 from cluster.machinery import meta
+from cluster.machinery.status import ApiError
 
 
 @contextlib.asynccontextmanager
@@ -87,5 +90,51 @@ def test_scale_down_does_not_treat_newly_ready_pods_as_unready(control_plane, ma
             await plane.until(ready)
         found = await plane.items("pods")
         assert [pod["metadata"].get("deletionTimestamp") for pod in found] == [None, None]
+
+    control_plane(test)
+
+
+@pytest.mark.parametrize("lands", ["before the retry", "after the retry", "never"])
+def test_a_creation_without_a_response_does_not_duplicate_the_pod(
+    control_plane, make, monkeypatch, lands
+):
+    async def test(plane):
+        owner = {**make.deployment(replicas=1), "kind": "ReplicaSet"}
+        key = meta.key(await plane.client.create("replicasets.apps", owner))
+        informers = Informers(plane.client)
+        controller = ReplicaSetController(Context(plane.client, plane.seams, informers))
+        controller.watches()
+        create, delayed = plane.client.create, []
+
+        async def time_out(resource, obj, *arguments, **options):
+            if resource != "pods":
+                return await create(resource, obj, *arguments, **options)
+            delayed.append(obj)
+            raise UnknownOutcome("the request timed out")
+
+        async def attempted():
+            with contextlib.suppress(UnknownOutcome):
+                await controller.reconcile(key)
+            return delayed
+
+        async def land():
+            with contextlib.suppress(ApiError):
+                await create("pods", delayed[0])
+
+        async def status_is_cached():
+            [current] = await plane.items("replicasets.apps")
+            return version(informers.of("replicasets.apps").get(key)) == version(current)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(plane.client, "create", time_out)
+            await plane.until(attempted)
+        await plane.until(status_is_cached)
+        await informers.stop()
+        if lands == "before the retry":
+            await land()
+        await controller.reconcile(key)
+        if lands == "after the retry":
+            await land()
+        assert len(await plane.items("pods")) == 1
 
     control_plane(test)
