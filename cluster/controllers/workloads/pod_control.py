@@ -122,12 +122,20 @@ class PodControl:
 
         With a new name, both requests could succeed and the owner would have a duplicate pod.
         """
-        spare = [pod for key, pod in self._unconfirmed.items() if self.pods.get(key) is None]
+        spare = {
+            key: _unnamed(pod)
+            for key, pod in self._unconfirmed.items()
+            if self.pods.get(key) is None
+        }
         chosen = []
         for pod in new:
-            same = (i for i, earlier in enumerate(spare) if _unnamed(earlier) == _unnamed(pod))
-            index = next(same, None)
-            chosen.append(pod if index is None else spare.pop(index))
+            unnamed = _unnamed(pod)
+            match = next((key for key, earlier in spare.items() if earlier == unnamed), None)
+            if match is None:
+                chosen.append(pod)
+            else:
+                del spare[match]
+                chosen.append(self._unconfirmed[match])
         return chosen
 
     def _record_unconfirmed(self, pod: Object) -> None:
