@@ -19,10 +19,12 @@ from cluster.rootless.namespaces import Namespaces
 sys.exit(Namespaces(int(sys.argv[1]), 0).run([sys.executable, "-uc", sys.argv[2]], os.environ))
 """
 INNER = """
-import signal, sys
+import select, signal, sys
 signal.signal(signal.SIGTERM, lambda *_: print("SIGTERM"))
 print("ready", file=sys.stderr)
-sys.stdin.read()
+# Python does not run a handler during a system call that began just after the signal arrived.
+while not select.select([sys.stdin], [], [], 0.05)[0]:
+    pass
 sys.exit(7)
 """
 
