@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
+from actors.supervisor import UNRESPONSIVE
 from cluster.chaos import experiment, progress, runs
 from cluster.chaos.history import Call
 from cluster.chaos.verdict import Observations, timeline
@@ -123,6 +124,21 @@ def test_faults_are_shown_on_their_pods_each_in_its_own_lane(state: State) -> No
     assert "fault: Pause" not in render(state, NOW + 60, view="workloads")
     lanes = re.findall(r"<strong>Pause</strong> ([\w/]+)<", render(state, view="cluster"))
     assert lanes == ["shop/a", "shop/b"]
+
+
+@pytest.mark.parametrize(("fault", "shown"), [("pause", ["Pause store-0"]), ("cpu", [])])
+def test_only_a_pause_stays_active_while_its_component_does_not_respond(
+    state: State, tmp_path: Path, fault: str, shown: list[str]
+) -> None:
+    def faults_after(entry: dict[str, Any]) -> list[str]:
+        feed.apply(state, {"components": {"store-0": entry}}, tmp_path)
+        return [*map(str, state.faults(state.supervisor.updated_s))]
+
+    assert faults_after(component("store", faults=[{"fault": fault, "action": fault.title()}]))
+    unresponsive = component("store", reason=UNRESPONSIVE) | {"ready": False}
+    assert [faults_after(unresponsive) for _ in range(2)] == [shown, shown]
+    assert not faults_after(component("store"))
+    assert not faults_after(unresponsive)
 
 
 def test_a_running_experiment_has_a_banner_and_its_failing_check_is_a_problem(state: State) -> None:
