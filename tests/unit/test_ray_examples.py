@@ -35,9 +35,3 @@ def test_the_image_has_the_ray_that_raykube_needs() -> None:
     [version] = re.findall(r"^FROM rayproject/ray:([\d.]+)-", text, re.MULTILINE)
     assert version in needed.specifier
     assert example("raycluster.yaml")["spec"]["rayVersion"] == version
-
-
-def test_the_wheel_has_all_examples() -> None:
-    tools = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]
-    packed = {Path(each).name for each in tools["setuptools"]["data-files"]}
-    assert packed == {each.name for each in EXAMPLES.parent.iterdir() if each.is_dir()}

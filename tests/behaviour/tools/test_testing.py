@@ -104,6 +104,7 @@ def test_a_pickled_handle_works_and_leaves_nothing_behind(cluster: Cluster) -> N
 @pytest.mark.skipif(importlib.util.find_spec("kopf") is None, reason="kopf is not installed")
 def test_the_example_tests_an_operator_through_the_loss_of_its_api_server() -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(EXAMPLE)]
+    command += ["-W", "error", "-W", "ignore::pytest.PytestUnraisableExceptionWarning"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(120))
     assert done.returncode == 0, done.stdout + done.stderr
 
