@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cluster.compose import ClusterSpec, api_address
+from cluster.compose import ClusterSpec, api_address, store_access
 from cluster.compose.node_options import LOCALHOST
 from cluster.lifecycle.directory import clusters, kubeconfig
 from cluster.lifecycle.errors import LifecycleError, NotReady
@@ -62,6 +62,13 @@ def begin(required: NamespacesRequired, program: str) -> int:
     return code
 
 
+def _etcd_gateways(cluster: ClusterSpec) -> list[tuple[str, int]]:
+    return [
+        (member.client.rpartition(":")[0], store_access.group_of(name).etcd_port)
+        for name, member in store_access.all_places(cluster.folder).items()
+    ]
+
+
 def connect_to_host(cluster: ClusterSpec) -> None:
     """Forward the host's ports into a cluster's namespaces, if it has any. Raises NotReady."""
     own = namespaces.read(Path(cluster.folder))
@@ -73,6 +80,7 @@ def connect_to_host(cluster: ClusterSpec) -> None:
     server = urlsplit(kubeconfig.server_of(Path(cluster.path("kubeconfig"))))
     addresses = [(server.hostname, server.port), (api_address(cluster.network), cluster.api_port)]
     addresses += [(LOCALHOST, cluster.local_registry)] if cluster.local_registry else []
+    addresses += _etcd_gateways(cluster) if cluster.etcd else []
     try:
         uplink.request(
             "configure",

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import other_user
 import pytest
-from cluster_commands import OrdinaryCluster, fetch, stoppable
+from cluster_commands import OrdinaryCluster, fetch, run, stoppable
 from patience import eventually, seconds, timeout
 
 pytestmark = pytest.mark.cluster
@@ -58,7 +58,7 @@ def test_rootless_pods_have_networking_dns_and_api_access(
     ordinary: OrdinaryCluster,
 ) -> None:
     wait = f"--wait={seconds(120):.0f}s"
-    ordinary.raykube("up", "--members=1", "--nodes=1", wait)
+    ordinary.raykube("up", "--members=1", "--nodes=1", "--etcd", wait)
     serve = ("--", *stoppable("python3 -m http.server 8000"))
     ordinary.kubectl("create", "deployment", "web", "--image=host", "--replicas=2", *serve)
     ordinary.kubectl("rollout", "status", "deployment/web", timeout())
@@ -81,6 +81,9 @@ def test_rootless_pods_have_networking_dns_and_api_access(
     ordinary.raykube("stop")
     ordinary.raykube("start", wait)
     ordinary.kubectl("rollout", "status", "deployment/web", timeout())
+    if shutil.which("etcdctl"):
+        script = f". {ordinary.home}/.raykube/ordinary/etcd.env && etcdctl member list"
+        assert "store-0" in run(["sh", "-c", script], {**os.environ}, timeout_s=seconds()).stdout
     ordinary.raykube("down")
     assert not Path(ordinary.home, ".raykube").exists()
     assert not Path(ordinary.kubeconfig).exists()
