@@ -10,6 +10,7 @@ import urllib.request
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import go_clients
 import other_user
@@ -17,6 +18,7 @@ import pytest
 from patience import seconds
 
 from cluster.cli.errors import NOT_READY, OK
+from cluster.rootless import access, namespaces
 
 ROOT = Path(__file__).parents[3]
 RAYKUBE = [sys.executable, "-c", "from cluster.cli.main import main; main()"]
@@ -54,6 +56,25 @@ class Cluster:
     ) -> subprocess.CompletedProcess[str]:
         command = ["kubectl", "--kubeconfig", self.kubeconfig, *arguments]
         return run(command, go_clients.environment(), check=check, stdin=stdin, timeout_s=timeout_s)
+
+    def run_inside(self, *command: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
+        """Run a command next to the components, which have their own namespaces without root."""
+        own = namespaces.recorded(self.folder)
+        words = own.command(command) if own else [*command]
+        environment = own.environment() if own else {**os.environ}
+        return run(words, environment, check=False, timeout_s=timeout_s)
+
+    def reachable(self, address: str) -> str:
+        """Return a `host:port` that leads from this process to an address in the cluster."""
+        host, _, port = address.rpartition(":")
+        forwarded = access.forward(str(self.folder), host, int(port), "TCP")
+        # The store's certificates name localhost, but not its IP address.
+        return f"localhost:{forwarded[1]}" if forwarded else address
+
+    def fetch(self, url: str, data: bytes | None = None) -> str:
+        """Request a page from a pod or Service. Without root, the host has no route to them."""
+        parts = urlsplit(url)
+        return fetch(parts._replace(netloc=self.reachable(parts.netloc)).geturl(), data)
 
     def out(self, *arguments: str, **options: Any) -> str:
         return self.kubectl(*arguments, **options).stdout

@@ -42,7 +42,7 @@ HEALTHY = "jsonpath={.status.currentHealthy}"
 
 def test_killing_all_components_loses_no_acknowledged_write(cluster):
     command = [sys.executable, "-m", "campaigns.smoke", str(cluster.folder), str(EXAMPLE)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))
+    done = cluster.run_inside(*command, timeout_s=seconds(280))
     print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
     *faults, summary = [json.loads(line) for line in done.stdout.splitlines()]
@@ -197,7 +197,7 @@ def test_an_applied_experiment_runs_and_reports_its_verdict(cluster, verb):
 
 def test_draining_nodes_under_load_loses_no_request(cluster):
     command = [sys.executable, "-m", "campaigns.drain", str(cluster.folder), "2"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(200))
+    done = cluster.run_inside(*command, timeout_s=seconds(200))
     print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
     drains = [json.loads(line) for line in done.stdout.splitlines()]

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from cluster_commands import fetch, stoppable
+from cluster_commands import stoppable
 from patience import eventually, output_with, timeout
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "guestbook" / "guestbook.yaml"
@@ -91,16 +91,16 @@ def test_the_sample_serves_its_page_through_the_service(cluster, namespace):
         cluster.kubectl("rollout", "status", f"deployment/{deployment}", "-n", namespace,
                         timeout())  # fmt: skip
     url = url_of(cluster, namespace, "guestbook")
-    page = eventually(lambda: fetch(url), "the page is served")
+    page = eventually(lambda: cluster.fetch(url), "the page is served")
     assert "<h1>Guestbook on raykube</h1>" in page
-    assert "<li>hello</li>" in fetch(url, b"entry=hello")
+    assert "<li>hello</li>" in cluster.fetch(url, b"entry=hello")
     cluster.kubectl("delete", "-n", namespace, "-f", str(EXAMPLE), timeout())
 
 
 def test_a_service_address_balances_over_all_ready_pods(cluster, web):
     url = url_of(cluster, web, "web")
     pods = {entry["metadata"]["name"] for entry in cluster.get("pods", "-n", web)["items"]}
-    answered = {fetch(url).split()[0] for _ in range(40)}
+    answered = {cluster.fetch(url).split()[0] for _ in range(40)}
     assert answered == pods
 
 
@@ -158,13 +158,13 @@ def test_a_rollout_can_be_watched_listed_and_undone(cluster, web):
     url = url_of(cluster, web, "web")
     cluster.kubectl("set", "env", "deployment/web", "-n", web, "COLOUR=blue")
     cluster.kubectl("rollout", "status", "deployment/web", "-n", web, timeout())
-    eventually(lambda: fetch(url).endswith(" blue"), "the new version answers")
+    eventually(lambda: cluster.fetch(url).endswith(" blue"), "the new version answers")
     history = cluster.out("rollout", "history", "deployment/web", "-n", web)
     revisions = [line.split()[0] for line in history.splitlines() if line[:1].isdigit()]
     assert len(revisions) >= 2
     cluster.kubectl("rollout", "undo", "deployment/web", "-n", web)
     cluster.kubectl("rollout", "status", "deployment/web", "-n", web, timeout())
-    eventually(lambda: fetch(url).endswith(" plain"), "the old version answers")
+    eventually(lambda: cluster.fetch(url).endswith(" plain"), "the old version answers")
 
 
 def test_set_image_rolls_out(cluster, web):
@@ -185,7 +185,7 @@ def test_logs_can_be_followed(cluster, web):
     command = ["kubectl", "--kubeconfig", cluster.kubeconfig, "logs", "-f", name, "-n", web]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as follow:
         try:
-            fetch(f"http://{address}:8080/from-the-test")
+            cluster.fetch(f"http://{address}:8080/from-the-test")
             while "served /from-the-test" not in follow.stdout.readline():
                 pass
         finally:

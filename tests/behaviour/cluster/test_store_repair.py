@@ -142,7 +142,7 @@ def _hashes(cluster: Any) -> int:
     }
 
     async def ask() -> int:
-        endpoints = [client for _, client in places.values()]
+        endpoints = [cluster.reachable(client) for _, client in places.values()]
         store = StoreClient(endpoints, tls)
         await store.start(system_seams())
         try:

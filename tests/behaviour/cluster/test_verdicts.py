@@ -24,6 +24,7 @@ from random_cases import first_seed
 from cluster.chaos import actions, evidence, execution, experiment, pod_actions, runner
 from cluster.chaos.components import RunningComponents
 from cluster.client import Client
+from cluster.rootless import namespaces
 
 SHOP = "verdicts"
 SERVER = """
@@ -98,6 +99,8 @@ def shop(cluster: Cluster) -> Iterator[Cluster]:
 
 def perform(cluster: Cluster, *documents: dict[str, Any]) -> list[dict[str, Any]]:
     """Run experiments at the same time, in this process."""
+    if namespaces.recorded(cluster.folder):
+        pytest.skip("needs root: this process is outside the namespaces of a rootless cluster")
 
     async def main() -> list[dict[str, Any]]:
         requests = (execution.Request(experiment.read(each), 1, b"", "") for each in documents)
@@ -327,8 +330,9 @@ def test_no_experiment_with_a_mistake_passes(
     assert [result["reasons"] for result in perform(shop, valid)] == [[]]
 
 
-def process_state(pid: int) -> str:
-    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+def process_state(cluster: Cluster, pid: int) -> str:
+    stat = cluster.run_inside("cat", f"/proc/{pid}/stat", timeout_s=seconds()).stdout
+    return stat.rpartition(")")[2].split()[0]
 
 
 @pytest.mark.parametrize(
@@ -356,7 +360,7 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     command = [*RAYKUBE, "chaos", "run", written(tmp_path, content)]
     with subprocess.Popen(command, env=environment) as running:
         try:
-            eventually(lambda: process_state(before[standby]["pid"]) == "T", "it is paused")
+            eventually(lambda: process_state(shop, before[standby]["pid"]) == "T", "it is paused")
             assert "chaos" in shop.out("get", "namespaces")
             running.send_signal(number)
             if number == signal.SIGKILL:
@@ -372,7 +376,8 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     last = json.loads(shop.raykube("chaos", "report", "-o", "json").stdout)[-1]
     assert (last["verdict"], last["warnings"]) == ("Undecided", [])
     eventually(lambda: all(entry["ready"] for entry in shop.components().values()))
-    [baseline] = perform(shop, document(checks=[check("web")]))
+    file = written(tmp_path, document(checks=[check("web")]))
+    baseline = json.loads(shop.raykube("chaos", "run", file, "-o", "json", check=False).stdout)
     assert (baseline["verdict"], baseline["baseline"]) == ("Passed", True), baseline["reasons"]
 
 

@@ -146,9 +146,9 @@ def test_a_service_balances_over_ready_pods_and_has_a_name(cluster: Cluster) -> 
     for name in names:
         cluster.wait(name, "condition=Ready")
     addresses = [cluster.get("pod", name)["status"]["podIP"] for name in names]
-    cluster.apply(*web_service(SERVICE_IP, addresses))
-    eventually(lambda: answers(f"http://{SERVICE_IP}/") is not None)
-    assert {answers(f"http://{SERVICE_IP}/") for _ in range(4)} == set(names)
+    cluster.apply(*web_service(SERVICE_IP, addresses, 8000))  # Only root can listen on port 80.
+    eventually(lambda: answers(f"http://{SERVICE_IP}:8000/") is not None)
+    assert {answers(f"http://{SERVICE_IP}:8000/") for _ in range(4)} == set(names)
     dns_port = int(str(cluster.dns.address).rpartition(":")[2])
     question = dnslib.DNSRecord.question("web.default.svc.cluster.local")
     records = eventually(

@@ -167,8 +167,9 @@ def test_exec_errors_say_what_is_wrong(streams: Streams) -> None:
 
 
 def test_exec_on_a_terminal_is_interactive_and_follows_its_size(streams: Streams) -> None:
-    with terminal(streams, "exec", "-it", "box", "-c", "main", "--", "sh") as (process, master):
-        read_until(master, b"#" if os.geteuid() == 0 else b"$")
+    shell = ("exec", "-it", "box", "-c", "main", "--", "env", "PS1=prompt>", "sh")
+    with terminal(streams, *shell) as (process, master):
+        read_until(master, b"prompt>")
         os.write(master, b"tty && echo a-$((40+2))\n")
         assert b"/dev/pts/" in read_until(master, b"a-42")
         subprocess.run(["stty", "rows", "33", "cols", "101"], stdin=master, check=True)
@@ -228,7 +229,9 @@ def test_files_are_copied_both_ways_unchanged(streams: Streams, tmp_path: Path) 
     (tmp_path / "there").write_bytes(data)
     folder = f"/tmp/{os.urandom(4).hex()}"
     assert streams.run("exec", "box", "-c", "main", "--", "mkdir", folder).returncode == 0
-    copied = streams.run("cp", "-c", "main", str(tmp_path / "there"), f"box:{folder}/file")
+    # Without root, the container has one user ID, so tar cannot restore the file's owner.
+    options = ("-c", "main", f"--no-preserve={os.geteuid() != 0}")
+    copied = streams.run("cp", *options, str(tmp_path / "there"), f"box:{folder}/file")
     assert copied.returncode == 0, copied.stderr
     back = streams.run("cp", "-c", "main", f"box:{folder}/file", str(tmp_path / "back"))
     assert back.returncode == 0, back.stderr
@@ -481,7 +484,7 @@ def test_logs_are_chosen_by_label_time_tail_and_attempt(cluster: Cluster) -> Non
     cluster.kubectl("delete", "pod", "again", "talk-a", "talk-b", "--grace-period=0", "--force")
 
 
-def test_a_copy_of_a_pod_and_a_nodes_root_can_be_debugged(streams: Streams) -> None:
+def test_a_copy_of_a_pod_can_be_debugged(streams: Streams) -> None:
     name = f"broken-{os.urandom(3).hex()}"
     streams.cluster.apply(pod(name, "sleep", "1000"))
     streams.cluster.wait(name, "condition=Ready")
@@ -489,7 +492,11 @@ def test_a_copy_of_a_pod_and_a_nodes_root_can_be_debugged(streams: Streams) -> N
     copied = ("debug", name, "-i", f"--copy-to={copy}", "--same-node", "--image=any", "-c", "tool")
     done = streams.run(*copied, "--quiet", "--", "sh", "-c", "read x; echo got $x", stdin=b"hi\n")
     assert done.stdout == b"got hi\n", done
+    streams.cluster.kubectl("delete", "pod", name, copy, "--grace-period=0", "--force")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="hostPID in the host's own namespace needs root")
+def test_a_nodes_root_can_be_debugged(streams: Streams) -> None:
     node = ("debug", "node/node-1", "-i", "--image=any", "--quiet", "--profile=general")
     done = streams.run(*node, "--", "sh", "-c", "read x; ls -d /host/etc", stdin=b"go\n")
     assert done.stdout == b"/host/etc\n", done
-    streams.cluster.kubectl("delete", "pod", name, copy, "--grace-period=0", "--force")

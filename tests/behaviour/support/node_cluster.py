@@ -239,15 +239,15 @@ def pod(name: str, *command: str, container: Any = None, **spec: Any) -> dict[st
     }
 
 
-def web_service(cluster_ip: str, addresses: list[str]) -> list[dict[str, Any]]:
-    """The Service `web` at port 80, and the port 8080 of these pods behind it."""
+def web_service(cluster_ip: str, addresses: list[str], number: int = 80) -> list[dict[str, Any]]:
+    """Return the Service `web` at port `number`, with port 8080 of these pods behind it."""
     port = {"name": "http", "protocol": "TCP"}
     labels = {"kubernetes.io/service-name": "web"}
     service = {
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {"name": "web"},
-        "spec": {"clusterIP": cluster_ip, "ports": [port | {"port": 80, "targetPort": 8080}]},
+        "spec": {"clusterIP": cluster_ip, "ports": [port | {"port": number, "targetPort": 8080}]},
     }
     behind = {
         "apiVersion": "discovery.k8s.io/v1",
