@@ -158,13 +158,13 @@ def test_a_rollout_can_be_watched_listed_and_undone(cluster, web):
     url = url_of(cluster, web, "web")
     cluster.kubectl("set", "env", "deployment/web", "-n", web, "COLOUR=blue")
     cluster.kubectl("rollout", "status", "deployment/web", "-n", web, timeout())
-    eventually(lambda: cluster.fetch(url).endswith(" blue"), "the new version answers")
+    eventually(lambda: cluster.fetch(url).endswith(" blue"), "the new version responds")
     history = cluster.out("rollout", "history", "deployment/web", "-n", web)
     revisions = [line.split()[0] for line in history.splitlines() if line[:1].isdigit()]
     assert len(revisions) >= 2
     cluster.kubectl("rollout", "undo", "deployment/web", "-n", web)
     cluster.kubectl("rollout", "status", "deployment/web", "-n", web, timeout())
-    eventually(lambda: cluster.fetch(url).endswith(" plain"), "the old version answers")
+    eventually(lambda: cluster.fetch(url).endswith(" plain"), "the old version responds")
 
 
 def test_set_image_rolls_out(cluster, web):

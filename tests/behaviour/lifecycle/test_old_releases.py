@@ -149,6 +149,7 @@ def test_commands_exit_codes_and_exceptions_are_those_of_the_last_release() -> N
         with temporary() as cluster:
             install(cluster, commit)
             (cluster.home / "garbage").write_text("not a backup")
+            cluster.environment["TMPDIR"] = str(cluster.home)  # A failed `up` keeps logs there.
             codes = []
             for line in SESSION:
                 codes.append((line, cluster.python("-m", "raykube", *line.split()).returncode))
