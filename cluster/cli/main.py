@@ -229,7 +229,7 @@ def cli() -> None:
               help="Run on this Ray cluster (`auto`: the one on this host) "
               "instead of a private one.")  # fmt: skip
 @click.option("--kubeconfig", default="", metavar="FILE",
-              help="Write the kubeconfig to this file instead of merging it.")  # fmt: skip
+              help="Merge the cluster's context into this file, not kubectl's.")  # fmt: skip
 @click.option("--retain", is_flag=True, help="Keep what was started if the start fails.")
 @QUIET
 @click.pass_context

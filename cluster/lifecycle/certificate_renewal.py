@@ -22,7 +22,12 @@ from cluster.compose.actor_spec_builder import FRONT_PROXY
 from cluster.compose.adding import EXPERIMENT_CONTROLLER
 from cluster.lifecycle import intents, rolling_restart, startup, status, supervisors, upgrade
 from cluster.lifecycle.deadline import Deadline
-from cluster.lifecycle.directory import certificate_files, client_files, clusters, kubeconfig
+from cluster.lifecycle.directory import (
+    certificate_files,
+    clusters,
+    kubeconfig,
+    kubeconfig_exports,
+)
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import reexec
 from cluster.lifecycle.intents import Intent, Operation
@@ -134,15 +139,9 @@ def _renew_file(cluster: ClusterSpec, name: str, reissue: Reissue) -> None:
 
 
 def _renew_admin(cluster: ClusterSpec, reissue: Reissue, progress: Progress) -> None:
-    """Update the kubeconfig in the cluster directory and the copy that `raykube up` wrote."""
-    own, recorded = Path(cluster.path("kubeconfig")), client_files.recorded(cluster)
+    """Update the kubeconfig in the cluster directory and the user's copies."""
+    own = Path(cluster.path("kubeconfig"))
     ca, admin = authority_of(cluster).pair.certificate, reissue(kubeconfig.certificate_of(own))
     config = kubeconfig.build(cluster.name, kubeconfig.server_of(own), ca, admin)
     kubeconfig.write(own, config)
-    try:
-        if recorded.exists() and (copy := Path(recorded.read_text(encoding="utf-8"))).exists():
-            kubeconfig.replace_user(copy, config)
-    except (LifecycleError, OSError) as error:  # The user's file must not block the renewal.
-        progress.warn(
-            f"failed to update your kubeconfig ({error}): run `raykube export kubeconfig`"
-        )
+    kubeconfig_exports.renew_credentials(cluster, progress)

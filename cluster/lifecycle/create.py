@@ -17,7 +17,7 @@ from actors.hosts import ray_head
 from cluster.compose import ClusterSpec
 from cluster.lifecycle import component_settings, intents, shutdown, start, startup
 from cluster.lifecycle.deadline import Deadline
-from cluster.lifecycle.directory import clusters, kubeconfig
+from cluster.lifecycle.directory import clusters, user_kubeconfig
 from cluster.lifecycle.hosts.pod_networks import Fallbacks
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
@@ -52,7 +52,8 @@ def create(request: NewCluster, wait_s: float, progress: Progress) -> start.Star
     """Create and start a cluster. If that fails, the cluster is removed."""
     if not is_name_free(request.name):
         raise clusters.exists_error(request.name)
-    kubeconfig.check(Path(request.setup.kubeconfig or kubeconfig.default_path()))
+    kubeconfig = Path(request.setup.kubeconfig or user_kubeconfig.default_path())
+    user_kubeconfig.check(kubeconfig, request.name)
     component_settings.check(ClusterSpec(request.name, "", 0, **request.settings))
     if request.restore:
         from cluster.lifecycle.store import store_backup

@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 from actors import control, placement, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
@@ -15,7 +14,12 @@ from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster.compose import ClusterSpec, copies
 from cluster.lifecycle import intents, startup, timeouts
-from cluster.lifecycle.directory import client_files, clusters, host_records, kubeconfig, state
+from cluster.lifecycle.directory import (
+    clusters,
+    host_records,
+    kubeconfig_exports,
+    state,
+)
 from cluster.lifecycle.directory.host_records import HostRecord
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import host_cleanup, shared_home
@@ -48,8 +52,7 @@ def delete(cluster: ClusterSpec, progress: Progress, *, force: bool = False) -> 
     intent = intents.find(cluster.folder, Operation.DELETE) or _deletion(has_removed_data=False)
     with _ending(cluster, intent, force=force):
         _end(cluster, host_cleanup.end_pods, host_cleanup.remove_cluster, progress, force=force)
-        if (recorded := client_files.recorded(cluster)).exists():
-            kubeconfig.remove(Path(recorded.read_text()), cluster.name)
+        kubeconfig_exports.remove(cluster, progress)
         _record_removal(cluster)
     clusters.forget(cluster.name)
 

@@ -19,10 +19,11 @@ from cluster.lifecycle import component_settings, intents, shutdown, startup, up
 from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (
     added_actors,
-    client_files,
     clusters,
+    kubeconfig_exports,
     spec_file,
     state,
+    user_kubeconfig,
 )
 from cluster.lifecycle.errors import InvalidRequest, LifecycleError, NotReady
 from cluster.lifecycle.hosts import host_ports, pod_networks, reexec
@@ -92,8 +93,6 @@ def start_changed(
     for operation in (Operation.ADD_NODES, Operation.REMOVE_NODES):
         if cluster.nodes != former.nodes and (change := intents.find(former.folder, operation)):
             raise change.refusal(name)
-    if setup.kubeconfig:
-        files.replace(client_files.recorded(cluster), setup.kubeconfig.encode())
     return _start(cluster, ray_address, setup, fallbacks, wait_s, progress)
 
 
@@ -210,11 +209,7 @@ def recorded(cluster: ClusterSpec, setup: Setup, restore: str | None) -> Iterato
 def finish(cluster: ClusterSpec, setup: Setup, deadline: Deadline, progress: Progress) -> Started:
     """Run the steps that follow the supervisor's start. This is idempotent."""
     reexec.connect_to_host(cluster)
-    if client_files.recorded(cluster).exists():
-        target = client_files.refresh_kubeconfig(cluster)
-    else:
-        target = Path(setup.kubeconfig) if setup.kubeconfig else None
-        client_files.write_kubeconfig(cluster, target)
+    path = kubeconfig_exports.export_at_start(cluster, setup.kubeconfig, progress)
     if setup.needs_api:
         startup.wait_ready(cluster, deadline, progress)
         apply(cluster, setup, deadline, progress)
@@ -224,7 +219,7 @@ def finish(cluster: ClusterSpec, setup: Setup, deadline: Deadline, progress: Pro
         except NotReady:
             intents.discard(cluster.folder, Operation.START)  # The supervisor does the rest.
             raise
-    return Started(cluster, target)
+    return Started(cluster, None if path == user_kubeconfig.default_path() else path)
 
 
 def _namespaces() -> namespaces.Namespaces:

@@ -19,10 +19,10 @@ from cluster.lifecycle import installation, intents, rolling_restart, startup, s
 from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (
     certificate_files,
-    client_files,
     clusters,
     host_records,
     key_files,
+    kubeconfig_exports,
     state,
 )
 from cluster.lifecycle.errors import LifecycleError
@@ -56,7 +56,7 @@ def upgrade(name: str, wait_s: float, progress: Progress) -> None:
             rolling_restart.restart_all(cluster, picture, deadline, progress, together=expired)
             if (head := ray_head.load(cluster.folder)) is not None:
                 ray_head.end_idle_zygotes(head)
-            client_files.refresh_kubeconfig(cluster)  # The API servers may have gained an address.
+            kubeconfig_exports.refresh(cluster, progress)  # The address may have changed.
             installation.record(cluster)
             intents.discard(cluster.folder, Operation.RENEW)
 

@@ -20,7 +20,13 @@ from actors.hosts import ray_version
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.lifecycle import startup, status
-from cluster.lifecycle.directory import certificate_files, clusters, kubeconfig, state
+from cluster.lifecycle.directory import (
+    certificate_files,
+    clusters,
+    kubeconfig,
+    state,
+    user_kubeconfig,
+)
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import pod_networks
 from cluster.rootless import capabilities
@@ -108,14 +114,16 @@ def _programs() -> Iterator[Finding]:
 
 
 def _kubeconfig() -> Iterator[Finding]:
-    path = kubeconfig.default_path()
-    if not os.path.exists(path):
-        return
+    paths = filter(os.path.isfile, user_kubeconfig.listed_paths())
     try:
-        context = kubeconfig.read(path).get("current-context") or "not set"
+        contexts = {path: kubeconfig.read(path).get("current-context") for path in paths}
     except (OSError, ValueError) as error:
         yield Finding("error", "kubeconfig", str(error), "correct the file, or set KUBECONFIG")
         return
+    if not contexts:
+        return
+    path = next(filter(contexts.get, contexts), next(iter(contexts)))
+    context = contexts[path] or "not set"
     names = clusters.names()
     is_ours = not names or context in map(kubeconfig.context_name, names)
     remedy = f"to use a cluster of raykube: raykube export kubeconfig --name {''.join(names[:1])}"

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import click
 
-from cluster.lifecycle.directory import clusters, kubeconfig
+from cluster.cli.progress import Progress
+from cluster.lifecycle.directory import clusters, kubeconfig, kubeconfig_exports, user_kubeconfig
 
 
 def run(name: str) -> None:
@@ -15,7 +16,7 @@ def run(name: str) -> None:
 
 
 def export(name: str, path: str) -> None:
-    """Merge the cluster's context into a file. Raises CommandError."""
-    target = Path(path) if path else kubeconfig.default_path()
-    kubeconfig.merge(target, kubeconfig.read(Path(clusters.load_copy(name).path("kubeconfig"))))
+    """Merge the cluster's context into a file. Raises LifecycleError."""
+    target = Path(path) if path else user_kubeconfig.default_path()
+    kubeconfig_exports.export(clusters.load_copy(name), target, Progress())
     click.echo(f"The current context in {target} is {kubeconfig.context_name(name)}.", err=True)

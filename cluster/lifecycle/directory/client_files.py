@@ -49,31 +49,3 @@ def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> 
     if gateways := plan.layout.addresses_of(AUX, AUX.etcd_port).values():
         lines.append(f"export AUX_STORE_ENDPOINTS={','.join(f'https://{g}' for g in gateways)}")
     Path(cluster.path("etcd.env")).write_text("\n".join(lines) + "\n", encoding="utf-8")
-
-
-def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
-    """Write the kubeconfig to `target`, or merge it into the user's default kubeconfig."""
-    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
-    path = target or kubeconfig.default_path()
-    if target:
-        kubeconfig.write(target, config)
-    else:
-        kubeconfig.merge(path, config)
-    files.replace(recorded(cluster), bytes(path.absolute()))
-
-
-def recorded(cluster: compose.ClusterSpec) -> Path:
-    """Return the path of the file that records where `write_kubeconfig` wrote the kubeconfig."""
-    return Path(cluster.path("kubeconfig-path"))
-
-
-def refresh_kubeconfig(cluster: compose.ClusterSpec) -> Path | None:
-    """Merge the cluster's new certificates into the user's kubeconfig file.
-
-    Returns the file's path, or None if it is the default kubeconfig.
-    """
-    noted = recorded(cluster)
-    path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
-    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
-    kubeconfig.merge(path, config)
-    return None if path == kubeconfig.default_path().absolute() else path

@@ -11,7 +11,7 @@ from actors.supervision import Phase
 from cluster.compose import ClusterSpec, per_host, store_access
 from cluster.lifecycle import intents, startup
 from cluster.lifecycle.deadline import Deadline
-from cluster.lifecycle.directory import client_files, clusters, host_records
+from cluster.lifecycle.directory import client_files, clusters, host_records, kubeconfig_exports
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
@@ -43,7 +43,7 @@ def replace_host(name: str, host: str, wait_s: float, progress: Progress) -> Non
             if lost.others:
                 with progress.step("Choosing hosts for the other components"):
                     _move(clusters.load(name), lost)
-                client_files.refresh_kubeconfig(cluster)  # The API server may have moved.
+                kubeconfig_exports.refresh(cluster, progress)  # The API server may have moved.
             startup.wait_ready(cluster, deadline, progress)
 
 

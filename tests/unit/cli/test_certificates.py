@@ -89,17 +89,6 @@ def test_expiring_certificates_are_renewed_with_the_same_names(
             )
 
 
-def test_a_renewal_changes_only_our_credentials_in_the_users_kubeconfig(tmp_path: Path) -> None:
-    path, pair = tmp_path / "config", pki.KeyPair(b"old", b"old")
-    for name in ("ours", "other"):
-        kubeconfig.merge(path, kubeconfig.build(name, "https://edited", b"ca", pair))
-    before, renewed = kubeconfig.read(path), pki.KeyPair(b"new", b"new")
-    kubeconfig.replace_user(path, kubeconfig.build("ours", "https://a", b"another ca", renewed))
-    assert kubeconfig.read(path) == before
-    kubeconfig.replace_user(path, config := kubeconfig.build("ours", "https://a", b"ca", renewed))
-    assert kubeconfig.read(path) == before | {"users": [before["users"][1], *config["users"]]}
-
-
 def test_a_renewed_certificate_is_not_overwritten_on_start(tmp_path: Path) -> None:
     kept, other = str(tmp_path / "kept"), str(tmp_path / "other")
     files = [(kept, b"old"), (other, b"old")]

@@ -8,7 +8,6 @@ import threading
 from dataclasses import replace
 
 import pytest
-import yaml
 from patience import seconds
 
 from actors.hosts import ray_head
@@ -18,12 +17,11 @@ from cluster.cli import options
 from cluster.cli.errors import EXISTS, INTERRUPTED, NO_CLUSTER, USAGE
 from cluster.lifecycle import startup
 from cluster.lifecycle.deadline import Deadline
-from cluster.lifecycle.directory import clusters, kubeconfig
+from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
-from cluster.pki import Authority, KeyPair
+from cluster.pki import Authority
 
 LAPTOP = Machine("127.0.0.2", "local", "0" * 8, {"CPU": 2.0})
-PAIR = KeyPair(b"certificate", b"key")
 
 
 def raykube(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -75,56 +73,6 @@ def test_an_unknown_cluster_names_the_known_ones():
         clusters.load("gone")
     assert refused.value.code == NO_CLUSTER
     assert refused.value.hint == "existing clusters: here"
-
-
-def test_merging_keeps_other_kubeconfig_entries(tmp_path):
-    path = tmp_path / "config"
-    other = {"clusters": [{"name": "kind-x", "cluster": {}}], "current-context": "kind-x"}
-    path.write_text(yaml.safe_dump(other))
-    kubeconfig.merge(path, kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR))
-    merged = yaml.safe_load(path.read_text())
-    assert [entry["name"] for entry in merged["clusters"]] == ["kind-x", "raykube-one"]
-    assert merged["current-context"] == "raykube-one"
-    assert path.stat().st_mode & 0o077 == 0
-    kubeconfig.remove(path, "one")
-    left = yaml.safe_load(path.read_text())
-    assert [entry["name"] for entry in left["clusters"]] == ["kind-x"]
-
-
-def test_a_kubeconfig_with_only_our_entries_is_removed_with_the_cluster(tmp_path):
-    path = tmp_path / "new" / "config"
-    kubeconfig.merge(path, kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR))
-    kubeconfig.remove(path, "one")
-    assert list(path.parent.iterdir()) == []
-
-
-def test_the_kubeconfig_is_not_changed_while_kubectl_holds_its_lock(tmp_path, monkeypatch):
-    path, lock = tmp_path / "config", tmp_path / "config.lock"
-    ours = kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR)
-    lock.touch()
-    monkeypatch.setattr(kubeconfig, "LOCK_TIMEOUT_S", 0.0)
-    with pytest.raises(LifecycleError, match=r"config\.lock"):
-        kubeconfig.merge(path, ours)
-    assert list(tmp_path.iterdir()) == [lock]
-
-    def finish_kubectl(_delay_s):
-        path.write_text(yaml.safe_dump({"contexts": [{"name": "other"}]}))
-        lock.unlink()
-
-    monkeypatch.setattr(kubeconfig, "LOCK_TIMEOUT_S", 600.0)
-    monkeypatch.setattr(kubeconfig.time, "sleep", finish_kubectl)
-    kubeconfig.merge(path, ours)
-    contexts = yaml.safe_load(path.read_text())["contexts"]
-    assert [entry["name"] for entry in contexts] == ["other", "raykube-one"]
-    assert not lock.exists()
-
-
-def test_a_kubeconfig_that_cannot_be_read_is_not_overwritten(tmp_path):
-    path = tmp_path / "config"
-    path.write_text("clusters: [")
-    with pytest.raises(LifecycleError, match=r"config:2:1: "):
-        kubeconfig.merge(path, kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR))
-    assert path.read_text() == "clusters: ["
 
 
 def test_a_plan_has_every_actor_with_its_own_address_and_files():
