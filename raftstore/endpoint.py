@@ -70,10 +70,19 @@ class MemberClient:
         """Return the hash of the member's records. Raises Compacted or FutureRevision."""
         return HashKv(*await self._request("hash_kv", [revision]))
 
-    async def export(self) -> AsyncIterator[Any]:
-        """Yield a consistent snapshot of the member's state: see `ReplicatedState.cut`."""
+    async def describe_log(self) -> Sequence[Any]:
+        """Return the store's ID, the member's ID, its last entry's position, and the voters."""
+        return tuple(await self._request("describe_log", []))
+
+    async def export(self, *, with_log: bool = False) -> AsyncIterator[Any]:
+        """Yield a consistent snapshot of the member's state: see `ReplicatedState.cut`.
+
+        With `with_log`, the first piece is the head and the number of unapplied log entries, and
+        these entries precede the chunks.
+        """
         position = 0
-        while (piece := await self._request("export", [position])) is not None:
+        options = [True] if with_log else []  # Older members reject a second argument.
+        while (piece := await self._request("export", [position, *options])) is not None:
             yield piece
             position += 1
 

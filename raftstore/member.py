@@ -21,7 +21,7 @@ from raftstore.compaction import CompactionPolicy, Compactions
 from raftstore.errors import InvalidRequest, NoSpace, NotLeader, StoreError, Unavailable
 from raftstore.failures import Reason
 from raftstore.hash_check import HashCheck
-from raftstore.identity import Organizations, own_organizations
+from raftstore.identity import Organizations, format_id, own_organizations
 from raftstore.lease import Lessor
 from raftstore.member_admin import MemberAdmin
 from raftstore.mvcc import requests
@@ -280,10 +280,21 @@ class Member:
         self._raft()
         step()
 
-    def export(self) -> Iterator[Any]:
-        self._raft()
+    def export(self, with_log: bool = False) -> Iterator[Any]:
+        raft = self._raft()
         head, chunks = self._state.cut()
-        return chain((head,), chunks)
+        if not with_log:
+            return chain((head,), chunks)
+        assert self._node is not None
+        wal = self._node.wal
+        entries = wal.slice(raft.applied_index + 1, wal.last_index + 1)
+        return chain(([head, len(entries)],), entries, chunks)
+
+    def describe_log(self) -> Sequence[Any]:
+        raft = self._raft()
+        assert self._node is not None
+        _, index, term = self._node.wal.entries[-1]
+        return format_id(self._members.list().cluster_id), raft.key, (term, index), [*raft.voters]
 
     def _read_now(self, question: Any, is_confirmed: bool) -> Any:
         self.check_running()

@@ -71,9 +71,11 @@ class Backend(Protocol):
 
     def hash_kv(self, revision: int, answer: Answer) -> None: ...
 
-    def export(self) -> Iterator[Any]:
-        """Return the current state in chunks."""
+    def export(self, with_log: bool) -> Iterator[Any]:
+        """Return the current state in chunks: see `MemberClient.export`."""
         ...
+
+    def describe_log(self) -> Sequence[Any]: ...
 
 
 class Connection(FrameProtocol):
@@ -110,6 +112,7 @@ class Connection(FrameProtocol):
             "status": self._status,
             "hash_kv": self._hash_kv,
             "export": self._export,
+            "describe_log": self._describe_log,
         }
 
     def opened(self) -> None:
@@ -195,17 +198,20 @@ class Connection(FrameProtocol):
         _check_numbers(revision)
         self._backend.hash_kv(revision, self._answering(request_id))
 
-    def _export(self, request_id: int, position: int) -> None:
+    def _describe_log(self, request_id: int) -> None:
+        self._answer(request_id, wire.success(self._backend.describe_log()))
+
+    def _export(self, request_id: int, position: int, with_log: bool = False) -> None:
         """Send the next chunk of an export, or None after the last chunk.
 
         Position 0 starts a new export. Any other position must be that of the next chunk.
         """
-        self._backpressure.run(lambda: self._answer(request_id, self._piece(position)))
+        self._backpressure.run(lambda: self._answer(request_id, self._piece(position, with_log)))
 
-    def _piece(self, position: Any) -> bytes:
+    def _piece(self, position: Any, with_log: bool) -> bytes:
         try:
             if position == 0:
-                self._exporting = enumerate(self._backend.export())
+                self._exporting = enumerate(self._backend.export(with_log))
         except StoreError as error:
             return wire.failure(error)
         expected, piece = next(self._exporting, (position, None))

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -17,10 +17,15 @@ from actors.seams import Seams, system_seams
 from actors.tasks import Tasks
 from cluster.compose import copies, store_access
 from cluster.compose.actor_spec_builder import ENCRYPTION
+from raftstore import survivors
+from raftstore.backup import retention
+from raftstore.backup.file import Origin
 from raftstore.backup.records import InvalidBackup
-from raftstore.backup.saving import Saved, save
+from raftstore.backup.saving import Saved, save, streamed
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError, Unavailable
+from raftstore.identity import format_id
+from raftstore.types import Members
 
 log = logging.getLogger(__name__)
 
@@ -39,35 +44,81 @@ class Backup(NamedTuple):
     saved: Saved
     member: str
     has_quorum: bool
-    keys_file: str
+    keys_file: str = ""
 
 
-async def take(folder: str, file: str) -> Backup:
-    """Save a backup from the member with the highest revision.
+async def take(folder: str, data_root: str, store_id: str, file: str) -> Backup:
+    """Save a backup from the most advanced member.
 
-    `folder` is the cluster directory or a replica of it. Raises StoreError, InvalidBackup or
-    OSError.
+    `folder` is the cluster directory or a replica of it, and `data_root` contains this host's data
+    directories. `store_id` is empty if the cluster has not recorded it yet. Raises StoreError,
+    InvalidBackup or OSError.
     """
-    addresses = list(store_access.client_addresses(folder).values())
-    client = StoreClient(addresses, store_access.certificates(folder), QUORUM_S)
+    addresses = store_access.client_addresses(folder)
+    client = StoreClient([*addresses.values()], store_access.certificates(folder), QUORUM_S)
     await client.start(system_seams())
     try:
-        try:
-            committed = (await client.range(b"\0", count_only=True)).revision
-        except Unavailable:
-            committed = None
-        running = [status for status in await client.status() if status.healthy]
-        if not running:
-            raise Unavailable("no member of the store responds")
-        furthest = max(running, key=lambda status: status.revision)
-        if committed is not None and furthest.revision < committed:
-            raise Unavailable(f"no responding member has reached revision {committed} yet")
-        async with client.member(furthest.address, PIECE_S) as member:
-            saved = await save(system_seams().disk, file, member.export())
+        backup = await save_best(client, addresses, data_root, store_id, file)
     finally:
         await client.stop()
     os.chmod(file, 0o600)
-    return Backup(saved, furthest.name, committed is not None, _save_keys(folder, file))
+    return backup._replace(keys_file=_save_keys(folder, file))
+
+
+async def save_best(
+    client: StoreClient, addresses: Mapping[str, str], data_root: str, store_id: str, file: str
+) -> Backup:
+    """Save the state that a quorum confirms, or else the state of the best survivor."""
+    quorum = await _ask_quorum(client, store_id)
+    if quorum is None:
+        return await _save_survivor(client, addresses, data_root, store_id, file)
+    members, committed = quorum
+    member_ids = {member.id for member in members.members}
+    running = [each for each in await client.status() if each.member_id in member_ids]
+    furthest = max(running, key=lambda status: status.revision, default=None)
+    if furthest is None or furthest.revision < committed:
+        raise Unavailable(f"no responding member has reached revision {committed} yet")
+    origin = Origin(format_id(members.cluster_id), has_quorum=True)
+    async with client.member(furthest.address, PIECE_S) as member:
+        saved = await save(system_seams().disk, file, member.export(), origin)
+    return Backup(saved, furthest.name, has_quorum=True)
+
+
+async def _ask_quorum(client: StoreClient, store_id: str) -> tuple[Members, int] | None:
+    """Return the store's members and its committed revision, or None if it has no quorum."""
+    if not any(status.healthy for status in await client.status()):
+        return None
+    try:
+        members = await client.member_list()
+        revision = (await client.range(b"\0", count_only=True)).revision
+    except Unavailable:
+        return None
+    return (members, revision) if store_id in ("", format_id(members.cluster_id)) else None
+
+
+async def _save_survivor(
+    client: StoreClient, addresses: Mapping[str, str], data_root: str, store_id: str, file: str
+) -> Backup:
+    disk = system_seams().disk
+    candidates: dict[str, survivors.Copy] = {}
+    for name, address in addresses.items():
+        async with client.member(address) as member:
+            candidates[name] = await survivors.inspect_member(member)
+    stopped = [name for name, copy in candidates.items() if copy.damage]
+    for name in stopped:
+        candidates[name] = survivors.inspect_directory(disk, f"{data_root}/{name}")
+    store_id = store_id or survivors.common_store_id(candidates)
+    best = survivors.best(candidates, store_id)
+    if best is None:
+        text = "no member of the store responds, and this host has no usable data directory"
+        raise Unavailable("\n  ".join([text, *survivors.problems(candidates, store_id)]))
+    async with client.member(addresses[best], PIECE_S) as member:
+        if best in stopped:
+            pieces = streamed(survivors.export_directory(disk, f"{data_root}/{best}"))
+        else:
+            pieces = survivors.export_member(member)
+        saved = await save(disk, file, pieces, Origin(store_id, has_quorum=False))
+    return Backup(saved, best, has_quorum=False)
 
 
 def _save_keys(folder: str, file: str) -> str:
@@ -115,7 +166,8 @@ def wait_s(times: Iterable[float], every_s: float, now_s: float) -> float:
 class ScheduledBackups:
     """A component that saves backups periodically, and deletes old ones.
 
-    Its config has the keys `cluster`, `folder`, `directory`, `host`, `every_s` and `keep`.
+    Its config has the keys `cluster`, `folder`, `store_id`, `directory`, `host`, `every_s` and
+    `keep`.
     """
 
     address = None
@@ -123,6 +175,7 @@ class ScheduledBackups:
     def __init__(self) -> None:
         self._tasks = Tasks()
         self._problem = ""
+        self._caveat = ""
 
     async def start(self, seams: Seams, config: Config) -> None:
         self._config, self._clock = config, seams.clock
@@ -137,7 +190,7 @@ class ScheduledBackups:
     async def health(self) -> Health:
         times = self._times()
         last = f"last backup: {self._series.name(times[-1])}" if times else "no backup yet"
-        return Health(not self._problem, self._problem or last)
+        return Health(not self._problem, self._problem or last + self._caveat)
 
     def _times(self) -> list[float]:
         return self._series.times(path.name for path in self._directory.glob("*.db"))
@@ -163,11 +216,14 @@ class ScheduledBackups:
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         now_s = self._clock.wall()
         file = self._directory / self._series.name(now_s)
-        backup = asyncio.run(take(copies.best(self._config["folder"]), str(file)))
+        folder, store_id = self._config["folder"], self._config.get("store_id", "")
+        backup = asyncio.run(take(copies.best(folder), f"{folder}/store", store_id, str(file)))
         log.info("saved %s at revision %d", file, backup.saved.revision)
+        self._caveat = "" if backup.has_quorum else ", without a quorum"
         if not backup.has_quorum:
             log.warning("the store has no quorum: %s may lack the last writes", file)
-        for time_s in [each for each in self._times() if each <= now_s][: -self._config["keep"]]:
-            name = self._series.name(time_s)
-            for expired in (name + KEYS, name):
-                (self._directory / expired).unlink(missing_ok=True)
+        names = [self._series.name(each) for each in self._times() if each <= now_s]
+        paths = [str(self._directory / name) for name in names]
+        for path in retention.expired(system_seams().disk, paths, self._config["keep"]):
+            Path(path).unlink(missing_ok=True)
+            Path(path + KEYS).unlink(missing_ok=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator, Iterator, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from actors.seams.disk import File
 from raftstore import wire
@@ -23,16 +23,29 @@ from raftstore.types import KeyValue
 READ_BYTES = 256 << 10
 _DIGEST_BYTES = 32
 _SECTOR_BYTES = 512
+_ORIGIN = b"raykube"
+"""The bucket of the `Origin`. etcd and older releases ignore it."""
 
 
-async def write(file: File, pieces: AsyncIterator[Any]) -> int:
+class Origin(NamedTuple):
+    """The store that a backup was taken from, and whether a quorum confirmed its revision."""
+
+    store_id: str
+    has_quorum: bool
+
+
+async def write(file: File, pieces: AsyncIterator[Any], origin: Origin | None = None) -> int:
     """Write a member's export (see `MemberClient.export`) as a database into an empty file.
 
     Returns the size in bytes. The file is not synced and has no checksum yet.
     """
     bolt = BoltWriter(file)
     keys = bolt.bucket(records.KEYS)
-    for name, items in records.buckets(await anext(pieces)).items():
+    buckets = records.buckets(await anext(pieces))
+    if origin is not None:
+        quorum = bytes([origin.has_quorum])
+        buckets[_ORIGIN] = [(b"quorum", quorum), (b"store", origin.store_id.encode())]
+    for name, items in buckets.items():
         bucket = bolt.bucket(name)
         for key, value in items:
             bucket.add(key, value)
@@ -81,8 +94,19 @@ class Backup:
         return records.compacted(dict(self._items(records.META)))
 
     @cached_property
+    def origin(self) -> Origin | None:
+        """Return None for a backup that etcdctl or an older release has saved."""
+        items = dict(self._items(_ORIGIN))
+        if b"store" not in items:
+            return None
+        return Origin(items[b"store"].decode(errors="replace"), items.get(b"quorum") == b"\x01")
+
+    @cached_property
     def revision(self) -> int:
-        last = self._bolt.last(records.KEYS)
+        try:
+            last = self._bolt.last(records.KEYS)
+        except DamagedFile as error:
+            raise InvalidBackup(str(error)) from error
         return max(1, self.compacted[1], records.revision_of(last[0]) if last else 0)
 
     @cached_property

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from actors.seams import Disk
 from actors.seams.disk import File
-from raftstore.backup.file import Backup, seal, write
+from raftstore.backup.file import Backup, Origin, seal, write
 
 _PART = ".part"
 
@@ -22,7 +22,9 @@ class Saved(NamedTuple):
     size_bytes: int
 
 
-async def save(disk: Disk, path: str, pieces: AsyncIterator[Any]) -> Saved:
+async def save(
+    disk: Disk, path: str, pieces: AsyncIterator[Any], origin: Origin | None = None
+) -> Saved:
     """Save a member's export as a backup file. `path` is replaced only on success.
 
     Raises InvalidBackup if the file cannot be read back, and OSError if it cannot be written.
@@ -30,12 +32,18 @@ async def save(disk: Disk, path: str, pieces: AsyncIterator[Any]) -> Saved:
     """
     part = path + _PART
     with _new(disk, part) as file:
-        seal(file, await write(file, pieces))
+        seal(file, await write(file, pieces, origin))
         file.sync()
         saved = inspect(file)
         disk.rename(part, path)
     disk.sync_folder(os.path.dirname(path) or ".")
     return saved
+
+
+async def streamed(pieces: Iterable[Any]) -> AsyncIterator[Any]:
+    """Adapt the export of a data directory to `save`."""
+    for piece in pieces:
+        yield piece
 
 
 def inspect(file: File) -> Saved:

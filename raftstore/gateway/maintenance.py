@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any
 
 from actors.seams.disk import File
+from raftstore import survivors
 from raftstore.backup.file import parts, write
 from raftstore.errors import (
     BadTransferee,
@@ -133,8 +134,10 @@ class Maintenance:
         """
         await self._core.check_administrator(asker)
         async with self._core.store.member(self._core.local.endpoint, PIECE_S) as member:
+            has_leader = bool((await member.status()).leader_id)
+            pieces = member.export() if has_leader else survivors.export_member(member)
             with self._scratch() as file:
-                remaining = await write(file, member.export()) + hashlib.sha256().digest_size
+                remaining = await write(file, pieces) + hashlib.sha256().digest_size
                 digest = hashlib.sha256()
                 for blob in parts(file, remaining - digest.digest_size):
                     digest.update(blob)

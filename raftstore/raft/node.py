@@ -151,7 +151,8 @@ class RaftNode:
         self._receiver = SnapshotReceiver(self._seams.disk, self._folder)
         position, configuration = self._load_snapshot()
         self.wal = Wal.open(self._seams.disk, f"{self._folder}/wal", self._policy.segment_bytes)
-        self._join(position)
+        if not self.wal.continues(position):
+            self.wal.reset(position.index, position.term)
         self._key = key
         self._membership = MembershipManager(self.transport, key)
         self._read_index = ReadIndex(key, (), self._ask)
@@ -446,22 +447,6 @@ class RaftNode:
         self._machine.restore(head, loaded.chunks)
         self._snapshotter.index = loaded.position.index
         return Configuration.unpack(packed)
-
-    def _join(self, position: Position) -> None:
-        """Make the write-ahead log continue from the snapshot at `position`, resetting it if
-        necessary.
-
-        Raises CorruptLog if entries are missing between the snapshot and the start of the log.
-        """
-        wal = self.wal
-        first = wal.first_index if wal.entries else position.index
-        if first > position.index:
-            raise CorruptLog(
-                f"{self._folder}: the log starts at entry {first}, the snapshot ends at "
-                f"{position.index}: the entries in between are missing"
-            )
-        if not wal.holds(position.index, position.term):
-            wal.reset(position.index, position.term)
 
     def send_snapshot(self, peer: str) -> None:
         sender = self._senders.get(peer)

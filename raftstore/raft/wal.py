@@ -22,7 +22,7 @@ from actors.seams import Disk
 from actors.seams.disk import File
 from raftstore.failures import Reason
 from raftstore.raft import frames
-from raftstore.raft.consensus import Entry
+from raftstore.raft.consensus import Entry, Position
 
 ZERO_AHEAD_BYTES = 128 * 1024
 SEGMENT_BYTES = 16 << 20
@@ -90,6 +90,18 @@ class Wal:
         """Return whether the log has an entry with this index and term."""
         inside = bool(self.entries) and self.first_index <= index <= self.last_index
         return inside and self.term_at(index) == term
+
+    def continues(self, snapshot: Position) -> bool:
+        """Return whether the log continues a snapshot. If not, the snapshot supersedes the log.
+
+        Raises CorruptLog if entries are missing between the snapshot and the start of the log.
+        """
+        if self.entries and self.first_index > snapshot.index:
+            raise CorruptLog(
+                f"{self._folder}: the log starts at entry {self.first_index}, the snapshot ends at "
+                f"{snapshot.index}: the entries in between are missing"
+            )
+        return self.holds(snapshot.index, snapshot.term)
 
     # ---- changing (durable after `sync`)
 
@@ -212,12 +224,22 @@ class Wal:
         """Open the log, and truncate the last frame if it is torn. Raises CorruptLog."""
         wal = cls(disk, folder, segment_bytes)
         disk.make_folder(folder)
-        names = [n for n in disk.list(folder) if n.endswith(".wal")]
-        for position, name in enumerate(names):
-            wal._recover(name, is_last=position == len(names) - 1)
+        wal._recover_all(writable=True)
         wal._make_found_durable()
         wal.durable_index = wal.entries[-1][1] if wal.entries else 0
         return wal
+
+    @classmethod
+    def read(cls, disk: Disk, folder: str) -> Wal:
+        """Load the log for reading, without changing its files. Raises CorruptLog."""
+        wal = cls(disk, folder)
+        wal._recover_all(writable=False)
+        return wal
+
+    def _recover_all(self, *, writable: bool) -> None:
+        names = [name for name in self._disk.list(self._folder) if name.endswith(".wal")]
+        for name in names:
+            self._recover(name, is_last=name == names[-1], writable=writable)
 
     def _make_found_durable(self) -> None:
         """Sync the recovered log, since a killed process may have left data in the page cache."""
@@ -225,18 +247,22 @@ class Wal:
             self._file.sync()
             self._disk.sync_folder(self._folder)
 
-    def _recover(self, name: str, is_last: bool) -> None:
+    def _recover(self, name: str, is_last: bool, writable: bool) -> None:
         path, number = f"{self._folder}/{name}", int(name.removesuffix(".wal"))
         file = self._disk.open(path)
         data = file.read_at(0, file.size())
         end = 0
-        for frame in frames.decode_all(data):
-            self._check_number(path, frame.number, is_first=not self._sealed and end == 0)
-            for record in frame.records:
-                self._replay(record)
-            end = frame.end
-        self._check_rest(path, data, end, is_last)
-        if is_last:
+        try:
+            for frame in frames.decode_all(data):
+                self._check_number(path, frame.number, is_first=not self._sealed and end == 0)
+                for record in frame.records:
+                    self._replay(record)
+                end = frame.end
+            self._check_rest(path, data, end, is_last)
+        except CorruptLog:
+            file.close()
+            raise
+        if is_last and writable:
             self._continue(file, data, end, number)
             return
         file.close()

@@ -74,8 +74,8 @@ def replace_member(**options: Any) -> None:
 def snapshot(**options: Any) -> None:
     """Save all objects to FILE, in etcd's snapshot format.
 
-    One responding member is enough. Without a quorum the backup may lack the last writes. The
-    Events and Leases of an auxiliary store are not saved.
+    One responding member, or one member's directory on this host, is enough. Without a quorum the
+    backup may lack the last writes. The Events and Leases of an auxiliary store are not saved.
     """
     _run("backup", "snapshot", **options)
 

@@ -17,6 +17,7 @@ from cluster import compose
 from cluster.compose import backups
 from cluster.compose.readdressing import RangeTooSmall, Readdressing
 from cluster.compose.store_access import MAIN
+from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists, InvalidRequest, LifecycleError, UnusableBackup
 from cluster.lifecycle.progress import Progress
 from cluster.storage.encryption import config
@@ -32,9 +33,10 @@ CHUNK_BYTES = 16 << 20
 
 def snapshot(cluster: compose.ClusterSpec, file: str) -> backups.Backup:
     """Save a backup of the cluster's store to `file`. Raises LifecycleError."""
+    data_root = str(clusters.folder(cluster.name) / "store")  # `cluster.folder` may be a replica.
     try:
         with _reported(file):
-            return asyncio.run(backups.take(cluster.folder, file))
+            return asyncio.run(backups.take(cluster.folder, data_root, "", file))
     except StoreError as error:
         hint = f"see `raykube store status --name {cluster.name}`"
         raise LifecycleError(f"failed to save {file}: {error}", hint=hint) from error
@@ -60,7 +62,10 @@ def check_decryptable(file: str, progress: Progress) -> None:
         progress.warn("the backup's objects that a KMS plugin encrypts were not checked")
     unreadable: set[bytes] = set()
     with _reported(file), closing(seams.disk.open(file)) as opened:
-        for record in chain.from_iterable(Backup(opened, checked=True).records()):
+        backup = Backup(opened, checked=True)
+        if backup.origin is not None and not backup.origin.has_quorum:
+            progress.warn(f"{file} was saved without a quorum, and may lack the last writes")
+        for record in chain.from_iterable(backup.records()):
             unreadable.discard(record.key)
             if (
                 record.version

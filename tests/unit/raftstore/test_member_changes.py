@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import pathlib
 import shutil
 import socket
@@ -11,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
+from local_store import run
 from patience import seconds
 
 from raftstore.client import StoreClient
@@ -30,15 +30,6 @@ from raftstore.raft.membership import FolderLost, MemberRemoved
 from raftstore.raft.wal import CorruptLog
 from raftstore.types import ALL_FROM, Members
 
-_spec = importlib.util.spec_from_file_location(
-    "test_member_store", pathlib.Path(__file__).with_name("test_member.py")
-)
-assert _spec is not None
-assert _spec.loader is not None
-_module = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(_module)
-LocalStore: Any = _module.LocalStore
-run: Callable[..., None] = _module.run
 Scenario = Callable[[Any, StoreClient], Awaitable[None]]
 
 
