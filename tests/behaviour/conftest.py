@@ -9,12 +9,15 @@ from typing import Any
 
 import pytest
 
+from capabilities import fixture_needs
+
 sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).with_name("support"))]
 
 
 @pytest.fixture(scope="session")
+@fixture_needs("cri")
 def containerd() -> Iterator[Any]:
-    """See `containerd.Containerd`; tests that use it are marked `needs_containerd`."""
+    """See `containerd.Containerd`."""
     from containerd import Containerd
 
     made = Containerd()
@@ -23,8 +26,9 @@ def containerd() -> Iterator[Any]:
 
 
 @pytest.fixture(scope="session")
+@fixture_needs("docker")
 def dockerd() -> Iterator[Any]:
-    """See `dockerd.Dockerd`; tests that use it are marked `needs_dockerd`."""
+    """See `dockerd.Dockerd`."""
     from dockerd import Dockerd
 
     made = Dockerd()

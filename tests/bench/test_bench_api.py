@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import pathlib
-import shutil
 import subprocess
 import sys
 from typing import Any
@@ -14,10 +13,7 @@ from patience import seconds
 
 pytestmark = [
     pytest.mark.more,
-    pytest.mark.skipif(
-        shutil.which("cc") is None or not pathlib.Path("/usr/include/openssl/ssl.h").exists(),
-        reason="needs a C compiler and libssl-dev",
-    ),
+    pytest.mark.needs("cc", "libssl-dev"),
 ]
 
 

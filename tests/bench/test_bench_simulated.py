@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import pathlib
-import shutil
 import subprocess
 import sys
 from typing import Any
@@ -64,9 +62,7 @@ def test_scheduling_is_measured_end_to_end_on_simulated_nodes() -> None:
 
 
 @pytest.mark.cluster
-@pytest.mark.skipif(
-    os.geteuid() != 0 or not shutil.which("ip"), reason="needs root and iproute2 (namespaces)"
-)
+@pytest.mark.needs("hosts")
 def test_a_cluster_runs_on_two_hosts_and_removes_them(tmp_path: pathlib.Path) -> None:
     # Concurrent tests also create network namespaces, so this test lists its own in `tmp_path`.
     script = 'mkdir -p /run/netns && mount --bind "$0" /run/netns && exec "$@"'

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import pathlib
-import shutil
 import subprocess
 import sys
 
@@ -13,10 +12,8 @@ from patience import seconds
 
 pytestmark = pytest.mark.more
 
-TOOLS = ("etcd", "etcdctl", "h2load")
 
-
-@pytest.mark.skipif(not all(map(shutil.which, TOOLS)), reason=f"needs {', '.join(TOOLS)}")
+@pytest.mark.needs("etcd", "etcdctl", "h2load")
 def test_the_store_is_compared_with_a_real_etcd_with_a_ratio_for_each_result():
     script = pathlib.Path(__file__).with_name("bench_store.py")
     options = ["--seconds", "2", "--rounds", "1", "txn", "lease"]

@@ -18,7 +18,7 @@ from campaigns.store.processes import StoreProcesses
 from raftstore.client import StoreClient
 from raftstore.errors import Unavailable, UnknownOutcome
 
-pytestmark = pytest.mark.more
+pytestmark = [pytest.mark.more, pytest.mark.needs("git-history")]
 
 BEFORE_PYSYNCOBJ, BEFORE_HASH_CHECKS = "580ab481", "ac3734fc"
 ROOT = pathlib.Path(__file__).parents[2]
@@ -32,8 +32,7 @@ class MixedStore(StoreProcesses):
         self._old_source.mkdir()
         archive = ["git", "-C", ROOT, "archive", release, "actors", "raftstore"]
         done = subprocess.run(archive, capture_output=True)
-        if done.returncode:
-            pytest.skip(f"this checkout does not have commit {release}")
+        assert done.returncode == 0, done.stderr
         subprocess.run(["tar", "-xC", self._old_source], input=done.stdout, check=True)
 
     def _command(self, name: str) -> list[str]:

@@ -62,7 +62,7 @@ def test_the_stages_name_files_that_exist() -> None:
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this checkout has no git history")
+@pytest.mark.needs("git-history")
 def test_a_stage_without_its_input_is_not_run_and_a_typo_is_rejected(tmp_path: Path) -> None:
     done = CliRunner().invoke(main, ["--status", f"--results={tmp_path}", "conformance"])
     assert done.exit_code == 1

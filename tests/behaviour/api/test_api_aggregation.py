@@ -25,7 +25,7 @@ assert _spec.loader is not None
 api_fixture = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(api_fixture)
 
-pytestmark = pytest.mark.skipif(api_fixture.KUBECTL is None, reason="kubectl is not on PATH")
+pytestmark = pytest.mark.needs("kubectl")
 
 PROGRAM = Path(__file__).parents[1] / "extensions/flunders.py"
 NAME = "v1alpha1.wardle.example.com"

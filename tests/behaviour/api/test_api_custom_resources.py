@@ -21,7 +21,7 @@ assert _spec.loader is not None
 api_fixture = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(api_fixture)
 
-pytestmark = pytest.mark.skipif(api_fixture.KUBECTL is None, reason="kubectl is not on PATH")
+pytestmark = pytest.mark.needs("kubectl")
 
 SCHEMA = yaml.safe_load(r"""
 type: object

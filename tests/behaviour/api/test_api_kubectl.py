@@ -21,7 +21,7 @@ api_fixture = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(api_fixture)
 RunningApi = api_fixture.RunningApi
 
-pytestmark = pytest.mark.skipif(api_fixture.KUBECTL is None, reason="kubectl is not on PATH")
+pytestmark = pytest.mark.needs("kubectl")
 
 POD = """
 apiVersion: v1

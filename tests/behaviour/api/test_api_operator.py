@@ -24,8 +24,7 @@ _spec.loader.exec_module(api_fixture)
 
 pytestmark = [
     pytest.mark.more,
-    pytest.mark.skipif(api_fixture.KUBECTL is None, reason="kubectl is not on PATH"),
-    pytest.mark.skipif(importlib.util.find_spec("kopf") is None, reason="kopf is not installed"),
+    pytest.mark.needs("kubectl"),
 ]
 
 OPERATOR = Path(__file__).parents[1] / "operators/things.py"

@@ -683,9 +683,8 @@ def test_health_pages_and_metrics(api: Any) -> None:
 
 
 def test_the_python_client_creates_watches_and_deletes(api: Any) -> None:
-    client = pytest.importorskip("kubernetes.client")
-    config = pytest.importorskip("kubernetes.config")
-    watch = pytest.importorskip("kubernetes.watch")
+    from kubernetes import client, config, watch
+
     core = client.CoreV1Api(config.new_client_from_config(api.kubeconfig))
     made = client.V1ConfigMap(metadata=client.V1ObjectMeta(name="python"), data={"a": "b"})
     version = core.create_namespaced_config_map("default", made).metadata.resource_version

@@ -24,7 +24,7 @@ api_fixture = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(api_fixture)
 RunningApi = Any
 
-pytestmark = pytest.mark.skipif(api_fixture.KUBECTL is None, reason="kubectl is not on PATH")
+pytestmark = pytest.mark.needs("kubectl")
 
 
 @pytest.fixture(scope="module")

@@ -20,9 +20,6 @@ from patience import seconds, timeout
 
 CHART = str(Path(__file__).parent / "charts/web")
 HELM = shutil.which("helm")
-needs_helm = pytest.mark.skipif(
-    HELM is None, reason="no helm on PATH: scripts/client-path gets one"
-)
 
 
 class Helm:
@@ -61,7 +58,7 @@ def helm(kubectl: Any, tmp_path: Path) -> Any:
 WAIT = ("--wait", timeout())
 
 
-@needs_helm
+@pytest.mark.needs("helm")
 def test_a_release_is_installed_upgraded_rolled_back_and_uninstalled(helm: Any) -> None:
     kubectl = helm.kubectl
     helm("install", "web", CHART, *WAIT)
@@ -91,7 +88,7 @@ def test_a_release_is_installed_upgraded_rolled_back_and_uninstalled(helm: Any) 
 
 
 @pytest.mark.more
-@needs_helm
+@pytest.mark.needs("helm")
 def test_release_errors_are_reported(helm: Any) -> None:
     helm.kubectl("create", "configmap", "web")
     said = helm("install", "web", CHART, ok=False)
@@ -123,7 +120,8 @@ def release(name: str, revision: int, status: str) -> dict[str, Any]:
 
 
 def test_the_requests_of_helm_through_the_python_client(cluster: Any, namespace: str) -> None:
-    kubernetes = pytest.importorskip("kubernetes")
+    import kubernetes
+
     with kubernetes.config.new_client_from_config(cluster.kubeconfig) as client:
         core, apps = kubernetes.client.CoreV1Api(client), kubernetes.client.AppsV1Api(client)
         for revision, status in ((1, "superseded"), (2, "deployed")):

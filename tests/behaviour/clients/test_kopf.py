@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import subprocess
@@ -14,9 +13,6 @@ from typing import Any
 import pytest
 from patience import eventually, seconds, timeout
 
-pytestmark = pytest.mark.skipif(
-    importlib.util.find_spec("kopf") is None, reason="kopf is not installed"
-)
 OPERATOR = Path(__file__).parents[1] / "operators/gauges.py"
 GROUP = "kopf.example.com"
 

@@ -6,12 +6,11 @@ import asyncio
 import json
 from typing import Any
 
+import kr8s
 import pytest
+from kr8s.asyncio.objects import ConfigMap as AsyncConfigMap
+from kr8s.objects import ConfigMap, Deployment, Pod, Service, new_class
 from patience import seconds, within
-
-kr8s = pytest.importorskip("kr8s")
-from kr8s.asyncio.objects import ConfigMap as AsyncConfigMap  # noqa: E402
-from kr8s.objects import ConfigMap, Deployment, Pod, Service, new_class  # noqa: E402
 
 pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported")
 """kr8s warns about any Kubernetes version newer than its own release."""

@@ -9,12 +9,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import kubernetes
 import pytest
+from kubernetes import client, dynamic, utils, watch
+from kubernetes.client import ApiException
 from patience import eventually
-
-kubernetes = pytest.importorskip("kubernetes")
-from kubernetes import client, dynamic, utils, watch  # noqa: E402
-from kubernetes.client import ApiException  # noqa: E402
 
 
 @pytest.fixture(scope="module")
@@ -163,7 +162,8 @@ def test_the_initial_events_of_a_watch_end_with_a_bookmark(connection: Any, name
 
 
 def test_an_informer_tracks_changes(connection: Any, namespace: str) -> None:
-    informer = pytest.importorskip("kubernetes.informer")
+    from kubernetes import informer
+
     core = client.CoreV1Api(connection)
     seen: list[tuple[str, str]] = []
     shared = informer.SharedInformer(core.list_namespaced_config_map, namespace=namespace)
@@ -267,7 +267,6 @@ leaderelection.LeaderElection(electionconfig.Config(
 
 
 def test_one_leader_at_a_time(connection: Any, cluster: Any, namespace: str) -> None:
-    pytest.importorskip("kubernetes.leaderelection.resourcelock.leaselock")
     leases = client.CoordinationV1Api(connection)
 
     def lease() -> Any:

@@ -38,6 +38,7 @@ def reasons(plane, *wanted):
 ADDRESS = [{"ip": "192.0.2.1", "ipMode": "VIP"}]
 
 
+@pytest.mark.needs("kubectl")
 def test_a_load_balancer_is_created_and_released_with_its_service(control_plane, make, cloud):
     """Invariant: A Service's deletion completes only after its load balancer and all related
     resources are deleted.

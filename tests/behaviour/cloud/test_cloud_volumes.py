@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from aws_server import REGION
-from node_cluster import IDLE, needs_kubectl, needs_root
+from node_cluster import IDLE
 from patience import ELECTION, eventually
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
@@ -13,11 +13,7 @@ from cluster.cloud.providers.aws.csi_controller import NAME, ZONE, EbsController
 from cluster.cloud.providers.aws.csi_node import EbsNode
 from cluster.kubelet.volumes import mounting
 
-pytestmark = [
-    needs_kubectl,
-    needs_root,
-    pytest.mark.skipif(not mounting.can_loop(), reason="needs loop devices"),
-]
+pytestmark = pytest.mark.needs("kubectl", "mounts", "loop-devices")
 
 
 @pytest.fixture

@@ -12,16 +12,17 @@ from pathlib import Path
 import pytest
 from patience import seconds
 
+from capabilities import fixture_needs
+
 sys.path.insert(0, str(Path(__file__).parent))
 
 from cluster_commands import Cluster
 
 
 @pytest.fixture(scope="package")
+@fixture_needs("cluster")
 def cluster() -> Iterator[Cluster]:
     """3 store members, an API server, 2 schedulers and managers, 3 nodes, on Ray."""
-    if not shutil.which("kubectl"):
-        pytest.skip("kubectl is not on PATH: scripts/test installs it")
     home = tempfile.mkdtemp(prefix="rk-")  # The path must be short: it holds a Unix socket.
     running = Cluster("test", home, f"{home}/kubeconfig")
     begun = time.monotonic()

@@ -19,7 +19,7 @@ from cluster.cli.errors import NOT_READY, USAGE
 pytestmark = [
     pytest.mark.more,
     pytest.mark.timeout(1500),
-    pytest.mark.skipif(not shutil.which("etcdctl"), reason="etcdctl is not on PATH"),
+    pytest.mark.needs("etcdctl"),
 ]
 WAIT = f"--wait={seconds(180):.0f}s"
 CONFIG = "{apiVersion: raykube.dev/v1alpha1, kind: Cluster, auxStore: [leases, events], etcd: true}"

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from cluster_commands import Cluster, stoppable
-from dashboard_page import CHROMIUM, browsing, serving
+from dashboard_page import browsing, serving
 from patience import eventually
 from playwright.sync_api import Locator, Page, expect
 
@@ -19,7 +19,7 @@ from cluster.chaos import targets
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.skipif(not CHROMIUM, reason="chromium is not on PATH: scripts/test installs it"),
+    pytest.mark.needs("chromium"),
 ]
 HOSTILE = '<img src=x onerror="document.body.id=1"><script>document.body.id=1</script>'
 

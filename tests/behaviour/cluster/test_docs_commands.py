@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -230,7 +229,7 @@ def shell(
     cluster.kubectl("delete", "deployment,service,ingress", "web", "--ignore-not-found")
 
 
-@pytest.mark.skipif(not shutil.which("haproxy"), reason="HAProxy is not installed")
+@pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("command", PRINTS)
 def test_a_command_prints_the_documented_output(
     shell: Callable[[str], CompletedProcess[str]], command: str

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import http.client
 import json
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,13 +12,10 @@ import pytest
 from cluster_commands import Cluster
 from patience import eventually, seconds, timeout
 
-from cluster.kubelet.network import availability
-
-WHY_NOT = availability.why_not() or availability.why_not_ipv6()
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.more,  # tests/behaviour/network has the same without a cluster
-    pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT),
+    pytest.mark.needs("pod-networks", "ipv6"),
 ]
 
 RANGES = (
@@ -123,7 +119,7 @@ def test_the_name_server_has_an_address_of_each_family(both: Cluster) -> None:
     assert both.out("exec", *asked).split() == [told] * len(servers)
 
 
-@pytest.mark.skipif(not shutil.which("haproxy"), reason="HAProxy is not installed")
+@pytest.mark.needs("haproxy")
 def test_an_ingress_is_served_at_an_address_of_each_family(both: Cluster) -> None:
     both.kubectl("create", "ingress", "web", "--rule=web.example/*=web:80")
     for address in (*balanced(both, "ingress", "web"), "fd00:10:244::101", "fd00:10:244::201"):

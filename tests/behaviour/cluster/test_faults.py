@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -160,7 +159,7 @@ CUT_PODS = """
 
 
 @pytest.mark.more
-@pytest.mark.skipif(not shutil.which("iptables"), reason="there is no iptables")
+@pytest.mark.needs("iptables")
 def test_partitioned_pods_are_unreachable_until_the_fault_ends(cluster, tmp_path):
     result = result_of(cluster, tmp_path, CUT_PODS)
     (fault,), (check,) = result["faults"], result["checks"]

@@ -9,12 +9,11 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import other_user
 import pytest
 from cluster_commands import Cluster, OrdinaryCluster, fetch, stoppable
 from patience import eventually, seconds, timeout
 
-from cluster.compose import local_registry
+from capabilities import fixture_needs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.more]
 
@@ -64,11 +63,8 @@ spec:
 
 
 @pytest.fixture(params=["root", "ordinary"])
+@fixture_needs("other-user", "haproxy", "docker-registry")
 def own(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    if reason := other_user.why_not(OrdinaryCluster.USER):
-        pytest.skip(reason)
-    if not (shutil.which("haproxy") and local_registry.program()):
-        pytest.skip("haproxy or docker-registry is missing: scripts/test installs them")
     home = tempfile.mkdtemp(prefix="rk-")
     Path(home, "site").mkdir()
     Path(home, "site/index.html").write_text("hello")

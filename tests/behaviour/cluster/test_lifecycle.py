@@ -163,7 +163,7 @@ def test_status_kubeconfig_and_logs_work_without_ray(cluster):
     assert "available logs: api-server-0" in unknown.stderr
 
 
-@pytest.mark.skipif(not shutil.which("etcdctl"), reason="needs etcdctl (Debian's etcd-client)")
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_reads_the_store_when_the_etcd_gateway_is_enabled(cluster):
     lines = (cluster.folder / "etcd.env").read_text().splitlines()
     words = " ".join(line.removeprefix("export ") for line in lines).split()

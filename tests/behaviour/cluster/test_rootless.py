@@ -10,10 +10,11 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import other_user
 import pytest
 from cluster_commands import OrdinaryCluster, fetch, run, stoppable
 from patience import eventually, seconds, timeout
+
+from capabilities import fixture_needs
 
 pytestmark = pytest.mark.cluster
 
@@ -41,9 +42,8 @@ def processes_of(home: str) -> list[str]:
 
 
 @pytest.fixture
+@fixture_needs("other-user")
 def ordinary() -> Iterator[OrdinaryCluster]:
-    if reason := other_user.why_not(USER):
-        pytest.skip(reason)
     home = tempfile.mkdtemp(prefix="rk-")
     os.chown(home, USER, USER)
     cluster = OrdinaryCluster("ordinary", home, f"{home}/.kube/config")

@@ -16,6 +16,7 @@ from cluster_commands import Cluster, fetch
 from patience import eventually, seconds
 
 from actors.hosts import ray_head
+from capabilities import fixture_needs
 
 FOLDERS = sorted((Path(__file__).parent / "folders").glob("format-*.tar.xz"))
 """One archive per directory format, written by the first release with that format. Each has one
@@ -27,12 +28,11 @@ WAIT = f"--wait={seconds(120):.0f}s"
 
 
 @pytest.fixture(scope="module", params=FOLDERS, ids=lambda path: path.name)
+@fixture_needs("pod-networks")
 def released(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
     """Start a cluster from a directory that was left by a power failure."""
-    if os.geteuid() != 0:
-        pytest.skip("the folders are those of clusters that root ran")
     folder = tmp_path_factory.mktemp("released")
     shutil.unpack_archive(request.param, folder / "home")
     cluster = Cluster("default", str(folder / "home"), str(folder / "kubeconfig"))

@@ -24,7 +24,6 @@ from random_cases import first_seed
 from cluster.chaos import actions, evidence, execution, experiment, pod_actions, runner
 from cluster.chaos.components import RunningComponents
 from cluster.client import Client
-from cluster.rootless import namespaces
 
 SHOP = "verdicts"
 SERVER = """
@@ -98,9 +97,7 @@ def shop(cluster: Cluster) -> Iterator[Cluster]:
 
 
 def perform(cluster: Cluster, *documents: dict[str, Any]) -> list[dict[str, Any]]:
-    """Run experiments at the same time, in this process."""
-    if namespaces.recorded(cluster.folder):
-        pytest.skip("needs root: this process is outside the namespaces of a rootless cluster")
+    """Run experiments at the same time, in this process, which must be in the pods' network."""
 
     async def main() -> list[dict[str, Any]]:
         requests = (execution.Request(experiment.read(each), 1, b"", "") for each in documents)
@@ -137,6 +134,7 @@ def test_an_application_that_never_returns_fails_and_the_users_namespace_is_unto
     assert "chaos" not in shop.out("get", "namespaces")
 
 
+@pytest.mark.needs("pod-networks")
 def test_a_frozen_pod_that_a_probe_selected_fails_although_no_request_times_out(
     shop: Cluster,
 ) -> None:
@@ -216,6 +214,7 @@ IN_PODS = {
 }
 
 
+@pytest.mark.needs("pod-networks")
 def test_no_action_passes_if_its_injection_silently_does_nothing(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -257,6 +256,7 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
 
 
 @pytest.mark.more
+@pytest.mark.needs("pod-networks")
 def test_every_fault_for_pods_has_evidence_and_the_pods_recover(shop: Cluster) -> None:
     start_pods(shop, *IN_PODS)
     faults = [{**f, "target": pods(name), "for": f"{seconds(3):g}s"} for name, f in IN_PODS.items()]
@@ -270,6 +270,7 @@ def test_every_fault_for_pods_has_evidence_and_the_pods_recover(shop: Cluster) -
 
 @pytest.mark.more
 @pytest.mark.parametrize("action", ["Restart", "Pause", "CPU", "Memory", "FileDescriptors", "PIDs"])
+@pytest.mark.needs("pod-networks")
 def test_a_fault_of_a_node_has_evidence(shop: Cluster, action: str) -> None:
     [result] = perform(shop, document({"action": action, "target": NODE, "for": "3s"}))
     assert [fault["tookEffect"] for fault in result["faults"]] == [True], result["reasons"]
@@ -280,6 +281,7 @@ def typo(text: str, randomness: random.Random) -> str:
     return text[:at] + randomness.choice("qxz") + text[at:]
 
 
+@pytest.mark.needs("pod-networks")
 def test_no_experiment_with_a_mistake_passes(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

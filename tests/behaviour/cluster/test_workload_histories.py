@@ -10,9 +10,7 @@ import pytest
 from cluster_commands import Cluster
 from patience import eventually, timeout
 
-from cluster.kubelet.volumes import prepared
-
-pytestmark = pytest.mark.skipif(bool(why := prepared.missing_requirement()), reason=why)
+pytestmark = pytest.mark.needs("fuse")
 SERVER = """
 import os, signal, socketserver
 class Handler(socketserver.StreamRequestHandler):

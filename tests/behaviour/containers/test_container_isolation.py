@@ -16,12 +16,11 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import gvisor
 import pytest
 from patience import comes_true, seconds
 
 from cluster.kubelet.cgroups import detection
-from cluster.kubelet.runtimes import executors, records
+from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import (
     ContainerSpec,
     Mount,
@@ -32,7 +31,7 @@ from cluster.kubelet.runtimes.base import (
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import power_off, reap
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.needs("mounts")
 PROJECT = Path(__file__).parents[3]
 RELEASE_WITHOUT_BUNDLES = "580ab481"
 LOOP_CONTROL = os.makedev(10, 237)
@@ -88,10 +87,8 @@ def folder(tmp_path: Path) -> Iterator[Path]:
     reap(str(tmp_path / "node"))
 
 
-@pytest.fixture(params=["builtin", "runc"])
+@pytest.fixture(params=["builtin", pytest.param("runc", marks=pytest.mark.needs("runc"))])
 def node(request: pytest.FixtureRequest, folder: Path) -> Node:
-    if request.param not in executors.installed({}):
-        pytest.skip(f"{request.param} is not installed")
     return Node(folder, request.param)
 
 
@@ -182,7 +179,7 @@ def test_a_killed_shim_or_a_power_cut_leaves_no_process_and_no_cgroup(node: Node
     node.run(test)
 
 
-@pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
+@pytest.mark.needs("nginx")
 def test_unprivileged_nginx_logs_through_links_to_dev_stdout(node: Node, tmp_path: Path) -> None:
     site = tmp_path / "site"
     site.mkdir(mode=0o755)
@@ -224,9 +221,8 @@ def test_auto_falls_back_to_the_built_in_executor_and_a_named_one_does_not(folde
         Node(folder, "runc", oci_handlers=broken).run(test)
 
 
+@pytest.mark.needs("gvisor")
 def test_a_runtime_class_handler_runs_the_bundle_in_gvisor(folder: Path) -> None:
-    if reason := gvisor.why_not():
-        pytest.skip(reason)
     node = Node(folder, "builtin")
     script = "trap 'exit 7' TERM; dmesg | head -1; while :; do sleep 1000 & wait; done"
 
@@ -267,13 +263,13 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 14), reason="that release cannot be installed here")
+@pytest.mark.needs("old-releases")
+@pytest.mark.needs("git-history")
 def test_containers_of_a_release_without_bundles_keep_working(node: Node, tmp_path: Path) -> None:
     packages = ("actors", "cluster")
     archive = ["git", "-C", str(PROJECT), "archive", RELEASE_WITHOUT_BUNDLES, *packages]
     exported = subprocess.run(archive, capture_output=True, check=False)
-    if exported.returncode:
-        pytest.skip("this checkout has no git history")
+    assert exported.returncode == 0, exported.stderr
     subprocess.run(["tar", "-x"], input=exported.stdout, cwd=tmp_path, check=True)
     earlier = [sys.executable, "-c", EARLIER_KUBELET, str(node.folder), str(PROJECT)]
     subprocess.run(earlier, cwd=tmp_path, check=True)

@@ -6,13 +6,12 @@ import asyncio
 import ipaddress
 import json
 import os
-import shutil
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from containerd import IMAGE, Containerd, needs_containerd
+from containerd import IMAGE, Containerd
 from patience import seconds
 
 from actors.seams import system_seams
@@ -35,13 +34,7 @@ NETWORK = {
         }
     ],
 }
-pytestmark = [
-    needs_containerd,
-    pytest.mark.skipif(
-        not os.path.exists("/usr/lib/cni/bridge") or shutil.which("unshare") is None,
-        reason="no CNI plugins (containernetworking-plugins), or no unshare",
-    ),
-]
+pytestmark = pytest.mark.needs("cri", "cni-plugins", "pod-networks")
 
 
 @pytest.fixture

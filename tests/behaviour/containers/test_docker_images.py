@@ -10,8 +10,8 @@ from typing import Any
 import image_archives
 import pytest
 from containerd import IMAGE, PAUSE
-from dockerd import Dockerd, needs_dockerd
-from registries import DOCKER_REGISTRY, DockerRegistry, docker_registry
+from dockerd import Dockerd
+from registries import DockerRegistry, docker_registry
 
 from actors.seams import system_seams
 from cluster.kubelet.host.node_object import architecture
@@ -20,10 +20,7 @@ from cluster.kubelet.images.collection import Disk, ImageCollector, Thresholds
 from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.docker.runtime import DockerRuntime
 
-pytestmark = [
-    needs_dockerd,
-    pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed"),
-]
+pytestmark = pytest.mark.needs("docker", "docker-registry")
 
 
 async def names_after_making_room(dockerd: Dockerd, folder: Path, *pulled: str) -> set[str]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -16,13 +15,9 @@ import other_user
 import pytest
 from patience import seconds
 
-from cluster.kubelet.runtimes import executors, records
+from cluster.kubelet.runtimes import records
 
-pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif("runc" not in executors.installed({}), reason="runc is not installed"),
-    pytest.mark.skipif(not shutil.which(executor_probes.BUSYBOX), reason="needs busybox-static"),
-]
+pytestmark = pytest.mark.needs("mounts", "runc", "busybox")
 USER, SUBORDINATE_IDS = 54321, 7_000_000
 WITH_LOOPBACK = (
     "sh",
@@ -64,11 +59,10 @@ def start(executor: str, directory: Path, *, as_root: bool) -> subprocess.Popen[
 
 
 @pytest.mark.parametrize("as_root", [True, False], ids=["root", "ordinary user"])
+@pytest.mark.needs("other-user")
 def test_probes_give_the_same_results_under_runc_and_the_built_in_executor(
     directory: Path, as_root: bool
 ) -> None:
-    if not as_root and (reason := other_user.why_not(USER)):
-        pytest.skip(reason)
     with (
         start("builtin", directory, as_root=as_root) as first,
         start("runc", directory, as_root=as_root) as second,

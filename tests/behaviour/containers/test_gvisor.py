@@ -10,13 +10,15 @@ from typing import Any
 import go_clients
 import gvisor
 import pytest
-from containerd import IMAGE, PAUSE, Containerd, needs_containerd
-from dockerd import Dockerd, needs_dockerd
-from node_cluster import Cluster, needs_kubectl
+from containerd import IMAGE, PAUSE, Containerd
+from dockerd import Dockerd
+from node_cluster import Cluster
 from node_cluster import pod as any_pod
 from patience import eventually, output_with, seconds, timeout
 
-pytestmark = needs_kubectl
+from capabilities import fixture_needs
+
+pytestmark = pytest.mark.needs("kubectl")
 
 CLASS = {
     "apiVersion": "node.k8s.io/v1",
@@ -31,16 +33,15 @@ READY = {"exec": {"command": ["grep", "-q", "Linux version 4.4.0", "/proc/versio
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param("containerd", marks=needs_containerd),
-        pytest.param("dockerd", marks=needs_dockerd),
+        pytest.param("containerd", marks=pytest.mark.needs("cri")),
+        pytest.param("dockerd", marks=pytest.mark.needs("docker")),
     ],
 )
+@fixture_needs("gvisor")
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
     """Yield a cluster with one pod, `box`, of the gVisor RuntimeClass."""
-    if reason := gvisor.why_not():
-        pytest.skip(reason)
     manager: Containerd | Dockerd = request.getfixturevalue(request.param)
     kind = "cri" if isinstance(manager, Containerd) else "docker"
     node = {"runtime": kind, "runtime_endpoint": manager.endpoint, "sandbox_image": PAUSE}

@@ -26,7 +26,7 @@ from cluster.kubelet.runtimes.base import ContainerSpec, Mount, PodSandbox
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.needs("mounts", "user-namespaces")
 SECRET = "the secret of this test"
 WAY_TO_PYTHON = {
     Path(prefix).parts[2]
@@ -139,8 +139,7 @@ def outcome(person: Path, disks: list[tuple[int, int]], kind: str, **more: Any) 
         if kind == "user":
             runtime.isolation = "plain"
             runtime._own_users = await runtime._works("user")
-        if not (runtime.isolation == "root" or runtime._own_users):
-            pytest.skip("this machine gives containers no file system of their own")
+        assert runtime.isolation == "root" or runtime._own_users
         mounts = [Mount(str(volume), "/volume")]
         words = (sys.executable, "-c", ATTACK, json.dumps(order))
         said = await printed(runtime, *words, mounts=mounts, **more)

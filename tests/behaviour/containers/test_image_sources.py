@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from containerd import ANY, IMAGE, Containerd, needs_containerd
-from dockerd import Dockerd, needs_dockerd
+from containerd import ANY, IMAGE, Containerd
+from dockerd import Dockerd
 
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
@@ -41,8 +41,8 @@ def tags() -> set[str]:
 @pytest.mark.parametrize(
     "kind",
     [
-        pytest.param("docker", marks=needs_dockerd),
-        pytest.param("containerd", marks=needs_containerd),
+        pytest.param("docker", marks=pytest.mark.needs("docker")),
+        pytest.param("containerd", marks=pytest.mark.needs("cri")),
     ],
 )
 def test_images_are_loaded_by_name(

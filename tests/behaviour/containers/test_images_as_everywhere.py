@@ -12,26 +12,19 @@ from typing import Any
 import image_archives
 import patience
 import pytest
-from node_cluster import Cluster, needs_kubectl, needs_root
+from node_cluster import Cluster
 from patience import eventually
-from registries import DOCKER_REGISTRY, docker_registry
+from registries import docker_registry
 
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.network import availability
 
 PAGE = "the first page"
 AWAY = "127.0.0.1:9"
 """An address on which nothing listens."""
 SLEEP = ("--", "sleep", "1000")
-pytestmark = [
-    needs_kubectl,
-    needs_root,
-    pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed"),
-    pytest.mark.skipif(bool(image_archives.needs()), reason="busybox-static is not installed"),
-    pytest.mark.skipif(bool(availability.why_not()), reason="pods have no networks here"),
-]
+pytestmark = pytest.mark.needs("kubectl", "mounts", "docker-registry", "busybox", "pod-networks")
 
 
 @pytest.fixture(scope="module")

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from containerd import IMAGE, PAUSE, Containerd, needs_containerd
-from dockerd import Dockerd, needs_dockerd
+from containerd import IMAGE, PAUSE, Containerd
+from dockerd import Dockerd
 from image_archives import BUSYBOX
 from patience import comes_true, seconds, within
-from registries import DOCKER_REGISTRY, PASSWORD, USER, docker_registry
+from registries import PASSWORD, USER, docker_registry
 
 from actors.seams import system_seams
 from cluster.kubelet.cgroups import detection
@@ -54,8 +54,8 @@ Manager = Containerd | Dockerd
 
 @pytest.fixture(
     params=[
-        pytest.param("containerd", marks=needs_containerd),
-        pytest.param("dockerd", marks=needs_dockerd),
+        pytest.param("containerd", marks=pytest.mark.needs("cri")),
+        pytest.param("dockerd", marks=pytest.mark.needs("docker")),
     ]
 )
 def manager(request: pytest.FixtureRequest) -> Manager:
@@ -374,13 +374,13 @@ def test_a_container_moves_to_its_exclusive_cpus(manager: Manager, tmp_path: Pat
     on_node(manager, tmp_path, work)
 
 
+@pytest.mark.needs("cgroups")
 def test_containers_are_in_the_cgroup_of_their_pod(manager: Manager, tmp_path: Path) -> None:
     async def work() -> None:
         folder = tmp_path / "node"
         folder.mkdir()
         groups = detection.open_tree(str(folder), at_top=True)
-        if groups is None:
-            pytest.skip("there are no control groups for us")
+        assert groups is not None
         async with node(manager, folder, groups=groups) as made:
             groups.create("kubepods/pod-1")
             pod = made.pod(cgroup_parent="kubepods/pod-1")
@@ -472,7 +472,7 @@ def test_images_are_looked_up_listed_and_reported_missing(manager: Manager, tmp_
     on_node(manager, tmp_path, work)
 
 
-@pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed")
+@pytest.mark.needs("docker-registry")
 def test_images_are_pulled_with_credentials_and_removed(manager: Manager, tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         images = node.runtime.images

@@ -11,19 +11,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from containerd import IMAGE, Containerd, needs_containerd
+from containerd import IMAGE, Containerd
 from dra_driver import DraDriver, allocate, claim
-from node_cluster import Cluster, needs_kubectl
+from node_cluster import Cluster
 from node_cluster import pod as any_pod
 from patience import eventually, output_with, seconds, timeout
-from registries import DOCKER_REGISTRY, PASSWORD, USER, docker_registry
+from registries import PASSWORD, USER, docker_registry
 
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.names import parse
 from cluster.kubelet.images.store import ImageStore
 
-pytestmark = [needs_kubectl, needs_containerd]
+pytestmark = pytest.mark.needs("kubectl", "cri")
 
 
 def pod(name: str, *command: str, container: Any = None, **spec: Any) -> dict[str, Any]:
@@ -225,7 +225,7 @@ def test_image_pull_failures_have_upstream_reasons(cluster: Cluster) -> None:
     cluster.kubectl("delete", "pod", "never", "away", timeout())
 
 
-@pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed")
+@pytest.mark.needs("docker-registry")
 def test_a_private_image_requires_the_pull_secret(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "root" / "bin").mkdir(parents=True)
     shutil.copy("/bin/busybox", tmp_path / "root" / "bin" / "sleep")

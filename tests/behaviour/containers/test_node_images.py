@@ -4,29 +4,23 @@ from __future__ import annotations
 
 import base64
 import json
-import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from node_cluster import Cluster, needs_kubectl, needs_root, pod
+from image_archives import BUSYBOX
+from node_cluster import Cluster, pod
 from patience import eventually, output_with, timeout
-from registries import DOCKER_REGISTRY, PASSWORD, USER, DockerRegistry, docker_registry
+from registries import PASSWORD, USER, DockerRegistry, docker_registry
 
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.names import parse
 from cluster.kubelet.images.store import ImageStore
 
-BUSYBOX = "/bin/busybox"
-pytestmark = [
-    needs_kubectl,
-    needs_root,
-    pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed"),
-    pytest.mark.skipif(not os.path.exists(BUSYBOX), reason="busybox-static is not installed"),
-]
+pytestmark = pytest.mark.needs("kubectl", "mounts", "docker-registry", "busybox")
 
 
 def make_root(folder: Path) -> Path:

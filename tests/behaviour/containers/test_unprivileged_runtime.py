@@ -24,13 +24,10 @@ from cluster.kubelet.runtimes.interactive import StreamOptions
 
 BUSYBOX = "/bin/busybox"
 IMAGE = "busybox:1"
-pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root to become another user"),
-    pytest.mark.skipif(not os.path.exists(BUSYBOX), reason="busybox-static is not installed"),
-]
-needs_proot = pytest.mark.skipif(not shutil.which("proot"), reason="proot is not installed")
+pytestmark = pytest.mark.needs("other-user", "busybox")
 UNDER_PROOT = [
-    pytest.param(each, marks=needs_proot) for each in ("restricted", "no-mounts", "root")
+    pytest.param(each, marks=pytest.mark.needs("proot"))
+    for each in ("restricted", "no-mounts", "root")
 ]
 IDLE = ("sh", "-c", "trap 'exit 7' TERM; echo up; sleep 1000 & wait")
 
@@ -167,7 +164,7 @@ async def follow_lifecycle(node: Node) -> None:
     equal([*Path("/dev/shm").iterdir(), *Path(node.data_dir).glob("_*")], [])
 
 
-@needs_proot
+@pytest.mark.needs("proot")
 def test_proot_reports_exit_codes_runs_commands_and_leaves_no_process(home: Path) -> None:
     run("restricted", follow_lifecycle, home)
 
@@ -184,7 +181,7 @@ async def run_without_proot(node: Node) -> None:
         await node.start("removed:1", "/bin/true", needs_image=True)
 
 
-@needs_proot
+@pytest.mark.needs("proot")
 def test_an_image_is_not_replaced_by_host_files_when_proot_is_missing(home: Path) -> None:
     run("restricted", run_without_proot, home)
 
@@ -204,13 +201,13 @@ async def run_servers(node: Node) -> None:
         equal(await node.exit_code(container), 0)
 
 
-@pytest.mark.skipif(not all(map(shutil.which, server_images.PROGRAMS)), reason="needs the servers")
+@pytest.mark.needs("server-images")
 @pytest.mark.parametrize(
     ("host", "executor"),
     [
         ("single", "auto"),
         # tests/behaviour/hosts/test_real_images.py runs the servers on these hosts.
-        pytest.param("restricted", "auto", marks=[needs_proot, pytest.mark.more]),
+        pytest.param("restricted", "auto", marks=[pytest.mark.needs("proot"), pytest.mark.more]),
         pytest.param("subordinate", "builtin", marks=pytest.mark.more),
         pytest.param("subordinate", "runc", marks=pytest.mark.more),
     ],

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 from urllib.parse import urlencode
 
-import pytest
 import yaml
 
 from actors.seams import system_seams
@@ -27,8 +25,6 @@ class Collector:
     port: int
 
     def __init__(self, folder, config=None):
-        if shutil.which(self.program) is None:
-            pytest.skip(f"{self.program} is not on PATH: scripts/test installs it")
         self.folder, self.config = folder / self.program, config or {}
         self.url = f"http://{HOST}:{self.port}"
 

@@ -176,8 +176,7 @@ class Plane:
     async def kubectl(self, *arguments):
         """Run kubectl as an administrator, assert that it succeeds and return its output."""
         program = shutil.which("kubectl")
-        if program is None:
-            pytest.skip("kubectl is not on PATH: scripts/test installs it")
+        assert program is not None
         process = await asyncio.create_subprocess_exec(
             program,
             "--kubeconfig=/dev/null",  # The user's credentials would conflict with these.

@@ -88,6 +88,7 @@ def test_a_budget_that_allows_none_refuses_and_two_budgets_are_an_error(control_
     control_plane(test)
 
 
+@pytest.mark.needs("kubectl")
 def test_kubectl_drain_never_takes_more_than_the_budget_allows(control_plane, make):
     async def test(plane):
         await start(plane, make, minAvailable=2)

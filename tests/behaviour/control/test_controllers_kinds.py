@@ -179,6 +179,7 @@ def fleet(control_plane):
 
 
 @pytest.mark.parametrize("kind", each(sorted({*ROLLS, *SCALES}), ["deployment"]))
+@pytest.mark.needs("kubectl")
 def test_a_workload_is_updated_rolled_back_and_scaled(fleet, kind):
     async def test(fleet):
         target = f"{kind}/web"
@@ -204,6 +205,7 @@ def test_a_workload_is_updated_rolled_back_and_scaled(fleet, kind):
     fleet(test)
 
 
+@pytest.mark.needs("kubectl")
 def test_a_job_is_suspended_resumed_and_scaled_down(fleet):
     async def test(fleet):
         await fleet.apply(manifest("job"))
@@ -220,6 +222,7 @@ def test_a_job_is_suspended_resumed_and_scaled_down(fleet):
 @pytest.mark.parametrize(
     "kind", each([kind for kind in MAKERS if kind != "cronjob"], ["deployment", "job"])
 )
+@pytest.mark.needs("kubectl")
 def test_a_workload_is_deleted_with_each_propagation_policy(fleet, kind):
     """Orphaned pods stay and are adopted by the next matching owner, unless that is a Job."""
 
@@ -253,6 +256,7 @@ def test_a_workload_is_deleted_with_each_propagation_policy(fleet, kind):
     fleet(test)
 
 
+@pytest.mark.needs("kubectl")
 def test_jobs_of_a_deleted_cronjob_are_deleted_or_orphaned(fleet):
     async def test(fleet):
         for cascade in CASCADES:
@@ -272,6 +276,7 @@ def test_jobs_of_a_deleted_cronjob_are_deleted_or_orphaned(fleet):
 
 
 @pytest.mark.parametrize("kind", each(MAKERS, ["deployment", "statefulset"]))
+@pytest.mark.needs("kubectl")
 def test_a_node_failure_does_not_block_workloads(fleet, kind):
     """The node dies during an update, or during the first start for kinds without updates.
 
@@ -317,6 +322,7 @@ async def _victim(fleet):
     return (await fleet.plane.until(has_pod))[0]
 
 
+@pytest.mark.needs("kubectl")
 def test_a_budget_counts_pods_of_a_dead_node_as_lost(fleet):
     async def test(fleet):
         await fleet.apply(manifest("statefulset"))

@@ -29,6 +29,7 @@ KINDS = {
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.needs("kubectl")
 def test_kubectl_rolls_out_shows_the_history_and_undoes(control_plane, make, kind):
     """Covers kubectl rollout history, undo of other kinds."""
     resource, spec, done = KINDS[kind]
@@ -64,6 +65,7 @@ def test_kubectl_rolls_out_shows_the_history_and_undoes(control_plane, make, kin
     control_plane(test)
 
 
+@pytest.mark.needs("kubectl")
 def test_kubectl_makes_a_job_from_a_cron_job_and_waits_for_it(control_plane):
     async def test(plane):
         await plane.manager()

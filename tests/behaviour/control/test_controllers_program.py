@@ -70,6 +70,7 @@ async def text(plane, namespace):
     return found["data"]["text"]
 
 
+@pytest.mark.needs("kubectl")
 def test_a_users_own_controller_follows_its_objects_and_hands_over_cleanly(control_plane):
     """Invariant: A leader that is stopped releases leadership immediately, and its successor needs
     only the state in the API.

@@ -7,6 +7,8 @@ import json
 import sys
 from pathlib import Path
 
+import pytest
+
 sys.path.insert(0, str(Path(__file__).parent))
 from extension_servers import API_SERVICES, Extension, is_available
 from kubelets import kubelet
@@ -113,6 +115,7 @@ HALF = {"type": "Utilization", "averageUtilization": 50}
 CPU = {"type": "Resource", "resource": {"name": "cpu", "target": HALF}}
 
 
+@pytest.mark.needs("kubectl")
 def test_kubectl_top_reports_usage_and_the_autoscaler_reacts(control_plane, make):
     """Covers kubectl top."""
 
@@ -151,6 +154,7 @@ def test_kubectl_top_reports_usage_and_the_autoscaler_reacts(control_plane, make
     control_plane(test)
 
 
+@pytest.mark.needs("kubectl")
 def test_an_installed_metrics_server_replaces_the_built_in_one(control_plane):
     async def test(plane):
         service = "{name: metrics-server, namespace: kube-system}"
@@ -176,6 +180,7 @@ def test_an_installed_metrics_server_replaces_the_built_in_one(control_plane):
     control_plane(test)
 
 
+@pytest.mark.needs("kubectl")
 def test_simulated_pods_report_annotated_usage_and_are_autoscaled(control_plane, make):
     async def test(plane):
         await plane.manager(autoscaling_s=0.5)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+import pytest
 import yaml
 
 from actors import tls
@@ -64,6 +65,7 @@ def discovery(plane, ca, token):
     return config
 
 
+@pytest.mark.needs("victoria-metrics")
 def test_prometheus_jobs_find_nodes_pods_and_api_servers_and_scrape_all_of_them(control_plane):
     async def test(plane):
         await plane.manager()
@@ -112,6 +114,8 @@ def test_a_kubelet_accepts_only_authenticated_and_authorized_tokens(control_plan
             assert await asked("/metrics", known + "x") == 401
             assert await asked("/metrics", "") == 401
 
+    control_plane(test)
+
 
 def test_a_kubelet_counts_starts_and_probes_of_its_pods(control_plane):
     pod = shop()
@@ -153,6 +157,7 @@ def test_a_kubelet_counts_starts_and_probes_of_its_pods(control_plane):
     control_plane(test)
 
 
+@pytest.mark.needs("prometheus")
 def test_metrics_that_a_node_ships_are_in_prometheus(control_plane):
     async def test(plane):
         receiver = Prometheus(plane.folder)

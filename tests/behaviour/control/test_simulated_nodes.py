@@ -315,6 +315,7 @@ def test_fleets_share_the_nodes_and_removed_nodes_are_gone(control_plane, make):
 
 
 @pytest.mark.parametrize("options", [(), ("--tail=2",), ("--previous",)])
+@pytest.mark.needs("kubectl")
 def test_kubectl_reads_the_logs_of_a_simulated_container(control_plane, make, options):
     async def body(plane):
         await plane.fleet(tls=True)
@@ -379,6 +380,7 @@ def test_a_terminating_namespace_deletes_pods_first_and_rejects_creates(control_
     control_plane(body)
 
 
+@pytest.mark.needs("kubectl")
 def test_kubectl_exec_and_attach_reach_a_simulated_container(control_plane, make, monkeypatch):
     # Over WebSocket, kubectl 1.32 discards output that arrives before it has set up its streams,
     # and a simulated command prints its output immediately.

@@ -9,7 +9,6 @@ import importlib.util
 import json
 import pathlib
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -26,10 +25,7 @@ assert _spec.loader is not None
 clusters = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(clusters)
 
-pytestmark = pytest.mark.skipif(
-    not (shutil.which("etcd") and shutil.which("etcdctl")),
-    reason="needs etcd and etcdctl (Debian's etcd-server and etcd-client)",
-)
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
 Ctl = Any
 Path = pathlib.Path
 RAYKUBE = [sys.executable, "-c", "from cluster.cli.main import main; main()"]

@@ -11,7 +11,6 @@ import importlib.util
 import json
 import pathlib
 import re
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -32,10 +31,7 @@ def _beside(name: str) -> Any:
 
 clusters, CASES = _beside("etcd_clusters"), _beside("etcdctl_cases").CASES
 
-pytestmark = pytest.mark.skipif(
-    not (shutil.which("etcd") and shutil.which("etcdctl")),
-    reason="needs etcd and etcdctl (Debian's etcd-server and etcd-client)",
-)
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
 Ctl = Any
 
 

@@ -9,7 +9,6 @@ import http.client
 import json
 import pathlib
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -24,6 +23,7 @@ from patience import eventually, seconds
 
 from actors.tls import client_context
 from campaigns.store.processes import StoreProcesses, free_addresses
+from capabilities import fixture_needs
 from raftstore.gateway.json_codec import MAX_JSON_BYTES
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent))
@@ -88,9 +88,8 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
 
 
 @pytest.fixture(scope="module")
+@fixture_needs("etcd")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
-    if not shutil.which("etcd"):
-        pytest.skip("needs etcd (Debian's etcd-server)")
     directory, [address, peer] = tmp_path_factory.mktemp("etcd"), free_addresses(2)
     tls = make_certificates(directory)
     command = [
@@ -278,7 +277,7 @@ def test_metrics_have_etcds_names_and_follow_the_store(ours: Client, etcd: Clien
     eventually(lambda: metrics(ours)[watches] == 0)
 
 
-@pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
+@pytest.mark.needs("curl")
 @pytest.mark.parametrize(
     ("body", "expected"),
     [

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import importlib.util
 import pathlib
-import shutil
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -27,10 +26,7 @@ assert _spec.loader is not None
 clusters = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(clusters)
 
-pytestmark = pytest.mark.skipif(
-    not (shutil.which("etcd") and shutil.which("etcdctl")),
-    reason="needs etcd and etcdctl (Debian's etcd-server and etcd-client)",
-)
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
 BRIEFLY_S = 0.4
 """How long to observe a call that is expected to block."""
 LOCK, ELECTION, LEASE = "v3lockpb.Lock", "v3electionpb.Election", "etcdserverpb.Lease"

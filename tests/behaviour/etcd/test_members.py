@@ -11,7 +11,6 @@ import importlib.util
 import json
 import pathlib
 import re
-import shutil
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -26,10 +25,7 @@ assert _spec.loader is not None
 clusters = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(clusters)
 
-pytestmark = pytest.mark.skipif(
-    not (shutil.which("etcd") and shutil.which("etcdctl")),
-    reason="needs etcd and etcdctl (Debian's etcd-server and etcd-client)",
-)
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
 
 
 @contextlib.contextmanager

@@ -9,7 +9,6 @@ import contextlib
 import importlib.util
 import pathlib
 import re
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -34,10 +33,7 @@ def _beside(name: str) -> Any:
 clusters, raw = _beside("etcd_clusters"), _beside("raw_client")
 put, read, delete, txn = raw.put, raw.read, raw.delete, raw.txn
 METHODS, answers, revision = raw.METHODS, raw.answers, raw.revision
-pytestmark = pytest.mark.skipif(
-    not (shutil.which("etcd") and shutil.which("etcdctl")),
-    reason="needs etcd and etcdctl (Debian's etcd-server and etcd-client)",
-)
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
 Client = Any
 Answers = list[Any]
 QUIET_S = 0.15

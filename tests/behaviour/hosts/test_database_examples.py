@@ -12,17 +12,16 @@ import database_examples
 import database_images
 import pytest
 from database_examples import CASES, EXAMPLES
-from image_archives import needs
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS, Machine
+from ray_machines import Machine
 
 from cluster.harness.hosts import Hosts
 
 pytestmark = [
-    *NEEDS,
-    pytest.mark.more,  # test_workload_histories runs a workload and a power cut.
+    pytest.mark.cluster,
+    pytest.mark.more,
     pytest.mark.timeout(3600),
-    pytest.mark.skipif(bool(why := needs(*database_images.PROGRAMS)), reason=str(why)),
+    pytest.mark.needs("server-images", "etcd", "etcdctl", "patroni", "host-profiles"),
 ]
 
 

@@ -12,10 +12,9 @@ from typing import Any
 import pytest
 import rate_limited
 from patience import seconds
-from ray_machines import NEEDS, RESTARTS_THE_HEAD
 
 RAYKUBE = str(Path(sys.executable).with_name("raykube"))
-pytestmark = NEEDS
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("hosts")]
 
 
 @pytest.fixture(autouse=True)
@@ -67,7 +66,7 @@ spec:
 
 @pytest.mark.more
 @pytest.mark.timeout(900)
-@RESTARTS_THE_HEAD
+@pytest.mark.needs("ray-disk-storage")
 def test_experiments_break_another_host_and_rays_head_and_both_return(tmp_path: Path) -> None:
     hosts("create", "2")
     up = ("raykube", "up", "--ray-address=auto", "--nodes=auto", "--members=1", "--wait=10m")

@@ -10,12 +10,16 @@ from pathlib import Path
 import pytest
 from package_sources import add_apt_source, add_pip_source
 from profile_hosts import hide, login, profile_hosts
-from ray_machines import NEEDS
 
 from cluster.harness.host_profiles import USER_ID
 
 ROOT = Path(__file__).parents[3]
-pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.more,
+    pytest.mark.timeout(1200),
+    pytest.mark.needs("host-profiles"),
+]
 
 
 @pytest.mark.parametrize("profile", ["user", "user-single-id", "restricted"])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import secrets
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,11 +11,11 @@ from pathlib import Path
 import pytest
 from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS, Machine
+from ray_machines import Machine
 
 from cluster.harness.hosts import QUICK
 
-pytestmark = [*NEEDS, pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")]
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("cc", "host-profiles")]
 
 INSTALL_DRIVER = """
 mkdir /tmp/driver /tmp/dev; cd /tmp/driver

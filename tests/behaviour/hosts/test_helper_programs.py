@@ -8,15 +8,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from image_archives import needs
 from package_sources import add_apt_source
 from profile_hosts import hide, login, profile_hosts
-from ray_machines import NEEDS
 
 from actors.hosts.helper_programs import HELPERS
 from cluster.harness.hosts import Hosts
 
-pytestmark = [*NEEDS, pytest.mark.skipif(bool(why := needs(*HELPERS, "apt-get")), reason=why)]
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("helpers", "apt", "host-profiles")]
 
 ASK_WORKER = """
 import json, resource, sys

@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS
 
-pytestmark = NEEDS
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("host-profiles")]
 MAP_SUBORDINATE_IDS = ("unshare", "--user", "--map-auto", "--map-root-user", "true")
 SERVE = "setsid busybox httpd -h /etc -p {port} >/dev/null 2>&1"
 

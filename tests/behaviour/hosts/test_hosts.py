@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import NEEDS, Machine, links, ready_nodes, status
+from ray_machines import Machine, links, ready_nodes, status
 
 from cluster.harness.hosts import Hosts
 
-pytestmark = NEEDS
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("hosts")]
 WEB = "cd /tmp; hostname >index.html; exec {} -m http.server 8080"
 
 

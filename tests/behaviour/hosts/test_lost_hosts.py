@@ -18,13 +18,18 @@ from typing import Any
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import NEEDS, RESTARTS_THE_HEAD, Machine, ready_nodes, status
+from ray_machines import Machine, ready_nodes, status
 
 from cluster.cli.errors import NOT_READY
 from cluster.harness.hosts import OBJECT_STORE_BYTES, PORT, Hosts, address, quick
 
 LOSSES = int(os.environ.get("RAYKUBE_LOSSES", "3"))
-pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(600 + 300 * LOSSES)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.more,
+    pytest.mark.timeout(600 + 300 * LOSSES),
+    pytest.mark.needs("hosts"),
+]
 NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
 OPTIONS = ("--nodes", "auto", "--api-servers", "3", "--machine-grace-period", "15s")
 RAY = (sys.executable, "-m", "ray.scripts.scripts")
@@ -178,7 +183,7 @@ def start_new_ray(hosts: Hosts, head: int, other: int) -> None:
         at(hosts, number).run("sh", "-c", '"$@" >/dev/null 2>&1', "-", *RAY, "start", *place, *own)
 
 
-@RESTARTS_THE_HEAD
+@pytest.mark.needs("ray-disk-storage")
 def test_rays_head_is_lost_with_the_supervisor_and_the_old_supervisor_retires_on_return() -> None:
     with quick(3, keep_head=True, **NOTICED_SOON) as hosts:
         first, second, third = (at(hosts, number) for number in hosts.numbers)

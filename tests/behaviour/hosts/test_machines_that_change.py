@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import NEEDS, RESTARTS_THE_HEAD, Machine, ready_nodes, status
+from ray_machines import Machine, ready_nodes, status
 
 from cluster.harness.hosts import quick
 
-pytestmark = [*NEEDS, pytest.mark.more]
+pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.needs("hosts")]
 SLEEP = ["--command", "--", "sleep", "1000"]
 DEPLOYMENT = ["create", "deployment", "web", "--image=any", "--replicas=2", "--", "sleep", "1000"]
 
@@ -58,7 +58,7 @@ def test_without_the_ray_head_commands_fail_fast_and_start_recovers() -> None:
         first.raykube("down")
 
 
-@RESTARTS_THE_HEAD
+@pytest.mark.needs("ray-disk-storage")
 def test_clients_work_while_the_host_of_the_first_api_server_and_ray_head_is_down() -> None:
     with quick(3, keep_head=True) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
@@ -88,7 +88,7 @@ spec:
 """
 
 
-@RESTARTS_THE_HEAD
+@pytest.mark.needs("ray-disk-storage")
 def test_faults_on_a_remote_host_are_reverted_automatically(tmp_path: Path) -> None:
     file = tmp_path / "faults.yaml"
     file.write_text(FAULTS, encoding="utf-8")

@@ -12,12 +12,17 @@ from typing import Any
 import pytest
 from patience import eventually, seconds, timeout
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS, Machine, ready_nodes, status
+from ray_machines import Machine, ready_nodes, status
 
 from cluster.harness.hosts import Hosts, address
 from cluster.machinery import meta
 
-pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.more,
+    pytest.mark.timeout(900),
+    pytest.mark.needs("host-profiles"),
+]
 WEB_PAGE = "nginx in web"
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import NEEDS, Machine, links
+from ray_machines import Machine, links
 
 from cluster.harness.hosts import Hosts
 
-pytestmark = [*NEEDS, pytest.mark.more]
+pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.needs("hosts")]
 DEPLOYMENT = ["create", "deployment", "web", "--image=any", "--replicas=2", "--", "sleep", "1000"]
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import shutil
 import subprocess
@@ -13,18 +12,16 @@ from pathlib import Path
 
 import pytest
 from patience import eventually
-from ray_machines import NEEDS, Machine, ready_nodes, status
+from ray_machines import Machine, ready_nodes, status
 
 from actors.hosts import package
 from cluster.harness.hosts import Hosts
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 pytestmark = [
-    *NEEDS,
+    pytest.mark.cluster,
     pytest.mark.timeout(1500),
-    pytest.mark.skipif(
-        not importlib.util.find_spec("aiohttp_cors"), reason="needs scripts/setup dev,dashboard"
-    ),
+    pytest.mark.needs("ray-jobs", "hosts"),
 ]
 
 
@@ -127,7 +124,7 @@ print("task got:", ray.get(task.remote(raykube.connect())))
 """
 
 
-@pytest.mark.skipif(not shutil.which("redis-server"), reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 def test_the_example_uses_redis_from_tasks(hosts: Hosts, head: Machine) -> None:
     output = submit(head, hosts, EXAMPLES / "ray", sys.executable, "redis_from_tasks.py")
     assert "After a restart, Redis still has 7837 primes" in output

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS, Machine
+from ray_machines import Machine
 
 from cluster.harness.host_profiles import PROFILES
 from cluster.harness.hosts import Hosts
@@ -20,7 +20,7 @@ from cluster.machinery import meta
 
 SCENARIO = Path(__file__).with_name("scenario")
 IN_DEFAULT_SUITE = ("user", "restricted")
-pytestmark = [*NEEDS, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900), pytest.mark.needs("host-profiles")]
 
 REDIS = "printf '{}\\r\\nQUIT\\r\\n' | nc -w 20 redis 6379"
 SQL = "psql -h postgres.default.svc.cluster.local -U postgres -Atc '{}'"

@@ -10,9 +10,14 @@ from pathlib import Path
 import pytest
 from patience import eventually
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS, Machine, ready_nodes
+from ray_machines import Machine, ready_nodes
 
-pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.more,
+    pytest.mark.timeout(1200),
+    pytest.mark.needs("host-profiles"),
+]
 UP = ("up", "--ray-address=auto", "--nodes=auto", "--members=3", "--wait=4m")
 WRITER = """
 apiVersion: apps/v1

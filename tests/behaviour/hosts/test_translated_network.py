@@ -10,9 +10,14 @@ from typing import Any
 import pytest
 from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
-from ray_machines import NEEDS, Machine, ready_nodes
+from ray_machines import Machine, ready_nodes
 
-pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.more,
+    pytest.mark.timeout(900),
+    pytest.mark.needs("host-profiles"),
+]
 
 MANIFEST = Path(__file__).with_name("scenario") / "translated.yaml"
 PAGE = "nginx in web"
@@ -36,7 +41,7 @@ def get(user: Machine, name: str) -> Any:
     return json.loads(user.kubectl("get", name, "-o", "json"))
 
 
-@pytest.mark.skipif(not shutil.which("haproxy"), reason="needs HAProxy")
+@pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("count", [1, 2])
 def test_clients_reach_translated_pods(count: int) -> None:
     with profile_hosts("restricted", count, ray=count > 1) as hosts:

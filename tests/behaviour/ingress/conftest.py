@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from capabilities import fixture_needs
+
 sys.path.insert(0, str(Path(__file__).parent))
 
 
 @pytest.fixture(scope="module")
+@fixture_needs("haproxy")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[object]:
     """`web_site.Site`, with pods 1 to 3 behind the Services `one`, `two` and `three`."""
-    if not shutil.which("haproxy"):
-        pytest.skip("HAProxy is not installed: apt install haproxy")
     from web_site import Site
 
     made = Site(tmp_path_factory.mktemp("ingress"))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,14 +12,11 @@ from patience import eventually, seconds, timeout
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-from ray_machines import NEEDS, Machine
+from ray_machines import Machine
 
 from cluster.harness.hosts import quick
 
-pytestmark = [
-    *NEEDS,
-    pytest.mark.skipif(not shutil.which("haproxy"), reason="HAProxy is not installed"),
-]
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("haproxy", "hosts")]
 WEB = "cd /tmp; echo served >index.html; exec {} -m http.server 8080"
 IMPATIENT = """
 ip addr add 10.77.0.99/24 dev br0

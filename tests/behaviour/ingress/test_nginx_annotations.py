@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import hashlib
 import itertools
-import shutil
 import subprocess
 
 import bcrypt
@@ -141,7 +140,7 @@ def test_a_body_without_a_length_cannot_bypass_the_limit(site: Site) -> None:
     assert site.ask("http://small.example/", {"Content-Length": "0"}).pod == "2"
 
 
-@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
+@pytest.mark.needs("curl")
 def test_the_body_limit_applies_to_http2(site: Site) -> None:
     def status(*options: str, size: int = 0) -> str:
         command = ["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", "-XGET", *options]

@@ -21,6 +21,7 @@ import pytest
 from patience import ELECTION, eventually, timeout
 
 from actors.seams import system_seams
+from capabilities import fixture_needs
 from cluster.apiserver.app import App
 from cluster.client import Client, ClientConfig
 from cluster.controllers.manager import ControllerManager
@@ -109,9 +110,8 @@ class Cluster(api_fixture.RunningApi):  # type: ignore[misc]
 
 
 @pytest.fixture(scope="package")
+@fixture_needs("kubectl")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    if api_fixture.KUBECTL is None:
-        pytest.skip("kubectl is not on PATH: scripts/test installs it")
     handle, sent = App.handle, []
 
     async def recorded(self: App, request: Any) -> Any:

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.needs("kubectl")
+
 COVERED = [
     " ".join(text.split())
     for path in Path(__file__).parents[1].rglob("test_*.py")
@@ -20,8 +22,7 @@ SILENT = {"completion", "config", "options", "plugin", "alpha", "kubectl", "help
 def commands(*of: str) -> set[str]:
     """Return the commands that `kubectl OF --help` lists."""
     kubectl = shutil.which("kubectl")
-    if kubectl is None:
-        pytest.skip("kubectl is not on PATH: scripts/test installs it")
+    assert kubectl is not None
     said = subprocess.run([kubectl, *of, "--help"], capture_output=True, text=True).stdout
     listed = said.partition("Available Commands:")[2] if of else said
     return set(re.findall(r"^  ([a-z][a-z-]+) +\S", listed, re.M)) - SILENT

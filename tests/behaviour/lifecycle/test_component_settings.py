@@ -23,7 +23,7 @@ from cluster.lifecycle.directory import kubeconfig
 from cluster.lifecycle.errors import ClusterStopped
 from cluster.pki import Authority
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("cluster", "pod-networks", "other-user")]
 CLUSTER_FILE = """
 apiVersion: raykube.dev/v1alpha1
 kind: Cluster

@@ -12,14 +12,14 @@ from pathlib import Path
 import interrupted_command
 import pytest
 from patience import eventually
-from ray_machines import NEEDS, Machine, status
+from ray_machines import Machine, status
 
 from actors import discovery
 from actors.supervision import Phase
 from cluster.harness.hosts import Hosts, address, quick
 from cluster.lifecycle import intents
 
-pytestmark = [*NEEDS, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(3600), pytest.mark.needs("hosts")]
 NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
 
 

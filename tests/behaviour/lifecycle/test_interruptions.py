@@ -23,7 +23,7 @@ from cluster.compose import new_keys
 from cluster.lifecycle import intents, startup
 from cluster.lifecycle.intents import Operation
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.needs("cluster", "pod-networks", "other-user")]
 EXIT_CODES = {"SIGKILL": -9, "SIGINT": 130}
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import itertools
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +18,11 @@ from actors import files
 from cluster.client import ClientError
 from cluster.machinery.status import ApiError
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(600),
+    pytest.mark.needs("cluster", "pod-networks", "other-user", "old-releases"),
+]
 LAST, USER = "ac3734fc", 12322
 
 
@@ -27,13 +30,10 @@ def install(cluster: StatefulCluster, commit: str = "") -> None:
     """Put a commit, or this checkout, at the path from which the cluster imports its code."""
     source = cluster.home / commit if commit else PROJECT
     if commit:
-        if sys.version_info >= (3, 14):
-            pytest.skip("releases before 0.3 require backports.zstd, which excludes Python 3.14")
         archive = subprocess.run(
             ["git", "-C", PROJECT, "archive", commit, ":!tests"], capture_output=True
         )
-        if archive.returncode:
-            pytest.skip(f"this checkout does not have commit {commit}")
+        assert archive.returncode == 0, archive.stderr
         source.mkdir()
         subprocess.run(["tar", "-xC", source], input=archive.stdout, check=True)
         subprocess.run(["chown", "-R", str(cluster.user or 0), source], check=True)

@@ -14,7 +14,11 @@ from cluster.lifecycle.directory import kubeconfig
 from cluster.lifecycle.progress import Progress
 from raftstore.raft.folder import mark_corrupt
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(900),
+    pytest.mark.needs("cluster", "pod-networks", "other-user"),
+]
 SHORT_LIVED = """
 import datetime, sys
 from cluster import pki

@@ -8,35 +8,34 @@ from pathlib import Path
 
 import pytest
 
+from capabilities import fixture_needs
+
 sys.path.insert(0, str(Path(__file__).parent))
 
-from cluster.kubelet.network import availability
 from cluster.proxy import modes
 
+MODES = [pytest.param(mode, marks=pytest.mark.needs(f"{mode}-proxy")) for mode in modes.names()]
 
-@pytest.fixture(scope="module", params=modes.names())
+
+@pytest.fixture(scope="module", params=MODES)
+@fixture_needs("pod-networks")
 def services(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[object]:
     """Yield a `lab.Services`: a host whose nodes each have a proxy in this mode."""
-    if reason := availability.why_not():
-        pytest.skip(reason)
     yield from _services(request.param, tmp_path_factory.mktemp(request.param))
 
 
-@pytest.fixture(scope="module", params=modes.names())
+@pytest.fixture(scope="module", params=MODES)
+@fixture_needs("pod-networks", "ipv6")
 def dual_stack(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[object]:
     """As `services`, with both IP families."""
-    if reason := availability.why_not() or availability.why_not_ipv6():
-        pytest.skip(reason)
     yield from _services(request.param, tmp_path_factory.mktemp(request.param), dual=True)
 
 
 def _services(mode: str, folder: Path, *, dual: bool = False) -> Iterator[object]:
-    if missing := modes.why_not(mode):
-        pytest.skip(missing)
     from lab import Lab, Services
 
     lab = Lab(folder, dual=dual)

@@ -21,10 +21,8 @@ from cluster.dns import zone
 from cluster.dns.faults import DnsFaults
 from cluster.dns.server import DnsServer, Responder
 from cluster.dns.upstream import Upstream
-from cluster.kubelet.network import availability
 
-WHY_NOT = availability.why_not()
-pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
+pytestmark = pytest.mark.needs("pod-networks")
 TARGET, OTHER, SERVER = "10.16.1.2", "10.16.1.3", "10.17.0.10"
 DB, WEB = "db.shop.svc.cluster.local", "web.shop.svc.cluster.local"
 ADDRESSES = {"db": "10.17.0.5", "web": "10.17.0.6"}

@@ -19,6 +19,7 @@ from lab import (
 from patience import eventually
 from test_services import is_refused, reached, said, sticky
 
+from capabilities import NOT_APPLICABLE
 from cluster.machinery.ip_families import of_service
 from cluster.netfilter import neighbours
 
@@ -65,7 +66,7 @@ def test_node_ports_are_reachable_at_nodes_the_host_and_localhost(
 
 def test_client_addresses_are_preserved(dual_stack: Services, pods: tuple[str, str]) -> None:
     if dual_stack.mode == "userspace":
-        pytest.skip("its sockets speak as the node")
+        pytest.skip(NOT_APPLICABLE + "the userspace proxy connects from the node")
     one, other = pods
     dual_stack.apply(service(SERVICE_IPV6, port={"nodePort": NODE_PORT}), endpoints(one))
     assert dual_stack.lab.ask(other, SERVICE_IPV6, 80) == (one, other)

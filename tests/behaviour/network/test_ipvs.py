@@ -9,17 +9,15 @@ from pathlib import Path
 import pytest
 from lab import PODS, Lab, Services, endpoints, service
 
-from cluster.kubelet.network import availability
+from capabilities import fixture_needs
 from cluster.netfilter import virtual_servers
-from cluster.proxy import modes
 
 LISTED = Path("/proc/thread-self/net/ip_vs")
 
 
 @pytest.fixture(scope="module")
+@fixture_needs("ipvs-proxy")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    if missing := availability.why_not() or modes.why_not("ipvs"):
-        pytest.skip(missing)
     made = Lab(tmp_path_factory.mktemp("ipvs"))
     made.pod("node-0", 2)
     made.pod("node-1", 2)

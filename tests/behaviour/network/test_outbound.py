@@ -9,8 +9,6 @@ import sys
 import pytest
 from patience import seconds
 
-from cluster.kubelet.network import availability
-
 HOST = """
 ip link set lo up && ip link add eth0 up type veth peer name far && ip link set far up
 ip address add 192.0.2.1/24 dev eth0 && ip route add default via 192.0.2.254
@@ -39,7 +37,7 @@ print(json.dumps(accepted_at))
 """
 
 
-@pytest.mark.skipif(bool(availability.why_not()), reason="needs root")
+@pytest.mark.needs("pod-networks")
 @pytest.mark.parametrize("program", ["pasta", "slirp4netns"])
 def test_pods_reach_the_hosts_address_but_not_its_loopback(program: str) -> None:
     apart = ["unshare", "--net", "--mount-proc", "--pid", "--fork", "--kill-child"]

@@ -21,16 +21,14 @@ import pytest
 from lab import NODES, Lab, Services, bound, endpoints, ipv6, node_of, service
 from patience import eventually, seconds
 
+import capabilities
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection
 from actors.seams.randomness import seeded_randomness
-from cluster.kubelet.network import availability
 from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.netfilter import command
 
-WHY_NOT = availability.why_not() or ("" if command.has_nft() else "nft is not installed")
-pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
-WITHOUT_IPV6 = availability.why_not_ipv6()
+pytestmark = pytest.mark.needs("pod-networks")
 WEB, CLIENT, OTHER, SERVICE = "10.16.1.2", "10.16.2.2", "10.16.2.3", "10.17.0.5"
 PORT, SEED = 8000, 1
 
@@ -67,7 +65,7 @@ class Http:
         self.lab = lab
         for pod in (WEB, CLIENT, OTHER):
             lab.pod(node_of(pod), int(pod.rpartition(".")[2]))
-        addresses = [WEB, OTHER] if WITHOUT_IPV6 else [WEB, OTHER, ipv6(WEB)]
+        addresses = [WEB, OTHER, ipv6(WEB)] if capabilities.has("ipv6") else [WEB, OTHER]
         self.servers = [lab.at(each, partial(Server, each)) for each in addresses]
         for server in self.servers:
             threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
@@ -112,7 +110,9 @@ def send(
 @pytest.fixture(scope="module")
 def http(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Http]:
     print("seed", SEED)
-    with contextlib.closing(Lab(tmp_path_factory.mktemp("http"), dual=not WITHOUT_IPV6)) as lab:
+    with contextlib.closing(
+        Lab(tmp_path_factory.mktemp("http"), dual=capabilities.has("ipv6"))
+    ) as lab:
         yield (made := Http(lab))
         for server in made.servers:
             server.shutdown()
@@ -122,7 +122,7 @@ def http(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Http]:
 def test_requests_to_and_from_the_pod_are_aborted_and_no_others(http: Http) -> None:
     to_port = endpoints(WEB) | {"ports": [{"name": "web", "port": PORT, "protocol": "TCP"}]}
     ways = [(CLIENT, WEB, PORT), (CLIENT, SERVICE, 80), ("machine", WEB, PORT), (WEB, OTHER, PORT)]
-    ways += [] if WITHOUT_IPV6 else [(CLIENT, ipv6(WEB), PORT)]
+    ways += [(CLIENT, ipv6(WEB), PORT)] if capabilities.has("ipv6") else []
     with contextlib.closing(Services(http.lab, "nftables")) as services:
         services.apply(service(SERVICE), to_port)
         with http.fault(abort=True, path="/api/*") as observed:

@@ -16,18 +16,15 @@ import pytest
 from lab import NODES, OUTSIDE, Lab, Services, bound, endpoints, ipv6, node_of, service, udp_client
 from patience import eventually, seconds
 
+import capabilities
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection
 from actors.seams.randomness import seeded_randomness
-from cluster.kubelet.network import availability, node_network
+from cluster.kubelet.network import node_network
 from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.network.shaper import SERVICES_MISSED
-from cluster.netfilter import command
 
-TRIAL = ("unshare", "--net", "iptables", "-t", "mangle", "-A", "INPUT", "-j", "NFQUEUE")
-WHY_NOT = availability.why_not() or command.run(*TRIAL)
-pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
-WITHOUT_IPV6 = availability.why_not_ipv6()
+pytestmark = pytest.mark.needs("nfqueue")
 WEB, CLIENT, OTHER, SERVICE = "10.16.1.2", "10.16.2.2", "10.16.2.3", "10.17.0.5"
 HOST = "10.16.1.1"
 SEED = 1
@@ -92,7 +89,7 @@ class Links:
 @pytest.fixture(scope="module")
 def links(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Links]:
     print("seed", SEED)
-    lab = Lab(tmp_path_factory.mktemp("links"), dual=not WITHOUT_IPV6)
+    lab = Lab(tmp_path_factory.mktemp("links"), dual=capabilities.has("ipv6"))
     try:
         yield Links(lab)
     finally:
@@ -175,7 +172,7 @@ def test_one_fault_continues_when_another_ends(links: Links) -> None:
         assert links.is_cut(WEB, CLIENT)
 
 
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("ipv6")
 def test_ipv6_is_cut_too(links: Links) -> None:
     with links.broken(ipv6(WEB), peers=[ipv6(CLIENT)], cut=True):
         assert links.is_cut(ipv6(CLIENT), ipv6(WEB))
@@ -288,7 +285,10 @@ def test_a_fault_ends_with_its_kubelet_and_the_next_start_removes_its_rules(link
     ("settings", "reason"),
     [
         *(({"pods": [each]}, "not the address of a pod") for each in (HOST, CLIENT, OUTSIDE)),
-        ({"pods": ["10.16.1.77", "fd00:16::177"][: 1 if WITHOUT_IPV6 else 2]}, "no running pod"),
+        (
+            {"pods": ["10.16.1.77", "fd00:16::177"][: 2 if capabilities.has("ipv6") else 1]},
+            "no running pod",
+        ),
         ({"peers": ["example.test"]}, "example.test"),
         ({"direction": "up"}, "direction must be"),
         ({"protocol": "ICMP", "ports": [80]}, "ICMP has no ports"),

@@ -16,16 +16,13 @@ import pytest
 from lab import NODES, OUTSIDE, Lab, Services, bound, endpoints, ipv6, node_of, service
 from patience import seconds
 
-from cluster.kubelet.network import availability
 from cluster.netfilter import command, families
 from cluster.netfilter.families import Family
 from cluster.proxy.policies.pods import Pods
 from cluster.proxy.policies.table import PolicyTable
 
-WHY_NOT = availability.why_not() or ("" if command.has_nft() else "nftables is not installed")
-pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
+pytestmark = pytest.mark.needs("pod-networks")
 SERVICE = "10.17.0.5"
-WITHOUT_IPV6 = availability.why_not_ipv6()
 Object = dict[str, Any]
 
 
@@ -165,7 +162,7 @@ def test_ports_are_chosen_by_number_range_name_and_protocol(
         assert found == open_ports
 
 
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("ipv6")
 def test_policies_hold_for_ipv6_too(tmp_path: Path) -> None:
     lab = Lab(tmp_path, dual=True)
     try:

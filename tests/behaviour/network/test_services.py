@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
 import time
 from collections.abc import Iterator
@@ -12,6 +11,7 @@ import pytest
 from lab import MACHINE, OUTSIDE, Services, bound, endpoints, service, udp_client
 from patience import eventually, seconds
 
+from capabilities import NOT_APPLICABLE
 from cluster.kubelet.network.pod_networks import gateway
 from cluster.netfilter import command
 
@@ -64,7 +64,7 @@ def test_node_ports_are_reachable_at_nodes_the_host_and_localhost(
 
 def test_client_addresses_are_preserved(services: Services, pods: tuple[str, str]) -> None:
     if services.mode == "userspace":
-        pytest.skip("its sockets speak as the node")
+        pytest.skip(NOT_APPLICABLE + "the userspace proxy connects from the node")
     one, other = pods
     services.apply(service(SERVICE, port={"nodePort": NODE_PORT}), endpoints(one))
     assert services.lab.ask(other, SERVICE, 80) == (one, other)
@@ -164,7 +164,7 @@ def test_a_node_without_endpoints_does_not_forward_pods_to_a_host_process(
     services: Services, pods: tuple[str, str]
 ) -> None:
     if services.mode == "userspace":
-        pytest.skip("its sockets keep programs from listening there")
+        pytest.skip(NOT_APPLICABLE + "its sockets keep programs from listening there")
     services.lab.serve("machine", "0.0.0.0", 80)
     services.apply(service(SERVICE, internalTrafficPolicy="Local"), endpoints(pods[1]))
     assert reached(services, pods[1], SERVICE) == {pods[1]}
@@ -267,7 +267,7 @@ def test_an_open_connection_outlives_the_last_endpoint(
             assert answering.recv(100) == b"still there"
 
 
-@pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
+@pytest.mark.needs("iptables")
 def test_services_work_behind_a_default_deny_firewall(
     services: Services, pods: tuple[str, str]
 ) -> None:
@@ -286,7 +286,7 @@ def test_services_work_behind_a_default_deny_firewall(
         policy("ACCEPT")
 
 
-@pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
+@pytest.mark.needs("iptables")
 def test_ports_published_by_other_programs_are_unaffected(
     services: Services, pods: tuple[str, str]
 ) -> None:

@@ -16,7 +16,7 @@ from lab import Lab, Services, endpoints, ipv6, node_of, service
 from patience import comes_true
 from random_cases import cases
 
-from cluster.kubelet.network import availability
+from capabilities import NOT_APPLICABLE, fixture_needs
 from cluster.machinery.builtin import endpoint_slice, network_policy, service_rules
 from cluster.machinery.endpoints import Backend
 from cluster.machinery.validators.field import ErrorList
@@ -28,7 +28,6 @@ from cluster.proxy.policies.server import NetworkPolicies
 from cluster.proxy.policies.table import PolicyTable
 from cluster.proxy.server import Proxy
 
-needs_nft = pytest.mark.skipif(not command.has_nft(), reason="nftables is not installed")
 Object = dict[str, Any]
 WEB, SECOND, LOCKED, CLIENT, TENANT_POD = (f"10.16.1.{number}" for number in range(2, 7))
 ADDRESS, TENANT = "10.17.0.5", "t" * 63
@@ -206,7 +205,7 @@ def test_random_valid_objects_never_disturb_another_namespace(node: Node) -> Non
 
 def test_a_service_with_affinity_and_too_many_endpoints_is_left_out(node: Node) -> None:
     if node.services.mode != "nftables":
-        pytest.skip("the limit is specific to nftables")
+        pytest.skip(NOT_APPLICABLE + "the limit is specific to nftables")
     ports = [{"name": f"p{at}", "port": 80 + at, "protocol": "TCP"} for at in range(51)]
     large = service("10.17.1.9", sessionAffinity="ClientIP", ports=ports)
     piece = endpoints(*(f"10.16.2.{number}" for number in range(2, 202))) | {"ports": ports}
@@ -214,7 +213,7 @@ def test_a_service_with_affinity_and_too_many_endpoints_is_left_out(node: Node) 
     assert node.verify([large, piece], []) == {f"{TENANT}/web"}
 
 
-@needs_nft
+@pytest.mark.needs("nft")
 def test_a_policy_with_many_exceptions_is_enforced(node: Node) -> None:
     others = [f"10.16.9.{2 * number}/32" for number in range(100)]
     for excepted, is_allowed in ((others, True), ([*others, f"{CLIENT}/32"], False)):
@@ -223,13 +222,13 @@ def test_a_policy_with_many_exceptions_is_enforced(node: Node) -> None:
         assert node.reaches(TENANT_POD) == is_allowed
 
 
-@needs_nft
+@pytest.mark.needs("nft")
 def test_an_unforeseen_rejection_affects_only_its_own_object(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The objects bypass the known checks, so that the real tools reject them."""
     if node.services.mode == "userspace":
-        pytest.skip("this mode has no Service rules in the kernel")
+        pytest.skip(NOT_APPLICABLE + "this mode has no Service rules in the kernel")
     choose = service_translation.endpoints.choose
 
     def with_invalid_port(found: Any) -> tuple[Backend, ...]:
@@ -251,15 +250,14 @@ def test_an_unforeseen_rejection_affects_only_its_own_object(
 
 
 @pytest.fixture
+@fixture_needs("pod-networks")
 def lab(tmp_path: Any) -> Iterator[Lab]:
-    if reason := availability.why_not():
-        pytest.skip(reason)
     made = Lab(tmp_path)
     yield made
     made.close()
 
 
-@needs_nft
+@pytest.mark.needs("nft")
 def test_objects_that_are_left_out_get_warning_events_and_a_status(
     lab: Lab, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:

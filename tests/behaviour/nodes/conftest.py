@@ -11,10 +11,13 @@ from typing import Any
 
 import pytest
 
+import capabilities
+from capabilities import NOT_APPLICABLE, fixture_needs
+
 sys.path.insert(0, str(Path(__file__).parent))
 
 from suite import rows, table
-from suite.plane import Plane, api_fixture
+from suite.plane import Plane
 from suite.runtimes import Node, started
 
 
@@ -39,7 +42,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         test = item.nodeid.partition("[")[0].partition("tests/")[2]
         lines += [(row, test, runtime, shown.cell(runtime)) for row in shown.rows]
         if reason := shown.reason(runtime):
-            item.add_marker(pytest.mark.skip(reason=reason))
+            item.add_marker(pytest.mark.skip(reason=NOT_APPLICABLE + reason))
         elif runtime in shown.gaps:
             item.add_marker(pytest.mark.xfail(strict=True, reason=shown.gaps[runtime]))
     if path := os.environ.get(table.COLLECTED):
@@ -47,20 +50,21 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture(scope="package")
+@fixture_needs("kubectl")
 def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plane]:
-    if api_fixture.KUBECTL is None:
-        pytest.skip("kubectl is not on PATH: scripts/test installs it")
     made = Plane(tmp_path_factory.mktemp("plane"))
     yield made
     made.close()
 
 
-USUAL = ("simulated", "process-root" if os.geteuid() == 0 else "process-user")
+USUAL = ("simulated", "process-root" if capabilities.has("mounts") else "process-user")
 """The runtimes of the default suite. The others repeat the same tests."""
+NEEDS = {"process-root": ["pod-networks"], "process-user": ["user-namespaces"], "cri": ["cri"]}
 
 
 def _runtime(name: str) -> Any:
-    return pytest.param(name, marks=() if name in USUAL else pytest.mark.more)
+    needs = pytest.mark.needs("containers", *NEEDS.get(name, ()))
+    return pytest.param(name, marks=[needs] if name in USUAL else [needs, pytest.mark.more])
 
 
 @pytest.fixture(scope="package", params=map(_runtime, rows.RUNTIMES))

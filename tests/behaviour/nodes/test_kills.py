@@ -5,16 +5,15 @@
 
 from __future__ import annotations
 
-import os
 import random
 
-import other_user
 import pytest
 from patience import seconds
 from random_cases import first_seed
 from suite.plane import Plane
 from suite.runtimes import OTHER_USER, kubelet_process
 
+import capabilities
 from campaigns.kubelets.campaign import Kills
 
 TIMES, PODS = 2, 3
@@ -22,16 +21,15 @@ TIMES, PODS = 2, 3
 
 @pytest.mark.parametrize(
     "as_root",
-    [pytest.param(True, id="root"), pytest.param(False, id="another user", marks=pytest.mark.more)],
+    [
+        pytest.param(True, id="root", marks=pytest.mark.needs("mounts")),
+        pytest.param(False, id="another user", marks=pytest.mark.more),
+    ],
 )
 def test_pods_keep_running_when_their_kubelet_is_killed(plane: Plane, as_root: bool) -> None:
     user = None
-    if not as_root and os.geteuid() == 0:
+    if not as_root and capabilities.has("other-user"):
         user = OTHER_USER
-        if reason := other_user.why_not(user):
-            pytest.skip(reason)
-    if as_root and os.geteuid() != 0:
-        pytest.skip("needs root")
     number = 6 + as_root
     name = f"killed-{number}"
     namespace = plane.namespace(name)

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from device_plugin import pod_resources
 from dra_driver import DraDriver, allocate, claim
-from node_cluster import IDLE, Cluster, needs_kubectl, needs_root, pod
+from node_cluster import IDLE, Cluster, pod
 from patience import eventually, output_with, seconds
 
 from cluster.kubelet.host import plugin_registry
 
-pytestmark = [needs_kubectl, needs_root]
+pytestmark = pytest.mark.needs("kubectl", "mounts")
 
 
 @pytest.fixture(scope="module")

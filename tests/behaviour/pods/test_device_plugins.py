@@ -9,12 +9,12 @@ from typing import Any
 import grpc
 import pytest
 from device_plugin import DevicePlugin, pod_resources
-from node_cluster import IDLE, Cluster, needs_kubectl, needs_root, pod
+from node_cluster import IDLE, Cluster, pod
 from patience import eventually, output_with
 
 from cluster.kubelet.host import node_agent
 
-pytestmark = [needs_kubectl, needs_root]
+pytestmark = pytest.mark.needs("kubectl", "mounts")
 RESOURCE = "example.com/gpu"
 SHOW = f"echo $DEVICES $OWN; test -e /devices/passwd; echo x > /dev/test0 || exit; {IDLE}"
 

@@ -9,12 +9,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node_cluster import Cluster, needs_kubectl, needs_root, pod
+from node_cluster import Cluster, pod
 from patience import eventually, timeout
 
+from capabilities import fixture_needs
 from cluster.kubelet.cgroups import detection
 
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 STATIC = """
 apiVersion: v1
@@ -35,10 +36,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture
+@fixture_needs("cgroups")
 def groups(cluster: Cluster) -> Any:
     tree = detection.recorded(cluster.data_dir)
-    if tree is None:
-        pytest.skip("this machine has no control groups for us")
+    assert tree is not None
     return tree
 
 
@@ -114,7 +115,7 @@ def test_a_container_that_takes_too_much_memory_is_shown_as_oom_killed(
     cluster.kubectl("delete", "pod", "hungry", timeout())
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_security_settings_apply_in_the_container(cluster: Cluster) -> None:
     script = (
         "id -u; id -G; unshare -m true 2>&1 | grep -o 'not permitted'; touch /x 2>&1 | tail -c 22"
@@ -135,7 +136,7 @@ def test_security_settings_apply_in_the_container(cluster: Cluster) -> None:
     cluster.kubectl("delete", "pod", "safe", timeout())
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_containers_share_a_process_namespace_on_request(cluster: Cluster) -> None:
     there = "grep -aqs '4321[0]' /proc/[0-9]*/cmdline"
     look = f"until {there}; do sleep 0.05; done; echo seen; exec sleep 1000"

@@ -12,20 +12,11 @@ from typing import Any
 
 import dnslib
 import pytest
-from containerd import PAUSE, needs_containerd
-from dockerd import needs_dockerd
-from node_cluster import (
-    DNS_IP,
-    SERVICE_IP,
-    Cluster,
-    needs_kubectl,
-    needs_root,
-    pod,
-    web_service,
-)
+from containerd import PAUSE
+from node_cluster import DNS_IP, SERVICE_IP, Cluster, pod, web_service
 from patience import eventually, output_with, seconds, timeout
 
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 SMALL_WEB = """
 mkdir /tmp/web; echo -n $POD_NAME >/tmp/web/index.html; exec httpd -f -p $POD_IP:8080 -h /tmp/web
@@ -43,8 +34,8 @@ http.server.HTTPServer((os.environ["POD_IP"], 8080), Handler).serve_forever()
 MANAGERS = {"cri": "containerd", "docker": "dockerd"}
 RUNTIMES = [
     "process",
-    pytest.param("cri", marks=needs_containerd),
-    pytest.param("docker", marks=[needs_dockerd, pytest.mark.more]),
+    pytest.param("cri", marks=pytest.mark.needs("cri")),
+    pytest.param("docker", marks=[pytest.mark.needs("docker"), pytest.mark.more]),
 ]
 
 
@@ -76,7 +67,7 @@ def test_the_node_is_ready(cluster: Cluster) -> None:
     assert lease["spec"]["holderIdentity"] == "node-1"
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_pod_runs_with_environment_and_volumes_and_its_logs_are_followed(
     cluster: Cluster,
 ) -> None:

@@ -14,18 +14,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node_cluster import Cluster, needs_kubectl, pod, web_service
+from node_cluster import Cluster, pod, web_service
 from patience import eventually, seconds, timeout
 
+from capabilities import fixture_needs
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.names import parse
 from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.network import availability
 from cluster.proxy import modes
 
-WHY_NOT = availability.why_not()
-pytestmark = [needs_kubectl, pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)]
+pytestmark = pytest.mark.needs("kubectl", "pod-networks")
 
 SERVICE_IP = "10.89.0.77"
 WEB = f"cd /tmp; echo -n $POD_NAME >index.html; exec {sys.executable} -m http.server"
@@ -34,16 +33,16 @@ LESS = [mode for mode in modes.names() if mode not in ("userspace", "nftables")]
 NAMES = [{"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
 
 
-@pytest.fixture(
-    scope="module",
-    params=["userspace", "nftables", *(pytest.param(m, marks=pytest.mark.more) for m in LESS)],
-)
+def proxy_mode(mode: str) -> object:
+    needs = pytest.mark.needs(f"{mode}-proxy")
+    return pytest.param(mode, marks=[needs, pytest.mark.more] if mode in LESS else [needs])
+
+
+@pytest.fixture(scope="module", params=[*map(proxy_mode, ["userspace", "nftables", *LESS])])
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
     """Yield a cluster for each proxy mode."""
-    if missing := modes.why_not(request.param):
-        pytest.skip(missing)
     before = set(links())  # Links of other tests' nodes may disappear meanwhile.
     folder = tmp_path_factory.mktemp("cluster")
     made = Cluster(folder, own_networks=True, proxy_mode=request.param)
@@ -217,10 +216,9 @@ def test_a_policy_is_enforced_or_an_event_reports_that_it_is_not(
 
 
 @pytest.fixture
+@fixture_needs("pod-networks")
 def outside() -> Iterator[str]:
     """Yield the address of an external host that responds with its client's address."""
-    if not shutil.which("nft") or not shutil.which("ip"):
-        pytest.skip("needs nftables and iproute2")
     name = f"rk-out-{os.getpid()}"
     for words in (
         f"netns add {name}",
@@ -271,7 +269,7 @@ def test_pod_network_traffic_is_reported(cluster: Cluster) -> None:
     eventually(lambda: answers(url) is not None and received() > before)
 
 
-@pytest.mark.skipif(not os.path.exists("/bin/busybox"), reason="busybox-static is not installed")
+@pytest.mark.needs("busybox")
 def test_a_pod_with_a_user_namespace_may_bind_any_port(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "root" / "bin").mkdir(parents=True)
     shutil.copy("/bin/busybox", tmp_path / "root" / "bin" / "busybox")

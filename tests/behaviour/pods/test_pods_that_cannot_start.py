@@ -10,13 +10,13 @@ from typing import Any
 
 import patience
 import pytest
-from node_cluster import needs_kubectl, pod
+from node_cluster import pod
 from volume_cluster import VolumeCluster
 
 GRACE_S = 2
 TOLD_S, ENDED_S = 5.0, GRACE_S + 5.0
 DEVICE = "example.com/device"
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 
 def closed_port() -> str:

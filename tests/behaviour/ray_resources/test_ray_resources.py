@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 from random_cases import first_seed
-from ray_machines import NEEDS
 from shared_host import HERE, isolated
 
-pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.more,
+    pytest.mark.timeout(1200),
+    pytest.mark.needs("hosts"),
+]
 
 
 def run(*arguments: str) -> None:

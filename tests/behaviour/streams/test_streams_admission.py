@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import uvloop
-from node_cluster import Cluster, needs_kubectl, pod
+from node_cluster import Cluster, pod
 from patience import eventually, seconds
 
 _spec = importlib.util.spec_from_file_location(
@@ -22,7 +22,7 @@ assert _spec.loader is not None
 webhook_fixture = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(webhook_fixture)
 
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 DENIED = 'admission webhook "{}.example.com" denied the request: '
 

@@ -18,11 +18,11 @@ import pytest
 import websocket
 from kubernetes import client, config
 from kubernetes.stream import portforward, stream
-from node_cluster import Cluster, needs_kubectl, pod
+from node_cluster import Cluster, pod
 from patience import eventually, seconds
 from web_cluster import web_cluster
 
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 PIPE = subprocess.PIPE
 

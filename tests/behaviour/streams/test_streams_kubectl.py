@@ -19,12 +19,13 @@ from pathlib import Path
 
 import pytest
 import uvloop
-from node_cluster import Cluster, needs_kubectl, pod
+from node_cluster import Cluster, pod
 from patience import eventually, output_with, seconds, timeout
 
+import capabilities
 from cluster.kubelet.streams import remote_command
 
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 PROTOCOLS = {
     "websocket": {},
@@ -230,7 +231,7 @@ def test_files_are_copied_both_ways_unchanged(streams: Streams, tmp_path: Path) 
     folder = f"/tmp/{os.urandom(4).hex()}"
     assert streams.run("exec", "box", "-c", "main", "--", "mkdir", folder).returncode == 0
     # Without root, the container has one user ID, so tar cannot restore the file's owner.
-    options = ("-c", "main", f"--no-preserve={os.geteuid() != 0}")
+    options = ("-c", "main", f"--no-preserve={not capabilities.has('chown')}")
     copied = streams.run("cp", *options, str(tmp_path / "there"), f"box:{folder}/file")
     assert copied.returncode == 0, copied.stderr
     back = streams.run("cp", "-c", "main", f"box:{folder}/file", str(tmp_path / "back"))
@@ -495,7 +496,7 @@ def test_a_copy_of_a_pod_can_be_debugged(streams: Streams) -> None:
     streams.cluster.kubectl("delete", "pod", name, copy, "--grace-period=0", "--force")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="hostPID in the host's own namespace needs root")
+@pytest.mark.needs("mounts")
 def test_a_nodes_root_can_be_debugged(streams: Streams) -> None:
     node = ("debug", "node/node-1", "-i", "--image=any", "--quiet", "--profile=general")
     done = streams.run(*node, "--", "sh", "-c", "read x; ls -d /host/etc", stdin=b"go\n")

@@ -14,11 +14,11 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from node_cluster import Cluster, needs_kubectl, pod
+from node_cluster import Cluster, pod
 from patience import eventually, seconds
 from web_cluster import web_cluster
 
-pytestmark = needs_kubectl
+pytestmark = pytest.mark.needs("kubectl")
 
 PIPE = subprocess.PIPE
 

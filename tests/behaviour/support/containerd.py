@@ -14,7 +14,6 @@ from pathlib import Path
 
 import gvisor
 import image_archives
-import pytest
 from patience import Limit, seconds
 
 from cluster.kubelet.runtimes.helpers import linux
@@ -23,9 +22,6 @@ from cluster.kubelet.runtimes.host_mounts import mounts
 IMAGE, PAUSE = "raykube.test/busybox:1", "raykube.test/pause:1"
 ANY = "docker.io/library/any:latest"
 """An alias of IMAGE: the image `any`, for pods that run on every runtime."""
-_MISSING = image_archives.needs("containerd", "ctr", "runc")
-WHY_NOT = "needs root" if os.geteuid() != 0 else _MISSING
-needs_containerd = pytest.mark.skipif(bool(WHY_NOT), reason=f"containerd: {WHY_NOT}")
 
 CONFIG = """
 version = 2

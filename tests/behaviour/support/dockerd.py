@@ -13,7 +13,6 @@ from pathlib import Path
 
 import gvisor
 import image_archives
-import pytest
 from containerd import ANY, IMAGE, PAUSE, shims
 from patience import Limit, seconds
 
@@ -21,9 +20,6 @@ from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.host_mounts import mounts
 
 DOCKERD = shutil.which("dockerd", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
-_MISSING = image_archives.needs("docker", "containerd", "runc")
-_WHY_NOT = "needs root" if os.geteuid() != 0 else _MISSING or ("" if DOCKERD else "no dockerd")
-needs_dockerd = pytest.mark.skipif(bool(_WHY_NOT), reason=f"docker: {_WHY_NOT}")
 
 
 class Dockerd:

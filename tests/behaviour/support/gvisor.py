@@ -6,12 +6,8 @@ own kernel, as in Docker. The pods in these tests use the host network.
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
 from pathlib import Path
-
-from patience import seconds
 
 RUNSC = shutil.which("runsc")
 HANDLER = "runsc"
@@ -38,14 +34,3 @@ def install(folder: Path) -> Path:
     path.write_text(SCRIPT.format(runsc=RUNSC or "false"))
     path.chmod(0o755)
     return path
-
-
-def why_not() -> str:
-    """Return why gVisor cannot run on this host, or "" if it can."""
-    if RUNSC is None:
-        return "gVisor (runsc) is not installed"
-    if os.geteuid() != 0:
-        return "needs root"
-    command = [RUNSC, "--network=none", "do", "true"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=seconds())
-    return f"gVisor does not run here: {done.stderr.strip()}" if done.returncode else ""

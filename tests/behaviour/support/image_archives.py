@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-BUSYBOX = next((path for path in ("/bin/busybox", "/usr/bin/busybox") if os.path.exists(path)), "")
+BUSYBOX = shutil.which("busybox") or ""
 FOLDERS = ("bin", "dev", "etc", "home", "proc", "root", "run", "sys", "tmp", "usr", "var")
 
 
@@ -77,10 +77,3 @@ def busybox(path: Path, *tags: str, **config: Any) -> Path:
     """An image with a shell and all of busybox."""
     layers = [layer(busybox_files(), applets=True)]
     return archive(path, tags, layers, **({"Cmd": ["sh"]} | config))
-
-
-def needs(*tools: str) -> str:
-    """Return a skip reason if these programs or busybox are missing, or else ""."""
-    missing = [tool for tool in tools if shutil.which(tool) is None]
-    missing += [] if BUSYBOX else ["busybox"]
-    return f"not installed: {', '.join(missing)}" if missing else ""

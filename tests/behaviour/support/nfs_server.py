@@ -31,22 +31,6 @@ exec rpc.mountd -F -N 3
 """
 
 
-def why_not() -> str:
-    """Return why an NFS server cannot run here, or "" if it can."""
-    if os.geteuid() != 0:
-        return "an NFS server needs root"
-    path = f"{os.environ['PATH']}:/usr/sbin:/sbin"
-    for program in ("ip", "modprobe", "mount.nfs", "exportfs", "rpc.nfsd", "nfsdcld"):
-        if shutil.which(program, path=path) is None:
-            return f"{program} is not installed (nfs-kernel-server, iproute2, kmod)"
-    known = all(
-        subprocess.run([shutil.which("modprobe", path=path) or "", name], capture_output=True)
-        .returncode == 0
-        for name in ("nfsd", "nfs", "veth")
-    )  # fmt: skip
-    return "" if known else "this kernel has no NFS: scripts/vm runs one that has"
-
-
 class NfsServer:
     """Exports `folder` to all clients at ADDRESS, from construction until `close`."""
 

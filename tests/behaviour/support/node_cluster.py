@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import shutil
 import subprocess
 import threading
@@ -13,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import go_clients
-import pytest
 import yaml
 from patience import seconds, timeout
 
@@ -28,8 +26,6 @@ from cluster.proxy.server import Proxy
 from raftstore.testing import MemoryStore
 
 KUBECTL = shutil.which("kubectl")
-needs_kubectl = pytest.mark.skipif(KUBECTL is None, reason="kubectl is not installed")
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="volumes at their paths need root")
 
 _TABLES = ["raykube-tests", "raykube-tests-policies"]
 """The nftables tables of the first node."""

@@ -6,9 +6,6 @@ mount namespace in which that directory is world-readable and contains nothing e
 
 from __future__ import annotations
 
-import os
-import shutil
-import subprocess
 import sys
 from pathlib import Path
 
@@ -45,13 +42,3 @@ def command(user: int, *words: str) -> list[str]:
         paths=" ".join(map(str, behind)), closed=" ".join(sorted(set(map(str, behind.values()))))
     )
     return ["unshare", "--mount", "--propagation=private", "sh", "-ec", script, "sh", *lowered]
-
-
-def why_not(user: int) -> str:
-    """Return why this cannot work here, or "". The check nests two Pythons, as a kubelet does."""
-    if os.geteuid() != 0 or not shutil.which("setpriv") or not shutil.which("unshare"):
-        return "needs root, setpriv and unshare, to become another user"
-    code = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv[1]], check=True)"
-    words = command(user, sys.executable, "-c", code, "import cluster.kubelet.kubelet")
-    done = subprocess.run(words, cwd="/", capture_output=True, text=True, check=False)
-    return "" if done.returncode == 0 else f"another user cannot run Python: {done.stderr[-300:]}"

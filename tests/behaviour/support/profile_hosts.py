@@ -21,16 +21,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import pytest
 import server_images
-from image_archives import needs
 from patience import eventually
 from ray_machines import Machine
 from registries import docker_registry
 
 from actors.hosts import ray_head, ray_lean
 from cluster.cli.multihost import hosts_commands
-from cluster.harness.host_profiles import EXTERNAL, EXTERNAL_NAMES, PROFILES
+from cluster.harness.host_profiles import EXTERNAL, EXTERNAL_NAMES
 from cluster.harness.hosts import SWITCH, Hosts
 from cluster.lifecycle.directory import clusters
 from cluster.pki import Authority
@@ -42,12 +40,10 @@ TRUSTED = "etc/ssl/certs/ca-certificates.crt"
 def profile_hosts(
     profile: str, count: int = 2, *, agents: bool = False, registry: bool = True, **options: Any
 ) -> Iterator[Hosts]:
-    """Yield running hosts, or skip the test if programs are missing. `options` go to `Hosts`.
+    """Yield running hosts, for a test that needs `host-profiles`. `options` go to `Hosts`.
 
     With `agents`, Ray starts more slowly, and supports runtime environments.
     """
-    if missing := needs(*PROFILES[profile].programs, *server_images.PROGRAMS, "docker-registry"):
-        pytest.skip(missing)
     settings = {"SSL_CERT_FILE": f"/{TRUSTED}"}  # Python from conda has its own CA file.
     if options.get("ray", True):
         settings |= ray_head.SETTINGS | ({} if agents else {"RAY_START_HOOK": ray_lean.HOOK})

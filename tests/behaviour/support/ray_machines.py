@@ -3,29 +3,14 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
-import pytest
 from patience import seconds
 
-from actors.hosts import ray_version
 from cluster.harness.hosts import Hosts
-from cluster.kubelet.network import availability
-
-NEEDS = [
-    pytest.mark.cluster,
-    pytest.mark.skipif(bool(why := availability.why_not()), reason=why),
-    pytest.mark.skipif(not shutil.which("kubectl"), reason="kubectl is not installed"),
-    pytest.mark.skipif(not shutil.which("ip"), reason="needs iproute2"),
-]
-RESTARTS_THE_HEAD = pytest.mark.skipif(
-    not ray_version.has_disk_storage(ray_version.installed()),
-    reason="the head of this release of Ray cannot keep its data on disk",
-)
 
 
 class Machine:

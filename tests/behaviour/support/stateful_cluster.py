@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import other_user
-import pytest
 from patience import eventually, seconds
 
 from actors import control
@@ -120,10 +119,6 @@ class StatefulCluster:
 @contextlib.contextmanager
 def temporary(user: int | None = None) -> Iterator[StatefulCluster]:
     """Yield a cluster that has not been created yet, and delete it afterwards."""
-    if os.geteuid() != 0 or not shutil.which("kubectl"):
-        pytest.skip("needs root and kubectl")
-    if user is not None and (reason := other_user.why_not(user)):
-        pytest.skip(reason)
     cluster = StatefulCluster(Path(tempfile.mkdtemp(prefix="rk-")), user)
     os.chown(cluster.home, user or 0, user or 0)
     try:

@@ -15,12 +15,11 @@ import pytest
 from patience import seconds
 
 from cluster.harness import hosts as emulation
-from cluster.kubelet.network import availability
 
 OPERATORS = Path(__file__).parents[1] / "operators"
 COMMAND = [sys.executable, "-m", "raykube", "test", "operator", "--patience=2s", "--output=json"]
 LEAK = "leak: ConfigMap objects of an earlier spec are never deleted"
-pytestmark = pytest.mark.skipif(bool(why := availability.why_not()), reason=why)
+pytestmark = pytest.mark.needs("pod-networks")
 
 
 def write_test(directory: Path, **spec: Any) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -21,9 +20,6 @@ from cluster.operator_tests.verdict import FOUND
 
 FILE = Path(__file__).parents[3] / "examples" / "testing" / "websites-test.yaml"
 WITH_BUGS = Path(__file__).parents[1] / "operators" / "websites_with_bugs.py"
-pytestmark = pytest.mark.skipif(
-    importlib.util.find_spec("kopf") is None, reason="kopf is not installed"
-)
 
 
 def write_test(directory: Path, bug: str) -> Path:

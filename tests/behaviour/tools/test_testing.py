@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import importlib.util
 import pickle
 import subprocess
 import sys
@@ -101,7 +100,6 @@ def test_a_pickled_handle_works_and_leaves_nothing_behind(cluster: Cluster) -> N
     eventually(lambda: gc.collect() >= 0 and not thread.is_alive() and not kubeconfig.exists())
 
 
-@pytest.mark.skipif(importlib.util.find_spec("kopf") is None, reason="kopf is not installed")
 def test_the_example_tests_an_operator_through_the_loss_of_its_api_server() -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(EXAMPLE)]
     command += ["-W", "error", "-W", "ignore::pytest.PytestUnraisableExceptionWarning"]

@@ -14,7 +14,7 @@ from typing import Any
 
 import csi_driver
 import pytest
-from node_cluster import IDLE, needs_kubectl, needs_root
+from node_cluster import IDLE
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
@@ -22,7 +22,7 @@ from cluster.kubelet import kubelet
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.volumes.volume_loop import VolumeLoop
 
-pytestmark = [needs_kubectl, needs_root]
+pytestmark = pytest.mark.needs("kubectl", "mounts")
 SNAPSHOT = "snapshot.storage.k8s.io"
 
 

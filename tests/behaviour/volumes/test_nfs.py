@@ -8,14 +8,12 @@ from typing import Any
 
 import nfs_server
 import pytest
-from node_cluster import needs_kubectl
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
 from cluster.kubelet.runtimes import host_mounts
 
-WHY_NOT = nfs_server.why_not()
-pytestmark = [needs_kubectl, pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)]
+pytestmark = pytest.mark.needs("kubectl", "nfs")
 
 
 @pytest.fixture(scope="module")

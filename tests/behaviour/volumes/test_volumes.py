@@ -8,15 +8,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from node_cluster import IDLE, needs_kubectl, needs_root
+from node_cluster import IDLE
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.volumes import mounting
 
-pytestmark = [needs_kubectl, needs_root]
-needs_loop = pytest.mark.skipif(not mounting.can_loop(), reason="no loop devices here")
+pytestmark = pytest.mark.needs("kubectl", "mounts")
 
 
 @pytest.fixture(scope="module")
@@ -86,7 +85,7 @@ def test_a_stateful_set_keeps_its_data_and_deleted_claims_free_their_space(
     assert not mounted(cluster)
 
 
-@needs_loop
+@pytest.mark.needs("loop-devices")
 def test_a_volume_has_the_size_of_its_claim_and_grows_while_it_is_used(
     cluster: VolumeCluster,
 ) -> None:
@@ -176,7 +175,7 @@ def test_static_volumes_are_used_on_their_node_and_retained(
         assert (tmp_path / kind / "x").exists()
 
 
-@needs_loop
+@pytest.mark.needs("loop-devices")
 def test_a_block_volume_is_a_device_that_keeps_its_content(cluster: VolumeCluster) -> None:
     devices = {"volumeMounts": [], "volumeDevices": [{"name": "v", "devicePath": "/dev/disk"}]}
     cluster.apply(claim("raw", volumeMode="Block"))

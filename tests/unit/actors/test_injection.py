@@ -239,7 +239,7 @@ case "$2" in *while*) nice > {} ;; *) exec /bin/sh "$@" ;; esac
 """Prints its priority instead of using CPU."""
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may raise a priority")
+@pytest.mark.needs("priorities")
 def test_busy_processes_do_not_have_the_priority_of_the_control_plane(tmp_path: Path) -> None:
     """Invariant: An experiment's CPU stress processes have no priority over the cluster's nodes.
 

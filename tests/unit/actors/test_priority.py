@@ -22,10 +22,7 @@ print(os.nice(0), open("/proc/self/autogroup").read().split()[-1])
 """
 
 
-@pytest.mark.skipif(
-    os.geteuid() != 0 or not os.path.exists("/proc/self/autogroup"),
-    reason="needs root and autogroups",
-)
+@pytest.mark.needs("priorities", "autogroups")
 @pytest.mark.parametrize(
     ("raylet", "setting", "process_and_session"),
     [("private", "", "-10 -10"), ("foreign", "", "-10 0"), ("private", "normal", "0 0")],

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from api_fixture import KUBECTL, RunningApi
+from api_fixture import RunningApi
 
 GROUP = "/apis/admissionregistration.k8s.io/v1"
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -179,7 +179,7 @@ def test_a_policy_that_does_not_compile_is_not_stored(api: Any) -> None:
     assert "must evaluate to bool" in answer["message"]
 
 
-@pytest.mark.skipif(KUBECTL is None, reason="kubectl is not on PATH")
+@pytest.mark.needs("kubectl")
 def test_kubectl_shows_the_denial_reason(api: Any) -> None:
     policy(api, {"expression": "'team' in object.metadata.labels", "message": "no team"},
            matchConstraints={"resourceRules": [{**RULE, "apiGroups": ["apps"],

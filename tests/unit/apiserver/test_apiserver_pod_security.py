@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from api_fixture import KUBECTL, RunningApi
+from api_fixture import RunningApi
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 SAFE = {
@@ -117,7 +117,7 @@ def test_exempt_requests_are_not_checked(api: Any) -> None:
     assert api.json("POST", f"{path}/pods", pod(hostNetwork=True))[0] == 201
 
 
-@pytest.mark.skipif(KUBECTL is None, reason="kubectl is not on PATH")
+@pytest.mark.needs("kubectl")
 def test_kubectl_shows_the_violations(api: Any) -> None:
     space(api, "strict", enforce="restricted")
     told = api.kubectl("run", "web", "--image=web", "-n", "strict", ok=False)

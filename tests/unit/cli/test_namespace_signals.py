@@ -34,7 +34,7 @@ def catches_sigterm(pid: int) -> bool:
     return bool(int(mask, 16) >> (signal.SIGTERM - 1) & 1)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.needs("mounts")
 @pytest.mark.parametrize("to_group", [False, True])
 def test_sigterm_reaches_the_command(to_group: bool) -> None:
     created, pipes = (

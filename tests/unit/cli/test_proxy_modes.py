@@ -100,7 +100,8 @@ def test_a_kernel_without_ipvs_is_rejected_with_a_remedy(monkeypatch: pytest.Mon
     def missing() -> None:
         raise OSError("no such family")
 
-    pyroute2 = pytest.importorskip("pyroute2")
+    import pyroute2
+
     monkeypatch.setattr(iptables, "why_not", lambda: "")
     monkeypatch.setattr(pyroute2, "IPVS", missing)
     with pytest.raises(LifecycleError, match=r"no proxy mode ipvs: .*`modprobe ip_vs`"):

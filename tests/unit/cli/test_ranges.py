@@ -7,20 +7,18 @@ import pytest
 from actors.placement import Machine
 from cluster import compose
 from cluster.compose import ClusterSpec
-from cluster.kubelet.network import availability
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import ranges
 from cluster.netfilter import host_routes
 
 PODS, SERVICES = "10.244.0.0/16,fd00:10:244::/112", "10.96.0.0/16,fd00:10:96::/112"
-WITHOUT_IPV6 = availability.why_not_ipv6()
 
 
 def wanted(pods: str, services: str, nodes: int = 3, *, pod_networks: bool = True) -> object:
     return ranges.wanted(pods, services, nodes, pod_networks=pod_networks)
 
 
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("ipv6")
 def test_ranges_of_both_families_are_taken_as_they_are() -> None:
     assert wanted("", "") == ("", "")
     assert wanted(PODS.replace(",", ", "), SERVICES) == (PODS, SERVICES)

@@ -19,7 +19,7 @@ from cluster.verify.consistency.operations import Operation
 from raftstore.verify import search
 
 ROOT = Path(os.environ.get("RAYKUBE_HISTORIES", ""))
-pytestmark = [pytest.mark.more, pytest.mark.skipif(not ROOT.name, reason="no RAYKUBE_HISTORIES")]
+pytestmark = [pytest.mark.more, pytest.mark.needs("published-histories")]
 OUTCOMES = {":ok": "ok", ":fail": "failed", ":info": "unknown"}
 CLASSES = {
     ":G0": "G0", ":G1": "G[01]", ":G2": "G[2-]", ":G-single": "G-single", ":dirty-update": "G1a",

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import shutil
 import sys
 import uuid
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -28,15 +26,14 @@ sys.path.append(str(Path(__file__).parents[2] / "behaviour/support"))
 import containerd
 import dockerd
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 RUNTIMES = [
     "builtin",
     pytest.param(
         "runc",
-        marks=[pytest.mark.more, pytest.mark.skipif(not shutil.which("runc"), reason="no runc")],
+        marks=[pytest.mark.more, pytest.mark.needs("runc")],
     ),
-    pytest.param("cri", marks=[pytest.mark.more, containerd.needs_containerd]),
-    pytest.param("docker", marks=[pytest.mark.more, dockerd.needs_dockerd]),
+    pytest.param("cri", marks=[pytest.mark.more, pytest.mark.needs("cri")]),
+    pytest.param("docker", marks=[pytest.mark.more, pytest.mark.needs("docker")]),
 ]
 IDLE = ("sleep", "100000")
 
@@ -149,8 +146,7 @@ def with_pod(
 
     async def whole() -> None:
         try:
-            if config.get("cgroups", True) and rig.kubelet._node.groups is None:
-                pytest.skip("needs cgroups")
+            assert rig.kubelet._node.groups is not None or not config.get("cgroups", True)
             await test(pod)
         finally:
             await asyncio.shield(pod.heal())

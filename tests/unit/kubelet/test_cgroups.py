@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
+from capabilities import fixture_needs
 from cluster.kubelet.allocation.resources import Swap, of_container
 from cluster.kubelet.cgroups import allowance, detection, resources
 from cluster.kubelet.cgroups.limits import (
@@ -234,10 +235,10 @@ def test_v2_group_usage_is_read(tmp_path: Path) -> None:
 
 
 @pytest.fixture
+@fixture_needs("cgroups")
 def real(tmp_path: Path) -> Iterator[Tree]:
     tree = detection.open_tree(str(tmp_path))
-    if tree is None:
-        pytest.skip("this machine has no control groups for us")
+    assert tree is not None
     yield tree
     tree.kill("")
     tree.remove("")
@@ -323,13 +324,10 @@ def _opened(folder: Path, *prefix: str) -> tuple[str, str]:
 
 
 @pytest.fixture
+@fixture_needs("systemd")
 def unit() -> list[str]:
     """Return the prefix that runs a command in a systemd unit with a delegated cgroup."""
-    if not os.path.exists("/run/systemd/system") or not os.path.exists(f"{V2}/cgroup.procs"):
-        pytest.skip("needs systemd and cgroup v2: scripts/vm has both")
     whose = [] if os.geteuid() == 0 else ["--user"]
-    if whose and "XDG_RUNTIME_DIR" not in os.environ:
-        pytest.skip("this user has not logged in: no systemd of their own")
     return ["systemd-run", *whose, "--scope", "--quiet", "--property=Delegate=yes"]
 
 
@@ -349,20 +347,18 @@ def test_groups_are_created_inside_a_delegated_unit(unit: list[str], tmp_path: P
         assert os.path.basename(os.path.dirname(root)) == service
 
 
+@pytest.mark.needs("mounts")
 def test_groups_are_inside_the_container_that_a_cluster_runs_in(
     unit: list[str], tmp_path: Path
 ) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
     container = ["unshare", "--cgroup", "--mount", "sh", "-ec", OF_A_CONTAINER, "sh"]
     own, root = _opened(tmp_path, *unit, *container)
     assert own == f"/{detection.PROCESSES}"
     assert os.path.dirname(root) == V2
 
 
+@pytest.mark.needs("mounts")
 def test_groups_outlive_the_login_session(unit: list[str], tmp_path: Path) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
     own, root = _opened(tmp_path, "systemd-run", "--scope", "--quiet", "--slice=user-0.slice")
     assert own.startswith("/user.slice/user-0.slice/")
     assert os.path.dirname(root) == V2

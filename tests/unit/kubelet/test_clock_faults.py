@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import os
-import platform
 import signal
 import time
 
 import pytest
-from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
+from fault_rig import RUNTIMES, FaultyPod, with_pod
 from kubelet_rig import Rig
 from patience import comes_true
 
-pytestmark = [needs_root, pytest.mark.skipif(platform.machine() != "x86_64", reason="not x86_64")]
+pytestmark = pytest.mark.needs("mounts", "x86-64", "cgroups")
 DAY_S = 86400
 SHIFTED = "clock readings shifted"
 BUSY_READER = """

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
+from capabilities import fixture_needs
 from cluster.kubelet.runtimes import libseccomp
 from cluster.kubelet.runtimes.base import (
     Container,
@@ -30,8 +31,6 @@ from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.manager import VolumeManager
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="own file systems need root")
 
 
 class Box:
@@ -74,13 +73,13 @@ Test = Callable[[Box], Coroutine[Any, Any, None]]
 
 
 @pytest.fixture
+@fixture_needs("mounts")
 def boxed(tmp_path: Path) -> Any:
     def run(test: Test) -> None:
         async def whole() -> None:
             box = Box(tmp_path / "node")
             await box.runtime.start(lambda _uid: None)
-            if box.runtime.isolation != "root":
-                pytest.skip("this machine gives containers no file system of their own")
+            assert box.runtime.isolation == "root"
             try:
                 await asyncio.wait_for(test(box), seconds(120))
             finally:
@@ -110,7 +109,7 @@ def test_capabilities_are_added_to_and_dropped_from_the_defaults() -> None:
     assert kept(drop=["ALL"], privileged=True) == set(capabilities.NAMES)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_container_has_the_default_and_requested_capabilities(boxed: Any) -> None:
     async def test(box: Box) -> None:
         assert await box.output(CAPABILITIES) == [mask(capabilities.DEFAULT)] * 2
@@ -122,7 +121,7 @@ def test_a_container_has_the_default_and_requested_capabilities(boxed: Any) -> N
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_exec_has_no_more_privileges_than_the_container(boxed: Any) -> None:
     """Invariant: A command executed in a container has no more privileges than the container.
 
@@ -140,7 +139,7 @@ def test_exec_has_no_more_privileges_than_the_container(boxed: Any) -> None:
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_the_default_seccomp_profile_blocks_calls_that_escape_the_container(boxed: Any) -> None:
     script = """
 unshare -m true 2>/dev/null && echo unshared
@@ -162,7 +161,7 @@ python3 -c 'import threading; threading.Thread(target=print, args=("thread",)).s
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_read_only_mounts_can_be_recursive(boxed: Any, tmp_path: Path) -> None:
     below = tmp_path / "volume/below"
     below.mkdir(parents=True)
@@ -192,8 +191,7 @@ print("getpid", call(20) == os.getpid(), "mount", call(21))
 """
 
 
-@needs_root
-@pytest.mark.skipif(os.uname().machine != "x86_64", reason="calls of i386")
+@pytest.mark.needs("mounts", "x86-64")
 def test_programs_of_32_bits_run_under_the_same_profile(boxed: Any) -> None:
     async def test(box: Box) -> None:
         found = await box.output(f"python3 -c '{OLD_CALLS}'", seccomp=Seccomp("RuntimeDefault"))
@@ -231,7 +229,7 @@ NO_FOLDERS = {
 }
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_localhost_profile_selects_the_allowed_system_calls(boxed: Any) -> None:
     script = """
 mkdir /tmp/new 2>&1 | grep -o 'No space left'
@@ -256,7 +254,7 @@ touch /tmp/file; chmod 600 /tmp/file 2>/dev/null && echo changed
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_disallowed_calls_are_denied_and_unknown_calls_appear_unimplemented(
     boxed: Any,
 ) -> None:
@@ -312,7 +310,7 @@ def test_invalid_profiles_are_rejected_with_the_cause(boxed: Any) -> None:
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_sysctl_that_cannot_be_set_is_rejected(boxed: Any) -> None:
     async def test(box: Box) -> None:
         net = PodSandbox("uid-1", sysctls={"net.ipv4.tcp_syncookies": "1"})
@@ -322,7 +320,7 @@ def test_a_sysctl_that_cannot_be_set_is_rejected(boxed: Any) -> None:
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_groups_apply_to_root_and_the_oom_score_is_set(boxed: Any) -> None:
     async def test(box: Box) -> None:
         script = "id -G; cat /proc/self/oom_score_adj"
@@ -335,7 +333,7 @@ def test_groups_apply_to_root_and_the_oom_score_is_set(boxed: Any) -> None:
 IPC = "readlink /proc/self/ns/ipc; sleep 1000"
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_containers_of_a_pod_share_ipc_and_sysctls(boxed: Any) -> None:
     async def test(box: Box) -> None:
         sandbox = PodSandbox("uid-1", sysctls={"kernel.shm_rmid_forced": "1"})
@@ -352,7 +350,7 @@ def test_containers_of_a_pod_share_ipc_and_sysctls(boxed: Any) -> None:
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_containers_of_a_pod_share_dev_shm_for_as_long_as_the_pod_lives(boxed: Any) -> None:
     async def test(box: Box) -> None:
         one = await box.start("one", "echo hello > /dev/shm/a; stat -c %a /dev/shm; sleep 1000")
@@ -398,7 +396,7 @@ def volume(folder: Path, kind: str) -> Mount:
 LATER = "until test -e /shared/later/file; do sleep 0.02; done; echo seen; sleep 1000"
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_later_host_mounts_propagate_to_a_container_on_request(
     boxed: Any, shared_folder: Path
 ) -> None:
@@ -423,7 +421,7 @@ def test_later_host_mounts_propagate_to_a_container_on_request(
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_the_node_sees_what_a_privileged_container_mounts_and_keeps_it(
     boxed: Any, shared_folder: Path
 ) -> None:
@@ -438,7 +436,7 @@ def test_the_node_sees_what_a_privileged_container_mounts_and_keeps_it(
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_propagation_from_an_unshared_mount_is_rejected(boxed: Any, shared_folder: Path) -> None:
     async def test(box: Box) -> None:
         linux.mount("", str(shared_folder), flags=linux.MS_PRIVATE)
@@ -452,7 +450,7 @@ def test_propagation_from_an_unshared_mount_is_rejected(boxed: Any, shared_folde
     boxed(test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_host_pid_pod_sees_host_processes(boxed: Any) -> None:
     async def test(box: Box) -> None:
         host = PodSandbox("uid-1", host_pid=True)
@@ -474,7 +472,7 @@ def seen(pattern: str) -> str:
     return f"grep -aqs '{pattern}' /proc/[0-9]*/cmdline"
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_containers_that_share_processes_see_one_another_and_outlive_each_other(boxed: Any) -> None:
     async def test(box: Box) -> None:
         shared = PodSandbox("uid-1", share_processes=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from pathlib import Path
 from typing import Any
 
@@ -132,8 +131,7 @@ def test_running_containers_give_up_newly_reserved_cpus(tmp_path: Path) -> None:
     assert runtime.changed == [("a-id", "0-7"), ("a-id", "0-1,3-5,7")]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="control groups need root")
-@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="one processor cannot be shared out")
+@pytest.mark.needs("mounts", "cgroups", "two-cpus")
 def test_the_kernel_pins_a_pod_to_its_cpus(rig: Rig) -> None:
     places = sorted(topology())
     static = {"policy": "static", "reserved": str(places[0])}

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-import ctypes.util
 import errno
-import os
 from typing import Any
 
 import pytest
-from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
+from fault_rig import RUNTIMES, FaultyPod, with_pod
 from kubelet_rig import Rig
 from patience import comes_true
 
 from cluster.kubelet.volumes import mounting
 from cluster.machinery import disk_faults
 
-HAS_FUSE = os.access("/dev/fuse", os.W_OK) and ctypes.util.find_library("fuse3")
-pytestmark = [needs_root, pytest.mark.skipif(not HAS_FUSE, reason="needs /dev/fuse and libfuse 3")]
+pytestmark = pytest.mark.needs("mounts", "fuse", "cgroups")
 WRITE_AND_SYNC = """
 cd /data; for f in appended dsync fsync mapped msync overwritten; do printf old >$f; done; sync -f .
 """

@@ -13,15 +13,14 @@ from pathlib import Path
 import pytest
 from patience import seconds
 
-from cluster.kubelet.network import availability, namespaces, node_network, ray_firewall
+from cluster.kubelet.network import namespaces, node_network, ray_firewall
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import PodNetworks, release_all
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.netfilter import command
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink
 
-WHY_NOT = availability.why_not()
-pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
+pytestmark = pytest.mark.needs("pod-networks")
 NODE = NodeNetwork("10.16.1.0/24", "10.17.0.0/16", "10.16.0.0/15")
 HOST, GATEWAY, SERVICE = "192.0.2.1", "10.16.1.1", "10.17.0.10"
 POD, NEIGHBOUR, REMOTE = "10.16.1.2", "10.16.1.3", "192.0.2.2"

@@ -10,14 +10,13 @@ import signal
 from typing import Any
 
 import pytest
-from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
+from fault_rig import RUNTIMES, FaultyPod, with_pod
 from kubelet_rig import Rig
 from patience import comes_true
 
 from cluster.kubelet.faults.helpers.io_rules import compile_glob
 
-HAS_FUSE = os.access("/dev/fuse", os.W_OK) and ctypes.util.find_library("fuse3")
-pytestmark = [needs_root, pytest.mark.skipif(not HAS_FUSE, reason="needs /dev/fuse and libfuse 3")]
+pytestmark = pytest.mark.needs("mounts", "fuse", "cgroups")
 MOUNTS = "grep -c fuse.raykube /proc/mounts"
 USUAL_OPERATIONS = """
 import ctypes, fcntl, os, sqlite3, subprocess, tempfile

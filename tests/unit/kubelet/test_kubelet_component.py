@@ -13,12 +13,11 @@ import pytest
 from kubelet_rig import Rig, run
 from patience import Limit, comes_true
 
+import capabilities
 from cluster.kubelet.cgroups import detection, resources
 from cluster.kubelet.eviction.thresholds import SignalValue
 
 Object = dict[str, Any]
-
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="own file systems need root")
 
 
 def test_the_node_registers_itself_and_renews_its_lease(rig: Rig) -> None:
@@ -63,6 +62,7 @@ def test_a_pod_runs_reports_and_is_gone_after_its_deletion(rig: Rig) -> None:
     run(rig, test)
 
 
+@pytest.mark.needs("mounts")
 def test_init_containers_run_first_and_a_job_like_pod_ends(rig: Rig) -> None:
     async def test() -> None:
         init = [
@@ -82,8 +82,6 @@ def test_init_containers_run_first_and_a_job_like_pod_ends(rig: Rig) -> None:
         states = [s["state"]["terminated"] for s in pod["status"]["initContainerStatuses"]]
         assert [state["exitCode"] for state in states] == [0, 0]
 
-    if os.geteuid() != 0:
-        pytest.skip("volumes at their paths need root")
     run(rig, test)
 
 
@@ -135,7 +133,7 @@ def test_environment_comes_from_config_maps_secrets_and_the_pod(rig: Rig) -> Non
     run(rig, test)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_config_map_volumes_follow_their_source(rig: Rig) -> None:
     config = {"metadata": {"name": "c", "namespace": "default"}, "data": {"k": "one"}}
 
@@ -243,11 +241,11 @@ def test_pre_stop_runs_before_the_end_and_the_grace_period_is_kept(rig: Rig) -> 
 
 def groups_of(rig: Rig) -> Any:
     tree = detection.recorded(str(rig.data_dir))
-    if tree is None:
-        pytest.skip("this machine has no control groups for us")
+    assert tree is not None
     return tree
 
 
+@pytest.mark.needs("cgroups")
 def test_a_container_beyond_its_memory_limit_is_reported_as_oom_killed(rig: Rig) -> None:
     async def test() -> None:
         groups_of(rig)
@@ -261,6 +259,7 @@ def test_a_container_beyond_its_memory_limit_is_reported_as_oom_killed(rig: Rig)
     run(rig, test)
 
 
+@pytest.mark.needs("cgroups")
 def test_a_fork_bomb_is_confined_to_its_pod(rig: Rig) -> None:
     """Invariant: A fork bomb is confined to its pod, and the node keeps working.
 
@@ -347,7 +346,7 @@ def test_a_container_that_fills_its_volume_is_evicted_and_the_node_stays_ready(r
         volumes = [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}]
         folder = rig.data_dir / "pods"
         mounts = {"volumeMounts": [{"name": "v", "mountPath": "/scratch"}]}
-        target = "/scratch" if os.geteuid() == 0 else '"$RAYKUBE_MOUNTS/scratch"'
+        target = "/scratch" if capabilities.has("mounts") else '"$RAYKUBE_MOUNTS/scratch"'
         script = f"head -c 20000000 /dev/zero > {target}/full; sleep 1000"
         rig.create("filler", "sh", "-c", script, container=mounts, volumes=volumes)
         status = (await rig.until_phase("filler", "Failed"))["status"]
@@ -391,6 +390,7 @@ def cpu_of(rig: Rig, name: str) -> str:
     return str(((status.get("resources") or {}).get("limits") or {}).get("cpu", ""))
 
 
+@pytest.mark.needs("cgroups")
 def test_a_running_container_is_resized_without_a_restart(rig: Rig) -> None:
     async def test() -> None:
         tree = groups_of(rig)

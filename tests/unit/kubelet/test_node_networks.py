@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import socket
 import subprocess
 import threading
@@ -19,7 +18,7 @@ from typing import Any
 import pytest
 from patience import eventually, seconds
 
-from cluster.kubelet.network import availability, namespaces, node_network, overlay
+from cluster.kubelet.network import namespaces, node_network, overlay
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import PodNetworks, gateways, release_all
 from cluster.kubelet.runtimes import reap
@@ -33,8 +32,6 @@ from cluster.netfilter.objects import Objects
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 from cluster.proxy import modes
 
-WHY_NOT, WITHOUT_IPV6 = availability.why_not(), availability.why_not_ipv6()
-needs_namespaces = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
 FIRST = NodeNetwork("10.16.1.0/24", "10.17.0.0/16", "10.16.0.0/15")
 SECOND = NodeNetwork("10.16.2.0/24", "10.17.0.0/16", "10.16.0.0/15")
 
@@ -81,7 +78,7 @@ def test_tunnel_peers_are_the_nodes_of_other_hosts() -> None:
     assert overlay.far_ends(nodes, "192.0.2.1") == dict.fromkeys(both, "192.0.2.2")
 
 
-@needs_namespaces
+@pytest.mark.needs("pod-networks")
 def test_nodes_on_one_host_are_added_and_removed_independently(tmp_path: Path) -> None:
     """Invariant: Changes to the host's network are recorded first, and can be undone without
     affecting other nodes.
@@ -109,8 +106,7 @@ def test_nodes_on_one_host_are_added_and_removed_independently(tmp_path: Path) -
     apart(work)
 
 
-@needs_namespaces
-@pytest.mark.skipif(not command.has_nft(), reason="needs nftables")
+@pytest.mark.needs("pod-networks", "nft")
 def test_rules_of_other_components_are_removed_on_node_removal_and_power_off(
     tmp_path: Path,
 ) -> None:
@@ -129,7 +125,7 @@ def test_rules_of_other_components_are_removed_on_node_removal_and_power_off(
     apart(work)
 
 
-@needs_namespaces
+@pytest.mark.needs("pod-networks")
 def test_a_proxy_mode_cleans_up_after_its_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -145,8 +141,7 @@ def test_a_proxy_mode_cleans_up_after_its_node(
     assert import_module(f"{modes.__name__}.demo").removed == ["for-services"]
 
 
-@needs_namespaces
-@pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
+@pytest.mark.needs("pod-networks", "iptables")
 def test_removing_a_node_removes_only_its_own_chains(tmp_path: Path) -> None:
     """This includes chains that are no longer recorded anywhere."""
 
@@ -171,7 +166,7 @@ def test_removing_a_node_removes_only_its_own_chains(tmp_path: Path) -> None:
     apart(work)
 
 
-@needs_namespaces
+@pytest.mark.needs("pod-networks")
 def test_removing_a_node_removes_only_its_own_addresses(tmp_path: Path) -> None:
     def held() -> set[str]:
         return {address for _, address in interfaces.addresses()} - {"127.0.0.1", "10.16.1.1"}
@@ -191,7 +186,7 @@ def test_removing_a_node_removes_only_its_own_addresses(tmp_path: Path) -> None:
     apart(work)
 
 
-@needs_namespaces
+@pytest.mark.needs("pod-networks")
 def test_removal_is_idempotent_and_failures_are_reported() -> None:
     def work() -> None:
         with Netlink() as own:
@@ -206,7 +201,7 @@ def test_removal_is_idempotent_and_failures_are_reported() -> None:
     apart(work)
 
 
-@needs_namespaces
+@pytest.mark.needs("pod-networks")
 @pytest.mark.parametrize("isolation", ["root", "plain"])
 def test_containers_join_the_pod_network_at_every_isolation_level(
     tmp_path: Path, isolation: str
@@ -243,8 +238,7 @@ def bound_in(path: str, address: str) -> socket.socket:
     return made
 
 
-@needs_namespaces
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("pod-networks", "ipv6")
 def test_pods_of_two_nodes_reach_each_other_by_ipv6_at_once(tmp_path: Path) -> None:
     """Neither end has to ask for the other's hardware address first."""
     ranges = ("10.16.1.0/24,fd00:16::100/120", "10.16.2.0/24,fd00:16::200/120")
@@ -282,8 +276,7 @@ def test_pods_of_two_nodes_reach_each_other_by_ipv6_at_once(tmp_path: Path) -> N
     apart(work)
 
 
-@needs_namespaces
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("pod-networks", "ipv6")
 def test_a_host_keeps_accepting_router_advertisements(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -306,8 +299,7 @@ def test_a_host_keeps_accepting_router_advertisements(
     apart(work)
 
 
-@needs_namespaces
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("pod-networks", "ipv6")
 def test_shared_host_state_is_removed_with_the_last_node(tmp_path: Path) -> None:
     pool, balanced, name_server = "fd00:52::8/125", "fd00:52::9", "fd00:17::a"
 
@@ -375,8 +367,7 @@ async def pod_on(folder: Path, number: int, link: str) -> list[socket.socket]:
     return [await namespaces.apart(partial(bound_in, path, each)) for each in addresses]
 
 
-@needs_namespaces
-@pytest.mark.skipif(bool(WITHOUT_IPV6), reason=WITHOUT_IPV6)
+@pytest.mark.needs("pod-networks", "ipv6")
 def test_pods_of_two_hosts_reach_each_other_over_both_families(tmp_path: Path) -> None:
     held = str(tmp_path / "other")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import signal
 import time
 from pathlib import Path
@@ -12,13 +11,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
+from fault_rig import RUNTIMES, FaultyPod, with_pod
 from kubelet_rig import Rig
 from patience import comes_true, eventually
 
 from cluster.kubelet.faults.helpers.freezer import Freezer
 
-pytestmark = needs_root
+pytestmark = pytest.mark.needs("mounts", "cgroups")
 TICKING = ("sh", "-c", "while :; do echo tick; sleep 0.02; done")
 CGROUP = "cd /sys/fs/cgroup; cat {} {} 2>/dev/null"
 
@@ -244,7 +243,7 @@ def test_faults_that_cannot_work_are_refused_with_the_cause(rig: Rig) -> None:
 
 
 @pytest.mark.more
-@pytest.mark.skipif(not shutil.which("runsc"), reason="no runsc")
+@pytest.mark.needs("runsc")
 def test_a_gvisor_container_can_only_be_killed(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await pod.create()

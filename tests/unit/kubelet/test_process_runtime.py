@@ -25,13 +25,9 @@ from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import power_off, reap
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="own file systems need root")
 
-
-@pytest.fixture(params=["root", "plain"])
+@pytest.fixture(params=[pytest.param("root", marks=pytest.mark.needs("mounts")), "plain"])
 def isolation(request: pytest.FixtureRequest) -> str:
-    if request.param == "root" and os.geteuid() != 0:
-        pytest.skip("own file systems need root")
     return str(request.param)
 
 
@@ -204,7 +200,7 @@ def processes_with(argument: str) -> list[str]:
     return found
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_volumes_are_at_their_paths_and_writes_stay_in_the_container(
     data_dir: str, tmp_path: Path
 ) -> None:
@@ -239,8 +235,9 @@ assert os.path.exists(f"/proc/{state['pid']}/status"), state
 """
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 @pytest.mark.parametrize("own_users", [False, True])
+@pytest.mark.needs("user-namespaces")
 def test_driver_hooks_change_only_the_files_and_mounts_of_the_container(
     data_dir: str, own_users: bool
 ) -> None:
@@ -255,8 +252,7 @@ def test_driver_hooks_change_only_the_files_and_mounts_of_the_container(
         runtime = await runtime_at(data_dir, "root")
         if own_users:
             runtime.isolation, runtime._own_users = "plain", await runtime._works("user")
-            if not runtime._own_users:
-                pytest.skip("no user namespaces here")
+            assert runtime._own_users
         program = f"cat /dev/{link}.read /proc/uptime"
         wanted = spec(
             data_dir, "sh", "-c", program, hooks=[inside, on_machine], read_only_root=True
@@ -273,7 +269,7 @@ def test_driver_hooks_change_only_the_files_and_mounts_of_the_container(
     in_test(test())
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 @pytest.mark.parametrize(
     ("script", "timeout_s", "why"),
     [("echo no such gpu >&2; exit 3", 60, "exit status 3: no such gpu"),

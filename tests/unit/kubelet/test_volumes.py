@@ -24,9 +24,6 @@ from cluster.kubelet.volumes.plugin import VolumeSpec
 from cluster.kubelet.volumes.plugins.empty_dir import EmptyDir
 from cluster.kubelet.volumes.plugins.host_path import HostPath, Local
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts and owners need root")
-needs_loop = pytest.mark.skipif(not mounting.can_loop(), reason="no loop devices here")
-
 
 def pod(*volumes: dict[str, Any], uid: str = "u", **spec: Any) -> dict[str, Any]:
     metadata = {"name": "p", "namespace": "ns", "uid": uid}
@@ -76,7 +73,7 @@ def test_sub_paths_are_created_inside_their_volume_and_cannot_escape(
             mount(manager, obj, subPath=bad)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_secrets_are_in_memory_until_the_pod_is_removed(manager: VolumeManager) -> None:
     obj = pod({"name": "v", "secret": {"secretName": "s"}})
     for value in ("YQ==", "Yg=="):
@@ -171,7 +168,7 @@ def test_an_opened_sub_path_stays_the_checked_one(tmp_path: Path) -> None:
         os.close(descriptor)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_replaced_sub_path_is_remounted(tmp_path: Path) -> None:
     place = str(tmp_path / "place")
 
@@ -189,7 +186,7 @@ def test_a_replaced_sub_path_is_remounted(tmp_path: Path) -> None:
     mounting.unmount(place)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_a_memory_empty_dir_uses_the_smallest_limit(manager: VolumeManager, tmp_path: Path) -> None:
     limits = [{"name": "c", "resources": {"limits": {"memory": "4Mi"}}}]
     small = pod({"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}, uid="a")
@@ -219,7 +216,7 @@ def test_volumes_of_an_earlier_kubelet_are_found_and_torn_down(tmp_path: Path) -
     assert not mounting.below(str(tmp_path))
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 @pytest.mark.parametrize(
     ("user", "group", "mode", "owners"),
     [
@@ -252,7 +249,7 @@ def test_a_token_is_owned_by_the_user_and_group_of_the_pod(
     assert len(places) == 1, "it was written once"
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_the_files_of_a_volume_belong_to_the_group_and_links_are_not_followed(
     tmp_path: Path,
 ) -> None:
@@ -270,7 +267,7 @@ def test_the_files_of_a_volume_belong_to_the_group_and_links_are_not_followed(
     assert (os.stat(outside).st_gid, outside.stat().st_mode & 0o777) == (os.getgid(), 0o600)
 
 
-@needs_root
+@pytest.mark.needs("mounts")
 def test_on_root_mismatch_leaves_a_volume_that_is_owned_already(tmp_path: Path) -> None:
     root = tmp_path / "v"
     root.mkdir()
@@ -320,7 +317,7 @@ def test_a_local_volume_without_loop_devices_is_a_directory(tmp_path: Path) -> N
     assert store.held() == set()
 
 
-@needs_loop
+@pytest.mark.needs("loop-devices")
 def test_a_local_volume_is_a_file_system_of_its_size_that_grows(tmp_path: Path) -> None:
     store = LocalStore(str(tmp_path))
     try:
@@ -347,7 +344,7 @@ def test_a_local_volume_is_a_file_system_of_its_size_that_grows(tmp_path: Path) 
     assert not mounting.below(str(tmp_path))
 
 
-@needs_loop
+@pytest.mark.needs("loop-devices")
 def test_a_block_device_stays_attached_until_the_node_is_removed(tmp_path: Path) -> None:
     store = LocalStore(str(tmp_path))
     store.make("pvc-1", 8 << 20, block=True, limited=True)
@@ -363,6 +360,7 @@ def test_a_block_device_stays_attached_until_the_node_is_removed(tmp_path: Path)
     store.remove("pvc-1")
 
 
+@pytest.mark.needs("mounts")
 def test_removing_a_pod_directory_does_not_descend_into_mounts(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
@@ -372,8 +370,6 @@ def test_removing_a_pod_directory_does_not_descend_into_mounts(
 
     Implemented in `manager.VolumeManager.tear_down`.
     """
-    if os.geteuid() != 0:
-        pytest.skip("mounts need root")
     place, data = tmp_path / "pods/u/volumes/x", tmp_path / "data"
     place.mkdir(parents=True)
     data.mkdir()
@@ -386,7 +382,7 @@ def test_removing_a_pod_directory_does_not_descend_into_mounts(
     assert str(place) not in [point for point, _ in host_mounts.mounts()]
 
 
-@needs_loop
+@pytest.mark.needs("loop-devices")
 def test_a_device_of_a_local_volume_is_formatted_once_and_mounted_for_each_pod(
     tmp_path: Path,
 ) -> None:

@@ -7,6 +7,7 @@ import math
 from typing import Any
 
 import pytest
+from cel_expr_python import cel as oracle
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -24,8 +25,6 @@ from cluster.machinery.cel.ast import (
 from cluster.machinery.cel.estimate import estimate
 from cluster.machinery.cel.library.strings import quote
 from cluster.machinery.cel.values import UInt
-
-oracle = pytest.importorskip("cel_expr_python.cel", reason="cel-expr-python is not installed")
 
 ENV = Environment({"x": types.INT, "t": types.STRING, "l": types.list_of(types.INT),
                    "d": types.DYN, "self": types.object_type("T", {"a": types.INT})})  # fmt: skip

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import pathlib
 import random
-import shutil
 import struct
 import subprocess
 from collections.abc import Iterable
@@ -68,7 +67,7 @@ def revision_keys(number: int, value_bytes: int) -> list[Item]:
     return [(struct.pack(">QcQ", n, b"_", 0), b"v" * value_bytes) for n in range(2, number + 2)]
 
 
-@pytest.mark.skipif(not shutil.which("etcdctl"), reason="needs etcdctl (Debian's etcd-client)")
+@pytest.mark.needs("etcdctl")
 def test_bbolts_own_check_finds_nothing_wrong(tmp_path: pathlib.Path) -> None:
     items = [*revision_keys(30_000, 40), *revision_keys(40_000, 9000)[30_000:30_300]]
     write(tmp_path / "a.db", {b"key": items, b"empty": []}).close()

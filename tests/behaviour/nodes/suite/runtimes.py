@@ -21,10 +21,10 @@ import pytest
 from patience import eventually, timeout
 from suite.plane import Object, Plane
 
+import capabilities
 from actors.seams import system_seams
 from campaigns.kubelets.process import KubeletProcess
 from cluster.kubelet.containers.backoff import Limits
-from cluster.kubelet.network import availability
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.simulated.fleet import Fleet
 from cluster.kubelet.simulated.nodes import Model
@@ -178,9 +178,7 @@ def _give(folder: Path, config: Object, user: int) -> None:
 
 @contextlib.contextmanager
 def _process_user(plane: Plane, runtime: str, namespace: str) -> Iterator[Node]:
-    user = OTHER_USER if os.geteuid() == 0 else None
-    if user is not None and (reason := other_user.why_not(user)):
-        pytest.skip(reason)
+    user = OTHER_USER if capabilities.has("other-user") else None
     python = HTTP_SERVER.format(python=sys.executable)
     with kubelet_process(plane, runtime, NUMBERS[runtime], user):
         yield Node(plane, runtime, runtime, namespace, http_server=python)
@@ -188,18 +186,13 @@ def _process_user(plane: Plane, runtime: str, namespace: str) -> Iterator[Node]:
 
 @contextlib.contextmanager
 def _process_root(plane: Plane, runtime: str, namespace: str) -> Iterator[Node]:
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
     python = HTTP_SERVER.format(python=sys.executable)
-    more = {} if availability.why_not() else OWN_NETWORKS
-    with kubelet_process(plane, runtime, NUMBERS[runtime], **more):
+    with kubelet_process(plane, runtime, NUMBERS[runtime], **OWN_NETWORKS):
         yield Node(plane, runtime, runtime, namespace, http_server=python)
 
 
 @contextlib.contextmanager
 def _cri(plane: Plane, runtime: str, namespace: str) -> Iterator[Node]:
-    if containerd.WHY_NOT:
-        pytest.skip(f"containerd: {containerd.WHY_NOT}")
     with contextlib.closing(containerd.Containerd()) as daemon:
         defaults = {"Entrypoint": ["/bin/echo", "said"], "Cmd": ["by", "default"]}
         path = daemon.folder / "says.tar"

@@ -29,10 +29,7 @@ from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 
 BUSYBOX = "/bin/busybox"
-pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="own file systems need root"),
-    pytest.mark.skipif(not os.path.exists(BUSYBOX), reason="busybox-static is not installed"),
-]
+pytestmark = pytest.mark.needs("mounts", "busybox")
 IMAGE = "example.com/busybox:1"
 PASSWD = "root:x:0:0:root:/root:/bin/sh\napp:x:1000:1001:app:/home/app:/bin/sh\n"
 GROUP = "root:x:0:\nstaff:x:1001:\nextra:x:2000:app\n"
@@ -383,6 +380,7 @@ def test_other_images_run_on_the_hosts_files(images: LocalImages, data_dir: str)
     assert socket.gethostname() not in found
 
 
+@pytest.mark.needs("user-namespaces")
 def test_rootless_mode_gives_the_same_result_with_a_user_namespace(
     images: LocalImages, data_dir: str, tmp_path: Path
 ) -> None:
@@ -397,8 +395,7 @@ def test_rootless_mode_gives_the_same_result_with_a_user_namespace(
         await runtime.start(lambda _uid: None)
         runtime.isolation = "plain"
         runtime._own_users = await runtime._works("user")
-        if not runtime._own_users:
-            pytest.skip("no user namespaces here")
+        assert runtime._own_users
         wanted = spec(data_dir, image="configured:1", args=[script], mounts=mounts, env={"A": "1"})
         container = await runtime.run(wanted)
         assert container.image_id

@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 from registries import (
-    DOCKER_REGISTRY,
     PASSWORD,
     USER,
     OwnRegistry,
@@ -31,9 +30,6 @@ from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 from cluster.pki import Authority
 
-needs_registry = pytest.mark.skipif(
-    DOCKER_REGISTRY is None, reason="docker-registry is not installed"
-)
 KNOWN = Credentials(USER, PASSWORD)
 
 
@@ -72,7 +68,7 @@ def layout(made: Any, tmp_path: Path) -> Path:
     return folder
 
 
-@needs_registry
+@pytest.mark.needs("docker-registry")
 def test_by_tag_and_by_digest_from_debians_registry(
     layout: Path, store: ImageStore, tmp_path: Path
 ) -> None:
@@ -91,7 +87,7 @@ def test_by_tag_and_by_digest_from_debians_registry(
         assert pull(store, "docker.io/team/app:v1", **mirrored).id == found.id
 
 
-@needs_registry
+@pytest.mark.needs("docker-registry")
 def test_tls_and_passwords_at_debians_registry(
     layout: Path, store: ImageStore, tmp_path: Path
 ) -> None:

@@ -16,6 +16,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+import capabilities
 from actors.zstandard import zstd
 from cluster.kubelet.images.documents import BadImage
 from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
@@ -74,13 +75,13 @@ def test_files_directories_and_links_replace_one_another(made: Any, tmp_path: Pa
 
 def test_modes_owners_times_and_hard_links_are_kept(made: Any, tmp_path: Path) -> None:
     fields = {"mode": 0o755, "mtime": 1_000_000, "data": b"x"} | (
-        {"uid": 12, "gid": 34, "mode": 0o4755} if os.geteuid() == 0 else {}
+        {"uid": 12, "gid": 34, "mode": 0o4755} if capabilities.has("chown") else {}
     )
     lay(tmp_path / "root", made.tar_of(("bin", None), ("bin/a", fields), ("bin/b", hard("bin/a"))))
     one, other = (os.stat(tmp_path / "root/bin" / name) for name in "ab")
     assert one.st_ino == other.st_ino
     assert (one.st_mode & 0o7777, one.st_mtime) == (fields["mode"], 1_000_000)
-    if os.geteuid() == 0:
+    if capabilities.has("chown"):
         assert (one.st_uid, one.st_gid) == (12, 34)
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from registries import DOCKER_REGISTRY, OwnRegistry, docker_registry, own_registry
+from registries import OwnRegistry, docker_registry, own_registry
 
 from actors.seams import SystemClock, SystemNetwork, system_seams
 from cluster.kubelet.containers.backoff import Limits
@@ -277,7 +277,7 @@ def through(store: ImageStore, proxy: Any, **settings_of: Any) -> LocalImages:
     return LocalImages(store, known, system_seams(), "offline")
 
 
-@pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed")
+@pytest.mark.needs("docker-registry")
 def test_tls_is_tunnelled_through_a_proxy(
     made: Any, store: ImageStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,0 +1,239 @@
+"""Every capability that a test can declare, with its probe and its remedy.
+
+Probes try the operation instead of checking the user ID, because root in a container lacks most
+privileges. They avoid raykube's own checks, where a bug would skip the tests that find it.
+"""
+
+from __future__ import annotations
+
+import glob
+import importlib.util
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+PROJECT = Path(__file__).parents[2]
+_PROBE_TIMEOUT_S = 300
+_AS_ROOT = "run the tests as root, on a host or in a privileged container"
+_IN_VM = "run the tests with scripts/vm"
+
+
+@dataclass(frozen=True)
+class Feature:
+    """A property of the host, or a name for a group of capabilities."""
+
+    remedy: str = ""
+    probe: Callable[[], bool] = lambda: True
+    needs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Program:
+    """A program or library that `scripts/test` unpacks if the host lacks it."""
+
+    file: str
+    """A command on PATH, or a pattern for an absolute path."""
+    packages: tuple[str, ...] = ()
+    """The Debian packages. kubectl and helm have none, and come from `scripts/client-path`."""
+    needs: tuple[str, ...] = ()
+
+    @property
+    def remedy(self) -> str:
+        names = " and ".join(self.packages) or self.file
+        return f"run scripts/test with access to package repositories, or install {names}"
+
+    def probe(self) -> bool:
+        if self.file.startswith("/"):
+            return bool(glob.glob(self.file))
+        return shutil.which(self.file) is not None
+
+
+def _succeeds(script: str) -> Callable[[], bool]:
+    """Return a probe that runs a shell script in an empty directory."""
+
+    def probe() -> bool:
+        with tempfile.TemporaryDirectory(prefix="raykube-probe-") as directory:
+            result = subprocess.run(
+                ["sh", "-ec", script],
+                cwd=directory,
+                env=os.environ | {"PROJECT": str(PROJECT)},
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                timeout=_PROBE_TIMEOUT_S,
+            )
+        return result.returncode == 0
+
+    return probe
+
+
+def _has_ray_disk_storage() -> bool:
+    from actors.hosts import ray_version
+
+    return ray_version.has_disk_storage(ray_version.installed())
+
+
+_CREATE_CGROUP = """
+own=$(sed -n 's/^0:://p' /proc/self/cgroup)
+for parent in /sys/fs/cgroup/memory "/sys/fs/cgroup$own"; do
+  [ -e "$parent/cgroup.procs" ] && mkdir "$parent/${PWD##*/}" && exec rmdir "$parent/${PWD##*/}"
+done
+exit 1
+"""
+
+_COMMANDS = {
+    "busybox": "busybox-static",
+    "chromium": "chromium",
+    "containerd": "containerd",
+    "curl": "curl",
+    "dnsmasq": "dnsmasq-base",
+    "dnsperf": "dnsperf",
+    "docker-registry": "docker-registry",
+    "dockerd": "docker.io",
+    "etcd": "etcd-server",
+    "etcdctl": "etcd-client",
+    "gosu": "gosu",
+    "h2load": "nghttp2-client",
+    "haproxy": "haproxy",
+    "ip": "iproute2",
+    "iptables": "iptables",
+    "mkfs.ext4": "e2fsprogs",
+    "nft": "nftables",
+    "nginx": "nginx",
+    "pasta": "passt",
+    "prometheus": "prometheus",
+    "proot": "proot",
+    "ps": "procps",
+    "redis-server": "redis-server",
+    "runc": "runc",
+    "runsc": "runsc",
+    "slirp4netns": "slirp4netns",
+    "tinyproxy": "tinyproxy-bin",
+    "unbound": "unbound",
+    "victoria-metrics": "victoria-metrics",
+    "wrk": "wrk",
+}
+# These work only at their usual paths, where only an overlay can put them.
+_AT_USUAL_PATHS = {
+    "cc": Program("cc", ("gcc", "libc6-dev"), ("mounts",)),
+    "cni-plugins": Program("/usr/lib/cni/bridge", ("containernetworking-plugins",), ("mounts",)),
+    "libfuse": Program("/usr/lib/*/libfuse3.so.*", ("fuse3",), ("mounts",)),
+    "libssl-dev": Program("/usr/include/openssl/ssl.h", ("libssl-dev",), ("mounts",)),
+    "mmdebstrap": Program("mmdebstrap", ("mmdebstrap",), ("mounts",)),
+    "newuidmap": Program("newuidmap", ("uidmap",), ("mounts",)),
+    "patroni": Program("/usr/bin/patroni", ("patroni",), ("mounts",)),
+    "postgres": Program("/usr/lib/postgresql/*/bin/postgres", ("postgresql",), ("mounts",)),
+}
+_FEATURES = {
+    "chown": Feature("run the tests as root", _succeeds("touch file; chown 12321:12321 file")),
+    "mounts": Feature(_AS_ROOT, _succeeds("unshare --mount --pid --fork mount -t tmpfs none .")),
+    "network-namespaces": Feature(
+        _AS_ROOT,
+        _succeeds("unshare --net sh -c 'echo 1 > /proc/sys/net/ipv4/ip_forward'"),
+        ("mounts",),
+    ),
+    "user-namespaces": Feature(
+        "allow user namespaces, or use a privileged container",
+        _succeeds("unshare --map-root-user --mount mount -t tmpfs none ."),
+    ),
+    "cgroups": Feature(_AS_ROOT, _succeeds(_CREATE_CGROUP)),
+    "priorities": Feature(_AS_ROOT, _succeeds('[ "$(nice -n -1 nice)" -lt "$(nice)" ]')),
+    "autogroups": Feature(
+        "use a kernel with CONFIG_SCHED_AUTOGROUP", Path("/proc/self/autogroup").exists
+    ),
+    "ipv6": Feature(
+        "enable IPv6", _succeeds('[ "$(cat /proc/sys/net/ipv6/conf/all/disable_ipv6)" = 0 ]')
+    ),
+    "loop-devices": Feature(
+        "load the kernel module loop", _succeeds("losetup --find"), ("mounts", "mkfs.ext4")
+    ),
+    "fuse": Feature("load the kernel module fuse", Path("/dev/fuse").is_char_device, ("libfuse",)),
+    "nfqueue": Feature(
+        "load the kernel module xt_NFQUEUE",
+        _succeeds("unshare --net iptables -t mangle -A INPUT -j NFQUEUE"),
+        ("pod-networks",),
+    ),
+    "ipvs-proxy": Feature(
+        f"load the kernel module ip_vs, or {_IN_VM}",
+        _succeeds("[ -e /proc/net/ip_vs ] || modprobe --dry-run ip_vs"),
+        ("pod-networks",),
+    ),
+    "nftables-proxy": Feature(
+        "use a kernel with NAT in nftables",
+        _succeeds(
+            "unshare --net nft 'add table ip t; add chain ip t c "
+            "{ type nat hook output priority 0; }; add rule ip t c dnat to 127.0.0.1'"
+        ),
+        ("pod-networks",),
+    ),
+    "nfs": Feature(
+        _IN_VM,
+        _succeeds("command -v rpc.nfsd; command -v nfsdcld; modprobe --all nfsd nfs veth"),
+        ("pod-networks",),
+    ),
+    "systemd": Feature(
+        _IN_VM,
+        _succeeds(
+            "[ -e /run/systemd/system ]; [ -e /sys/fs/cgroup/cgroup.procs ]; "
+            '[ -w /run/systemd ] || [ -n "$XDG_RUNTIME_DIR" ]'
+        ),
+    ),
+    "gvisor": Feature(
+        "use a host on which `runsc do true` works",
+        _succeeds('runsc --root "$PWD" --network=none do true'),
+        ("mounts", "runsc"),
+    ),
+    "x86-64": Feature("use an x86-64 host", lambda: os.uname().machine == "x86_64"),
+    "two-cpus": Feature("use a host with two CPUs", lambda: len(os.sched_getaffinity(0)) > 1),
+    "apt": Feature("use Debian or Ubuntu", _succeeds("command -v apt-get")),
+    "git-history": Feature(
+        "clone the repository with its whole history",
+        _succeeds('git -C "$PROJECT" cat-file -e 1390259'),
+    ),
+    "old-releases": Feature(
+        "use Python 3.13 or older, which releases before 0.3 require",
+        lambda: sys.version_info < (3, 14),
+        ("git-history",),
+    ),
+    "ray-jobs": Feature(
+        "run scripts/setup dev,dashboard", lambda: bool(importlib.util.find_spec("aiohttp_cors"))
+    ),
+    "ray-disk-storage": Feature("use a newer release of Ray", _has_ray_disk_storage),
+    "published-histories": Feature(
+        "set RAYKUBE_HISTORIES, as test_published_histories.py describes",
+        lambda: bool(os.environ.get("RAYKUBE_HISTORIES")),
+    ),
+}
+_GROUPS = {
+    "containers": ("ps",),
+    "helpers": ("proot", "slirp4netns", "nft", "iptables", "haproxy"),
+    "cluster": ("containers", "kubectl", "helpers", "ip"),
+    "other-user": ("mounts", "chown", "user-namespaces"),
+    "pod-networks": ("network-namespaces", "ip", "nft", "iptables"),
+    "userspace-proxy": ("pod-networks",),
+    "iptables-proxy": ("pod-networks",),
+    "cri": ("mounts", "cgroups", "containerd", "runc", "busybox"),
+    "docker": ("cri", "dockerd"),
+    "server-images": ("postgres", "redis-server", "nginx", "gosu", "busybox"),
+    "hosts": ("cluster", "pod-networks"),
+    "host-profiles": (
+        *("hosts", "other-user", "server-images", "docker-registry"),
+        *("dnsmasq", "tinyproxy", "newuidmap", "pasta", "curl"),
+    ),
+}
+
+PROGRAMS = {
+    "kubectl": Program("kubectl"),
+    "helm": Program("helm"),
+    **{command: Program(command, (package,)) for command, package in _COMMANDS.items()},
+    **_AT_USUAL_PATHS,
+}
+CAPABILITIES: dict[str, Feature | Program] = {
+    **PROGRAMS,
+    **_FEATURES,
+    **{name: Feature(needs=members) for name, members in _GROUPS.items()},
+}

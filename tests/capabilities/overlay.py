@@ -1,0 +1,91 @@
+"""Shows unpacked packages at their usual paths, to this process and its children only.
+
+Emulated hosts, other users and pods on the host's files then find the programs as if they were
+installed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from capabilities.catalogue import PROJECT
+from cluster.kubelet.runtimes import host_mounts
+from cluster.kubelet.runtimes.helpers import linux
+
+
+def enter(root: Path, scratch: Path) -> None:
+    """Enter a mount namespace in which /usr and /etc include the files below `root`.
+
+    Writes to both directories, and new entries in /run, are discarded with the namespace.
+    """
+    linux.unshare(linux.CLONE_NEWNS)
+    linux.mount("", "/", flags=linux.MS_REC | linux.MS_SLAVE)
+    # A package's libraries may have to be newer than the host's, but the host's settings apply.
+    _merge(Path("/usr"), [root / "usr", Path("/usr")], scratch / "usr")
+    _merge(Path("/etc"), [Path("/etc"), root / "etc"], scratch / "etc")
+    _replace_run_directory()
+    # ldconfig also writes a cache below /var.
+    update = "mount -t tmpfs none /var/cache && ldconfig -X"
+    subprocess.run(["unshare", "--mount", "sh", "-c", update], check=True)
+    os.chdir(os.getcwd())
+
+
+def _merge(target: Path, layers: list[Path], scratch: Path) -> None:
+    """Mount the union of `layers` on `target`. The first layer takes precedence."""
+    scratch.mkdir()
+    file_systems = dict(host_mounts.mounts())
+    below = [path for path in (*map(Path, file_systems), PROJECT) if target in path.parents]
+    with _kept_visible(below):
+        if file_systems.get(str(target), file_systems.get("/")) == "overlay":
+            # Overlays can be stacked only twice, and pods need the second level.
+            for layer in reversed(layers):
+                copy = ["cp", "-ax", "--remove-destination", f"{layer}/.", str(scratch)]
+                subprocess.run(copy, check=True)
+            linux.mount(str(scratch), str(target), flags=linux.MS_BIND)
+        else:
+            _mount_overlay(target, layers, scratch)
+    target.chmod(0o755)
+
+
+def _mount_overlay(target: Path, layers: list[Path], scratch: Path) -> None:
+    linux.mount("tmpfs", str(scratch), "tmpfs")
+    with contextlib.chdir(scratch):  # Relative paths need no escaping in the options.
+        for name, layer in zip(("top", "bottom"), layers, strict=True):
+            os.symlink(layer, name)
+        os.mkdir("upper")
+        os.mkdir("work")
+        options = "lowerdir=top:bottom,upperdir=upper,workdir=work"
+        linux.mount("overlay", str(target), "overlay", options=options)
+    linux.unmount(str(scratch), linux.MNT_DETACH)
+
+
+def _replace_run_directory() -> None:
+    """Keep the directories that containerd, runc and `ip netns` never delete off the host."""
+    entries = [path for path in Path("/run").iterdir() if path.name != "netns"]
+    links = {path: path.readlink() for path in entries if path.is_symlink()}
+    is_directory = {path: path.is_dir() for path in entries if path not in links}
+    with _kept_visible(list(is_directory)):
+        linux.mount("tmpfs", "/run", "tmpfs", options="mode=755")
+        for path in entries:
+            if path in links:
+                path.symlink_to(links[path])
+            elif is_directory[path]:
+                path.mkdir()
+            else:
+                path.touch()
+
+
+@contextlib.contextmanager
+def _kept_visible(paths: list[Path]) -> Iterator[None]:
+    """Mount `paths` again after the block has covered them."""
+    trees = {path: linux.clone_mount(str(path)) for path in sorted(set(paths)) if path.exists()}
+    yield
+    for path, tree in trees.items():
+        target = os.open(path, os.O_PATH)
+        linux.attach_mount(tree, target)
+        os.close(target)
+        os.close(tree)
