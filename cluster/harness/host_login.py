@@ -7,6 +7,7 @@ import os
 import resource
 import signal
 import sys
+from collections.abc import Sequence
 
 from cluster.harness.host_profiles import PROFILES, USER_ID, Profile
 from cluster.kubelet.runtimes import libseccomp
@@ -22,7 +23,8 @@ def main(profile: Profile, command: list[str]) -> None:
         _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (1024, hard))
     if profile.has_seccomp_filter:
-        _install_filter()
+        linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
+        install_docker_filter(())
     if not profile.is_root:
         os.setgroups([])
         os.setgid(USER_ID)
@@ -36,10 +38,9 @@ def main(profile: Profile, command: list[str]) -> None:
         sys.exit(127)
 
 
-def _install_filter() -> None:
-    """Restrict this process like a container with Docker's default profile and no capabilities."""
-    linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
-    seccomp.install(seccomp.packed(seccomp.default_filter(())))
+def install_docker_filter(capabilities: Sequence[str]) -> None:
+    """Deny the system calls that Docker denies to a container with these capabilities."""
+    seccomp.install(seccomp.packed(seccomp.default_filter(capabilities)))
     with libseccomp.Filter(_ALLOW) as extra:
         # As in Docker's profile. Without x32, the invalid call numbers that tracers use are fatal.
         for name in seccomp.default_profile(())["architectures"]:
