@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import importlib
 
-from raykube import _shadowing
+from raykube import _platform, _shadowing
 
 TYPE_CHECKING = False  # Importing `typing` would take longer than the rest of this module.
 if TYPE_CHECKING:
@@ -24,6 +24,7 @@ if not TYPE_CHECKING:
         _shadowing.check()
         if name == "__version__":
             return importlib.import_module("actors.version").VERSION
+        _platform.check()
         return getattr(importlib.import_module("raykube._api"), name)
 
     def __dir__() -> list[str]:

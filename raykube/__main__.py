@@ -5,11 +5,16 @@ from __future__ import annotations
 import atexit
 import gc
 import os
+import sys
 
-from raykube import _shadowing
+from raykube import _platform, _shadowing
 
 
 def main() -> None:
+    try:
+        _platform.check()
+    except ImportError as error:
+        sys.exit(str(error))
     # A command's objects are mostly those of modules. Scanning them, also at exit, only takes time.
     gc.set_threshold(50_000)
     atexit.register(gc.freeze)

@@ -1,7 +1,8 @@
 """The interfaces of a cloud provider: see docs/reference/api-reference.md."""
 
-from raykube import _shadowing
+from raykube import _platform, _shadowing
 
+_platform.check()
 _shadowing.check()
 
 from cluster.cloud.interface import (

@@ -1,7 +1,8 @@
 """The base classes and types for scheduler plugins: see docs/reference/api-reference.md."""
 
-from raykube import _shadowing
+from raykube import _platform, _shadowing
 
+_platform.check()
 _shadowing.check()
 
 from cluster.scheduler.columns.columns import Columns

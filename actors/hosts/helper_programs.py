@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from actors import files
+from actors import files, user_directories
 
 Bundle = Mapping[str, bytes]
 """The contents of a bundle's files, by relative path."""
@@ -62,8 +62,7 @@ bundle=${{0%/*}}/../{bundle}
 
 def directory() -> Path:
     """Return the directory of the bundles. Hosts of several architectures may share a home."""
-    data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
-    return Path("/", data, "raykube", f"helpers-{os.uname().machine}")
+    return user_directories.data() / f"helpers-{os.uname().machine}"
 
 
 def _search_path() -> str:

@@ -25,6 +25,8 @@ ROOT = Path(__file__).parents[2]
 PACKAGES = ("actors", "raftstore", "cluster", "raykube")
 _EXTRAS = ("aws", "io-faults")
 """The extras that components use. They are included if they are installed."""
+NOT_SHIPPED = ("ray", "py-rattler")
+"""Every host has Ray. py-rattler is large, and no component uses it."""
 DIGEST_FILE = "raykube-package"
 """This file exists only in an unpacked package, and contains the package's digest."""
 
@@ -37,7 +39,7 @@ def digest() -> str:
     total = hashlib.sha256()
     for name, path in _own_files():
         total.update(name.encode() + path.read_bytes())
-    for each in distributions("raykube", _EXTRAS, without="ray"):
+    for each in distributions("raykube", _EXTRAS, without=NOT_SHIPPED):
         total.update(f"{each.name}=={each.version}".encode())
     return total.hexdigest()[:16]
 
@@ -60,7 +62,7 @@ def build() -> bytes:
         files = {name: path for name, path in _files_below(ROOT) if name != DIGEST_FILE}
     else:
         files = dict(_own_files())
-        for each in distributions("raykube", _EXTRAS, without="ray")[1:]:
+        for each in distributions("raykube", _EXTRAS, without=NOT_SHIPPED)[1:]:
             files.update(file for file in installed_files(each) if "/tests/" not in file[0])
     buffer = io.BytesIO()
     with zipfile.ZipFile(
@@ -73,7 +75,7 @@ def build() -> bytes:
 
 
 def distributions(
-    name: str, extras: tuple[str, ...] = (), without: str = ""
+    name: str, extras: tuple[str, ...] = (), without: tuple[str, ...] = ()
 ) -> list[metadata.Distribution]:
     """Return a distribution, followed by all installed distributions that it requires."""
     try:
@@ -87,7 +89,7 @@ def distributions(
         for requirement in map(Requirement, found[parent].requires or ()):
             child = canonicalize_name(requirement.name)
             applies = requirement.marker is None or requirement.marker.evaluate({"extra": extra})
-            if child == without or not applies:
+            if child in without or not applies:
                 continue
             try:
                 found.setdefault(child, metadata.distribution(child))

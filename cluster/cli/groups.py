@@ -23,10 +23,11 @@ POINTERS = {
 """Hints for the commands of kind, k3d and minikube."""
 SECTIONS = {
     "Clusters": ("up", "stop", "start", "down", "list", "nodes", "images"),
+    "Applications": ("demo", "examples", "kubectl", "helm"),
     "Inspection": ("status", "dashboard", "logs", "doctor", "kubeconfig", "export"),
     "Experiments and tests": ("chaos", "stress", "test", "envtest", "kill", "hosts"),
     "Maintenance": ("upgrade", "store", "certificates", "replace-host"),
-    "Setup": ("install-helpers", "unit", "completion", "version"),
+    "Setup": ("install-helpers", "install-extras", "unit", "completion", "version"),
 }
 _FORMER_COMMANDS = {
     "clusters": "list",

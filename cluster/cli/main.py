@@ -18,6 +18,7 @@ from cluster.cli import groups, kind_verbs
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK
 from cluster.cli.experiments.chaos import chaos
+from cluster.cli.first_use import commands as first_use
 from cluster.cli.images.commands import image
 from cluster.cli.inspection.dashboard import dashboard, dashboard_feed
 from cluster.cli.lifecycle.certificates import certificates
@@ -447,6 +448,8 @@ def take_over(name: str) -> None:
     supervisors.take_over(name, Progress())
 
 
+for _command in first_use.COMMANDS:
+    cli.add_command(_command)
 cli.add_command(certificates)
 cli.add_command(chaos)
 cli.add_command(dashboard)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import hashlib
 import os
 import shlex
-import shutil
 import sys
 from pathlib import Path
 
-from actors import files
+from actors import files, user_directories
+from cluster.lifecycle.clients import programs
 
 VARIABLES = {
     "etcd": "TEST_ASSET_ETCD",
@@ -22,9 +22,8 @@ _ROOT = Path(__file__).resolve().parents[2]
 
 def default_directory() -> Path:
     """Return a cache directory that no other installation of raykube uses."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     installation = hashlib.sha256(f"{sys.executable}\0{_ROOT}".encode()).hexdigest()[:12]
-    return cache / "raykube" / "envtest" / installation
+    return user_directories.cache() / "envtest" / installation
 
 
 def install(directory: Path) -> dict[str, Path]:
@@ -42,8 +41,8 @@ def install(directory: Path) -> dict[str, Path]:
             raise FileExistsError(f"{directory / name} exists, and raykube did not write it")
     kubectl = directory / "kubectl"
     if not _is_foreign(kubectl):
-        if installed := _installed_kubectl():
-            scripts["kubectl"] = f'{_HEADER}exec {shlex.quote(installed)} "$@"\n'
+        if installed := programs.find("kubectl"):
+            scripts["kubectl"] = f'{_HEADER}exec {shlex.quote(str(installed))} "$@"\n'
         else:
             kubectl.unlink(missing_ok=True)
     directory.mkdir(parents=True, exist_ok=True)
@@ -62,12 +61,6 @@ def _server_script(name: str) -> str:
         f'{_HEADER}export PYTHONPATH={shlex.quote(str(_ROOT))}${{PYTHONPATH:+:"$PYTHONPATH"}}\n'
         f'exec {python} -P -m {__package__} {name} "$PPID" "$@"\n'
     )
-
-
-def _installed_kubectl() -> str | None:
-    """Find kubectl on PATH, skipping raykube's own wrapper scripts to avoid infinite recursion."""
-    found = (shutil.which("kubectl", path=each) for each in os.get_exec_path() if each)
-    return next((os.path.abspath(path) for path in found if path and _is_foreign(Path(path))), None)
 
 
 def _is_foreign(path: Path) -> bool:

@@ -25,7 +25,8 @@ from actors.tasks import wait_for
 from cluster.client import Client, ClientConfig, ClientError, Unreachable
 from cluster.controllers import discovery
 from cluster.harness import diagnostics, service_address
-from cluster.harness.commands import CommandFailed, Commands
+from cluster.harness.commands import CommandFailed, Commands, obtain_kubectl
+from cluster.lifecycle.clients import programs
 from cluster.machinery import config_files, meta, readiness
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
@@ -430,10 +431,15 @@ class Cluster:
         return total
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
-        """Run kubectl and return its output. Raises CalledProcessError with kubectl's `stderr`."""
-        command = ["kubectl", "--kubeconfig", self.kubeconfig, *words]
+        """Run the program of `raykube kubectl`, and return its output.
+
+        Raises CalledProcessError with kubectl's `stderr`, or CommandFailed if its download fails.
+        """
+        program = obtain_kubectl()
+        command = [str(program), "--kubeconfig", self.kubeconfig, *words]
+        environment = programs.environment(program)
         return subprocess.run(
-            command, input=stdin, check=True, capture_output=True, text=True
+            command, input=stdin, env=environment, check=True, capture_output=True, text=True
         ).stdout
 
     # ---- kinds

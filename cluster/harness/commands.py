@@ -15,8 +15,9 @@ from pathlib import Path
 from actors import control, discovery
 from actors.injection import Evidence, Injection
 from cluster.lifecycle import child, requests
+from cluster.lifecycle.clients import programs
 from cluster.lifecycle.errors import LifecycleError, NoCluster
-from cluster.lifecycle.progress import Event
+from cluster.lifecycle.progress import Event, Progress
 
 HELD_DOWN_S = 3600.0
 """A stopped component restarts after this time, in case the test process has died."""
@@ -56,7 +57,7 @@ class Commands:
         try:
             return child.run(self.home, self.name, request, ray_address, _print_warning)
         except LifecycleError as error:
-            raise CommandFailed(f"raykube: {error}\n  {error.hint}".strip(), error.code) from error
+            raise _command_failed(error) from error
 
     def run(self, *words: str) -> str:
         """Run a `raykube` command and return its standard output. Raises CommandFailed."""
@@ -105,6 +106,18 @@ class Commands:
         for name in servers:
             found += (control.call(folder, {**request, "name": name}) or {}).values()
         return found
+
+
+def obtain_kubectl() -> Path:
+    """Find or download kubectl. Raises CommandFailed."""
+    try:
+        return programs.obtain("kubectl", Progress(_print_warning))
+    except LifecycleError as error:
+        raise _command_failed(error) from error
+
+
+def _command_failed(error: LifecycleError) -> CommandFailed:
+    return CommandFailed(f"raykube: {error}\n  {error.hint}".strip(), error.code)
 
 
 def _print_warning(event: Event) -> None:

@@ -28,6 +28,7 @@ from actors.hosts.ray_head import SETTINGS
 from actors.injection import emulated_host
 from cluster.harness import host_boot, host_login, host_profiles
 from cluster.harness.host_profiles import EXTERNAL, GATEWAY, PROFILES, USER_ID
+from cluster.lifecycle.clients import programs
 
 PORT = 6379
 SWITCH = 0
@@ -196,7 +197,7 @@ class Hosts:
         for directory in (self.shared, self.shared / "home", self._clients):
             directory.mkdir(exist_ok=True)
             self._give_to_user(directory)
-        for client in filter(None, map(shutil.which, ("kubectl", "helm"))):
+        for client in filter(None, map(programs.find, programs.NAMES)):
             (self._clients / os.path.basename(client)).symlink_to(os.path.realpath(client))
         for number in (SWITCH, *self.numbers) if self.profile.has_own_system else ():
             self.system(number).mkdir(parents=True)

@@ -62,16 +62,19 @@ data:
             except OSError as error:
                 return self.answer(502, f"the back end does not answer: {error}")
             items = "".join(f"<li>{html.escape(entry)}</li>" for entry in state["entries"])
-            self.answer(200, f"""<html><head><title>{os.environ['TITLE']}</title></head>
+            self.answer(200, f"""<html><head><title>{os.environ['TITLE']}</title>
+    <style>body {{ font: 1rem/1.6 sans-serif; max-width: 32rem; margin: 3rem auto }}
+    input, button {{ font: inherit }} p {{ color: #555; white-space: pre-line }}</style></head>
     <body><h1>{os.environ['TITLE']}</h1><ul>{items}</ul>
-    <form method="post"><input name="entry"><button>Sign</button></form>
+    <form method="post"><input name="entry" placeholder="Your message" required> <button>Sign</button></form>
     <p>front end {os.environ['POD_NAME']} on {os.environ['NODE_NAME']},
     back end {state['pod']}</p></body></html>
     """)
 
         def do_POST(self):
-            form = urllib.parse.parse_qs(self.rfile.read(int(self.headers["Content-Length"])))
-            ask(form[b"entry"][0].decode())
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            form = urllib.parse.parse_qs(body.decode())
+            ask(form.get("entry", [""])[0])
             self.send_response(303)
             self.send_header("Location", "/")
             self.send_header("Content-Length", "0")

@@ -1,4 +1,4 @@
-# How many Greetings per second can the kopf operator of ../testing handle? Needs `pip install kopf`.
+# How many Greetings per second can the kopf operator of ../testing handle? Needs `raykube install-extras examples`.
 # kubectl apply -f ../testing/greetings.yaml
 # raykube stress --profile operator.yaml --find-limit --duration 20s --report operator.html
 apiVersion: chaos.raykube.dev/v1alpha1

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import importlib
 
-from raykube import _shadowing
+from raykube import _platform, _shadowing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,6 +30,7 @@ if not TYPE_CHECKING:
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module 'raykube.testing' has no attribute {name!r}")
+        _platform.check()
         _shadowing.check()
         importlib.import_module("raykube._api")  # It sets the module that pickles of Cluster name.
         return getattr(importlib.import_module(_MODULES[name]), name)

@@ -63,6 +63,27 @@ def test_the_command_ignores_such_modules(tmp_path: Path) -> None:
     assert done.stdout.startswith(f"raykube {raykube.__version__} (Ray "), done.stderr
 
 
+@pytest.mark.parametrize(
+    "code",
+    [
+        "from raykube import up",
+        "import raykube.client",
+        "from raykube.testing import dev_cluster",
+        "from raykube.__main__ import main; main()",
+    ],
+)
+def test_other_systems_get_instructions_for_linux(tmp_path: Path, code: str) -> None:
+    result = python(tmp_path, "-c", f"import sys; sys.platform = 'darwin'; {code}")
+    assert result.returncode == 1
+    assert "raykube runs only on Linux" in result.stderr
+    assert "limactl start" in result.stderr
+
+
+def test_the_pytest_plugin_loads_on_other_systems(tmp_path: Path) -> None:
+    code = "import sys, pytest; sys.platform = 'win32'; import raykube.testing.fixtures"
+    assert python(tmp_path, "-Werror", "-c", code).stderr == ""
+
+
 def address(spec, port=None, *, local="", loopback=False, status=None, slices=()):
     service = {
         "metadata": {"name": "s"},

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from actors.hosts import python_environment
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import USAGE, CommandError
 from cluster.machinery import address_pools
@@ -20,7 +21,7 @@ def provider(option: str, ray_address: str) -> str:
         if option == "aws":
             import boto3  # noqa: F401
     except ImportError:
-        hint = "pip install 'raykube[aws]'"
+        hint = f"{python_environment.raykube_command()} install-extras aws"
         raise CommandError("the cloud provider aws needs boto3", hint=hint, code=USAGE) from None
     except ValueError as error:
         raise CommandError(str(error), code=USAGE) from None

@@ -16,10 +16,11 @@ import click
 
 from actors import control
 from actors.errors import ActorError
-from actors.hosts import ray_version
+from actors.hosts import python_environment, ray_version
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.lifecycle import startup, status
+from cluster.lifecycle.clients import programs
 from cluster.lifecycle.directory import (
     certificate_files,
     clusters,
@@ -34,11 +35,6 @@ from cluster.rootless import capabilities
 Level = Literal["ok", "warning", "error"]
 GIB = 1 << 30
 FREE_DISK_SHARE, FREE_MEMORY_BYTES, OPEN_FILES, CERTIFICATE_DAYS = 0.1, GIB, 4096, 30
-_PROGRAMS = {
-    "kubectl": ("you cannot run kubectl", "see https://kubernetes.io/docs/tasks/tools/"),
-    "haproxy": ("Ingresses and Gateways are not served", "raykube install-helpers"),
-}
-"""Programs, with the consequence of their absence and the remedy."""
 
 
 @dataclass(frozen=True)
@@ -108,9 +104,12 @@ def _capabilities() -> Iterator[Finding]:
 
 
 def _programs() -> Iterator[Finding]:
-    for name, (consequence, remedy) in _PROGRAMS.items():
-        path = shutil.which(name)
-        yield _check(bool(path), name, path or f"not found, so {consequence}", remedy)
+    kubectl = programs.find("kubectl")
+    remedy = f"download it: {python_environment.raykube_command()} kubectl version --client"
+    yield _check(bool(kubectl), "kubectl", str(kubectl or "not found"), remedy)
+    haproxy = shutil.which("haproxy")
+    fact = haproxy or "not found, so Ingresses and Gateways are not served"
+    yield _check(bool(haproxy), "haproxy", fact, "raykube install-helpers")
 
 
 def _kubeconfig() -> Iterator[Finding]:

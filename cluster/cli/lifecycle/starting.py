@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 from collections.abc import Callable
 
+from actors.hosts import python_environment
 from cluster.cli.options import PROGRAM
 from cluster.cli.progress import Progress
 from cluster.lifecycle import start, startup
@@ -35,7 +37,8 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
     progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
     option = f" --kubeconfig {target}" if target else ""
     context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"
-    progress.say(f"  kubectl{option}{context} get nodes")
+    prefix = "" if shutil.which("kubectl") else f"{python_environment.raykube_command()} "
+    progress.say(f"  {prefix}kubectl{option}{context} get nodes")
     if cluster.local_registry:
         progress.say(f"  docker push localhost:{cluster.local_registry}/IMAGE")
     if cluster.etcd:

@@ -18,7 +18,7 @@ from patience import eventually, seconds, timeout
 
 # A pattern for each command's output. The commands run in this order.
 PRINTS = {
-    "kubectl get pods": r"web-\S+ +1/1 +Running",
+    "raykube kubectl get pods": r"web-\S+ +1/1 +Running",
     "kubectl describe pod POD": "Successfully assigned default/web-",
     "kubectl expose deployment web --type=LoadBalancer --port=80": "service/web exposed",
     "kubectl get service web": r"web +LoadBalancer +\S+ +\d",
@@ -90,9 +90,8 @@ ELSEWHERE = {
         "source <(raykube completion bash)",
         "raykube completion fish | source",
     ],
-    "tests/behaviour/cluster/test_kubectl.py": [
-        "scripts/run",
-    ],
+    "tests/behaviour/hosts/test_first_use.py": ["scripts/run", "raykube install-helpers"],
+    "tests/release/install.sh": ["uv tool install .", "raykube demo", "raykube examples"],
     "tests/behaviour/cluster/test_lifecycle.py": [
         "raykube up --name test --members 1 --nodes 1",
         "raykube up --name restored --restore backup.db",
@@ -175,7 +174,7 @@ ELSEWHERE = {
     ],
     "needs a Go project": ["go test ./...", "make test"],
     "needs systemd": ["systemd-run --user --scope raykube up", "loginctl enable-linger"],
-    "installs packages": ["apt install haproxy", "pip install 'raykube[aws]'"],
+    "installs packages": ["apt install haproxy", "raykube install-extras aws"],
 }
 RUNS_TESTS = re.compile(r"scripts/(check|fuzz|test|vm)\b|RAYKUBE_CASES=\d+ pytest ")
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import sys
@@ -55,8 +56,10 @@ def test_a_clean_clone_serves_the_guestbook_on_a_laptop() -> None:
         environment = ("env", "-C", str(clone), f"PATH={path}")
         python, user = f"PYTHON={Path(sys.executable).resolve()}", login(hosts)
 
-        output = user.run(*environment, python, "scripts/run", usual_s=600)
-        assert "back end guestbook-backend" in output
+        for _ in range(2):
+            output = user.run(*environment, python, "scripts/run", usual_s=600)
+            (url,) = re.findall(r"^Open (http://\S+)$", output, re.MULTILINE)
+            assert "back end guestbook-backend" in user.run("busybox", "wget", "-qO-", url)
         installed = user.run("sh", "-c", "ls ~/.local/share/raykube/*/bin").split()
         assert installed == ["nft", "slirp4netns"]
         lookup = ("exec", "deployment/guestbook", "--", "getent", "hosts", "www.test")

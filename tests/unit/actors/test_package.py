@@ -4,9 +4,11 @@ from actors.hosts import package
 
 
 def test_indirect_dependencies_are_included_but_not_ray_or_the_tools_of_developers():
-    names = {each.name.lower() for each in package.distributions("raykube", without="ray")}
+    names = {
+        each.name.lower() for each in package.distributions("raykube", without=package.NOT_SHIPPED)
+    }
     assert {"raykube", "cryptography", "cffi", "pysyncobj"} <= names
-    assert not {"ray", "pytest", "mfusepy"} & names
+    assert not {"ray", "py-rattler", "pytest", "mfusepy"} & names
 
 
 def test_an_extra_is_included_if_it_is_installed():

@@ -34,7 +34,7 @@ def load_client(settings: dict[str, Any]) -> Any:
         try:
             client = importlib.import_module(f".{name}_client", __package__).Client
         except ImportError as error:
-            remedy = "run `pip install 'raykube[databases]'` on each host, or set client.image"
+            remedy = "run `raykube install-extras databases` on each host, or set client.image"
             raise ImportError(f"{error}; {remedy}") from None
     else:
         file, _, name = settings["python"].rpartition(":")

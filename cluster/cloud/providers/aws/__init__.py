@@ -1,6 +1,6 @@
 """The AWS provider: EC2 instances, Network Load Balancers, routes and EBS volumes (CSI).
 
-It requires boto3 (`pip install raykube[aws]`). Every resource that it creates has the tag
+It requires boto3 (`raykube install-extras aws`). Every resource that it creates has the tag
 `kubernetes.io/cluster/NAME: owned`.
 """
 

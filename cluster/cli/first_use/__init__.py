@@ -1,0 +1,1 @@
+"""Commands that make an installation sufficient without a clone of the repository."""

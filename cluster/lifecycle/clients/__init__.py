@@ -1,0 +1,1 @@
+"""Finds kubectl and helm, and downloads them for hosts that lack them."""
