@@ -612,6 +612,7 @@ class Kubelet:
         ready = self._agent.registered.is_set() and self._pods.has_synced
         runtime = f"{self._runtime.name}://{self._runtime.version}"
         detail = f"runtime {runtime}" if ready else "waiting for the API server"
+        detail = ", ".join([*sorted(self._evictions.conditions), detail])
         return Health(ready, detail, {"pods": len(self._runners), "runtime": runtime})
 
 

@@ -6,6 +6,8 @@ import os
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from cluster.kubelet.eviction.thresholds import SignalValue
+
 _BLOCK_BYTES = 512
 _ENTRIES_MAX = 200_000
 """The maximum number of entries to measure per directory."""
@@ -49,3 +51,15 @@ def of_folder(path: str, changed_after_ns: int = 0, skipped: Collection[str] = (
                 size += found.st_blocks * _BLOCK_BYTES
                 inodes += 1
     return DiskFootprint(size, inodes)
+
+
+def signals(data_dir: str, image_dir: str = "") -> dict[str, SignalValue]:
+    """Measure the free space and inodes of the kubelet's and the images' file systems."""
+    values = {}
+    for name, directory in (("nodefs", data_dir), ("imagefs", image_dir or data_dir)):
+        disk = os.statvfs(directory)
+        size = disk.f_frsize
+        values[f"{name}.available"] = SignalValue(disk.f_bavail * size, disk.f_blocks * size)
+        if disk.f_files:  # Not every file system counts inodes.
+            values[f"{name}.inodesFree"] = SignalValue(disk.f_favail, disk.f_files)
+    return values

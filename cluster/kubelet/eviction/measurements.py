@@ -7,6 +7,7 @@ import os
 from collections.abc import Mapping
 
 from cluster.kubelet.containers import container_config
+from cluster.kubelet.eviction import disk
 from cluster.kubelet.eviction.disk import DiskFootprint, of_folder
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.ranking import Candidate
@@ -27,13 +28,7 @@ def signals(data_dir: str, image_dir: str = "") -> dict[str, SignalValue]:
     found = {"memory.available": SignalValue(node.available_bytes, node.memory_bytes)}
     limit = node.processes_max
     found["pid.available"] = SignalValue(max(0, limit - _threads()), limit)
-    for name, folder in (("nodefs", data_dir), ("imagefs", image_dir or data_dir)):
-        disk = os.statvfs(folder)
-        size = disk.f_frsize
-        found[f"{name}.available"] = SignalValue(disk.f_bavail * size, disk.f_blocks * size)
-        if disk.f_files:  # Not every file system counts inodes.
-            found[f"{name}.inodesFree"] = SignalValue(disk.f_favail, disk.f_files)
-    return found
+    return found | disk.signals(data_dir, image_dir)
 
 
 def _threads() -> int:

@@ -32,6 +32,9 @@ DEFAULT_HARD = {
     "imagefs.available": "5%",
 }
 """Upstream uses 10 % and 15 % of a disk, but these nodes share disks with other programs."""
+DISK_BYTES_MAX = 2 << 30
+_DEFAULT_CAPS = {"ephemeral-storage": DISK_BYTES_MAX, "inodes": 100_000}
+"""5 % of a large disk is plenty of space, so the default thresholds never exceed these amounts."""
 
 
 @dataclass(frozen=True)
@@ -54,13 +57,15 @@ class Threshold:
     grace_s: float = 0.0
     reclaim: str = "0"
     """How much must be free beyond the threshold before the pressure is over."""
+    cap: int | None = None
 
     @property
     def is_hard(self) -> bool:
         return self.grace_s == 0
 
     def limit(self, capacity: int) -> int:
-        return _amount(self.text, capacity)
+        amount = _amount(self.text, capacity)
+        return amount if self.cap is None else min(amount, self.cap)
 
     def is_met(self, found: SignalValue, *, before: bool) -> bool:
         """Whether the threshold is met. `before` says whether it was met in the last pass."""
@@ -83,12 +88,13 @@ def parse(config: Mapping[str, Any]) -> tuple[Threshold, ...]:
     period.
     """
     hard = config.get("eviction_hard")
-    hard = DEFAULT_HARD if hard is None else hard
+    hard, caps = (DEFAULT_HARD, _DEFAULT_CAPS) if hard is None else (hard, {})
     soft, graces = config.get("eviction_soft") or {}, config.get("eviction_soft_grace_s") or {}
     reclaim = config.get("eviction_minimum_reclaim") or {}
     found = []
     for signal, text in hard.items():
-        found.append(Threshold(signal, str(text), 0.0, str(reclaim.get(signal, "0"))))
+        cap = caps.get(RESOURCES.get(signal, ""))
+        found.append(Threshold(signal, str(text), 0.0, str(reclaim.get(signal, "0")), cap))
     for signal, text in soft.items():
         if float(graces.get(signal, 0)) <= 0:
             raise ValueError(f"eviction_soft: {signal} needs a grace period")

@@ -21,6 +21,8 @@ from cluster.kubelet.runtimes.images import Image, ImageService
 log = logging.getLogger(__name__)
 
 PERIOD_S = 300.0
+_DEFAULT_CAPACITY_BYTES_MAX = 40 << 30
+"""The default percentages treat a larger disk as this size: they keep 6 to 8 GiB free."""
 
 
 @dataclass(frozen=True)
@@ -31,13 +33,21 @@ class Thresholds:
     for that long are removed regardless of disk usage.
     """
 
-    high_percent: int = 85
-    low_percent: int = 80
+    high_percent: int | None = None
+    low_percent: int | None = None
     min_age_s: float = 120.0
     max_age_s: float = 0.0
 
+    @property
+    def percentages(self) -> tuple[int, int]:
+        """The low and the high threshold, with upstream's defaults."""
+        low = 80 if self.low_percent is None else self.low_percent
+        high = 85 if self.high_percent is None else self.high_percent
+        return low, high
+
     def __post_init__(self) -> None:
-        if not 0 <= self.low_percent <= self.high_percent <= 100:
+        low, high = self.percentages
+        if not 0 <= low <= high <= 100:
             raise ValueError("image garbage collection: expected 0 <= low <= high <= 100")
         if self.max_age_s and self.max_age_s <= self.min_age_s:
             raise ValueError(
@@ -52,10 +62,14 @@ class Disk:
 
     def excess_bytes(self, thresholds: Thresholds) -> int:
         """Return the number of bytes to free, which is 0 below the high threshold."""
-        used = self.capacity_bytes - self.available_bytes
-        if used * 100 < self.capacity_bytes * thresholds.high_percent:
+        low, high = thresholds.percentages
+        capacity = self.capacity_bytes
+        if thresholds.low_percent is None and thresholds.high_percent is None:
+            capacity = min(capacity, _DEFAULT_CAPACITY_BYTES_MAX)
+        used = capacity - self.available_bytes
+        if used * 100 < capacity * high:
             return 0
-        return max(0, used - self.capacity_bytes * thresholds.low_percent // 100)
+        return max(0, used - capacity * low // 100)
 
 
 @dataclass(frozen=True)

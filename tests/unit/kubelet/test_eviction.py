@@ -183,7 +183,7 @@ def test_allocatable_excludes_reservations_and_eviction_thresholds() -> None:
     found = host_info.allocatable(capacity, [{"cpu": "100m", "memory": "24Mi"}, kept])
     assert found["cpu"] == "1900m"
     assert found["memory"] == "921600Ki"
-    assert found["ephemeral-storage"] == "99614720Ki"
+    assert found["ephemeral-storage"] == f"{98 << 20}Ki"
     assert found["pods"] == "110"
 
 

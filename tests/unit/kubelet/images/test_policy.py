@@ -202,6 +202,12 @@ def test_nothing_is_removed_below_the_high_threshold(used: int, excess: int) -> 
     assert Disk(100, 100 - used).excess_bytes(Thresholds()) == excess
 
 
+def test_only_explicit_percentages_apply_to_the_whole_of_a_large_disk() -> None:
+    assert Disk(500 << 30, 22 << 30).excess_bytes(Thresholds()) == 0
+    assert Disk(500 << 30, 5 << 30).excess_bytes(Thresholds()) == 3 << 30
+    assert Disk(500 << 30, 22 << 30).excess_bytes(Thresholds(high_percent=85)) == 78 << 30
+
+
 def test_a_full_disk_removes_unused_images_and_reports_a_shortfall() -> None:
     async def run() -> None:
         service, clock, told = Service(image("a"), image("b"), image("c")), Clock(), list[str]()
