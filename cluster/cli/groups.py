@@ -29,6 +29,19 @@ SECTIONS = {
     "Maintenance": ("upgrade", "store", "certificates", "replace-host"),
     "Setup": ("install-helpers", "install-extras", "unit", "completion", "version"),
 }
+UP_SECTIONS = {
+    "Common options": "name nodes members config publish mount local-registry kubeconfig wait "
+    "retain quiet help",
+    "Ray cluster": "ray-address max-nodes share-resources allow-ray-access host-grace-period",
+    "Nodes": "node-label node-taint kubelet-config simulated-nodes fleets",
+    "Containers and images": "runtime runtime-endpoint oci-runtime registries host-files",
+    "Networking": "ingress pod-network node-network cluster-cidr service-cluster-ip-range "
+    "proxy-mode ipvs-scheduler load-balancer-pool cloud-provider cloud-config",
+    "Control plane": "api-servers api-port tls-san feature-gates runtime-config audit-policy "
+    "controllers controller-group scheduler-config metrics chaos set",
+    "Store and backups": "restore backup-every backup-keep backup-dir etcd aux-store",
+}
+"""The options of `raykube up`, in the order of its help."""
 _FORMER_COMMANDS = {
     "clusters": "list",
     "image": "images",
@@ -53,6 +66,15 @@ class RootGroup(click.Group):
                 limit = formatter.width - width - 4
                 rows = [(n.ljust(width), self.commands[n].get_short_help_str(limit)) for n in names]
                 formatter.write_dl(rows)
+
+
+class UpCommand(click.Command):
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        options = {flag: option for option in self.get_params(ctx) for flag in option.opts}
+        for title, names in UP_SECTIONS.items():
+            rows = (options[f"--{name}"].get_help_record(ctx) for name in names.split())
+            with formatter.section(title):
+                formatter.write_dl([row for row in rows if row])
 
 
 def add_former_names(root: click.Group) -> None:

@@ -82,7 +82,7 @@ def cli() -> None:
     """
 
 
-@cli.command(epilog=EXIT_CODES)
+@cli.command(cls=groups.UpCommand, epilog=EXIT_CODES)
 @NAME
 @CONFIG
 @click.option("--members", type=click.Choice(["1", "3", "5"]), default="3", show_default=True,
@@ -127,7 +127,8 @@ def cli() -> None:
               metavar="NUMBER|auto", help="auto: one for every four CPU cores of this "
               "host, at most four.")  # fmt: skip
 @click.option("--api-port", type=click.IntRange(1, 65535), metavar="PORT",
-              help="The port of the API servers. Default: 6443, if it is free.")  # fmt: skip
+              help="The port of the API servers. Default: 6443, if it is free, and on "
+              "127.0.0.1 a separate port for each cluster.")  # fmt: skip
 @click.option("--feature-gates", multiple=True, metavar="NAME=BOOL,...",
               help="Kubernetes' feature gates. A value that raykube does not implement is "
               "rejected, or ignored with a warning if clients cannot observe it.")  # fmt: skip

@@ -36,8 +36,9 @@ class Progress(progress.Progress):
             case "started":
                 self._steps.append(step := (event.text, time.monotonic()))
                 self._detail = ""
-                if self._spins:
-                    threading.Thread(target=self._spin, args=(step,), daemon=True).start()
+                if not self._spins:
+                    return f" - {event.text} ..."
+                threading.Thread(target=self._spin, args=(step,), daemon=True).start()
             case "detail":
                 self._detail = event.text
             case "finished" | "failed":

@@ -77,7 +77,9 @@ def run(
             results.append(result := until_stopped(_perform(cluster, request)))
             if output == "text":
                 click.echo(lines([*summaries.rows(result)]))
-            click.echo(f"report: {cluster.path(runs.DIRECTORY, result['run'], REPORT)}", err=True)
+            if repeat > 1 or not report:
+                saved = cluster.path(runs.DIRECTORY, result["run"], REPORT)
+                click.echo(f"report: {saved}", err=True)
             if result["interrupted"]:
                 break
     _conclude(results, repeat, output, report, junit)
@@ -99,6 +101,7 @@ def _conclude(
     passed = sum(result["verdict"] == PASSED for result in results)
     if report:
         Path(report).write_text(reports.page(worst), encoding="utf-8")
+        click.echo(f"report: {report}", err=True)
     if junit:
         Path(junit).write_bytes(summaries.junit(results))
     if output == "json":
