@@ -84,11 +84,15 @@ def _is_unused(address: str, port: int) -> bool:
 def is_free(address: str, port: int, kind: int = socket.SOCK_STREAM) -> bool:
     """Return whether the port can be bound now."""
     with socket.socket(type=kind) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((address, port))
-        except OSError:
-            return False
+        return try_bind(probe, address, port)
+
+
+def try_bind(probe: socket.socket, address: str, port: int) -> bool:
+    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    try:
+        probe.bind((address, port))
+    except OSError:
+        return False
     return True
 
 

@@ -339,7 +339,9 @@ class Supervisor:
                     charge.health = await handle.health()
                 answered = True
             except (ActorError, TimeoutError) as error:
-                facts = {"reason": UNRESPONSIVE} if isinstance(error, TimeoutError) else {}
+                facts = (
+                    _unresponsive_facts(charge.health) if isinstance(error, TimeoutError) else {}
+                )
                 charge.health = Health(False, str(error) or NO_RESPONSE, facts)
                 answered = False
             late.cancel()
@@ -395,6 +397,14 @@ def with_settings(spec: ActorSpec, settings: Mapping[str, Any]) -> ActorSpec:
     first, *others = spec.components
     changed = replace(first, config={**first.config, **settings})
     return replace(spec, components=(changed, *others))
+
+
+def _unresponsive_facts(last: Health) -> dict[str, Any]:
+    """Keep the faults of a paused process, which can neither report nor undo them."""
+    faults = last.facts.get("faults", ())
+    if any(each["fault"] == "pause" for each in faults):
+        return {"reason": UNRESPONSIVE, "faults": faults}
+    return {"reason": UNRESPONSIVE}
 
 
 def _describe(charge: _Charge) -> dict[str, Any]:

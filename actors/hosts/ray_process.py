@@ -76,6 +76,15 @@ def end_with_raylet() -> None:
     threading.Thread(target=wait, name="raylet", daemon=True).start()
 
 
+def set_title(component: str) -> None:
+    """Show the component and its cluster in `ps`. Ray would show the latest method call."""
+    set_process_title = getattr(ray._raylet, "setproctitle", None)
+    if set_process_title is not None:
+        # Ray's tools and ours recognize a worker by the prefix.
+        set_process_title(f"ray::{component} {ray.get_runtime_context().namespace}")
+        vars(ray._raylet)["setproctitle"] = lambda _title: None
+
+
 def when_idle(wait: Callable[[], None]) -> None:
     """Make a worker's main thread call `wait` whenever it has no Ray call to dispatch.
 

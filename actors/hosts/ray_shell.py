@@ -36,6 +36,7 @@ class ActorShell:
 
     def __init__(self, spec: ActorSpec) -> None:
         ray_process.end_with_raylet()
+        ray_process.set_title(spec.name)
         prepare_process()
         ray_lean.allow_unused_imports()
         self._spec = spec

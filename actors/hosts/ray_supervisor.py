@@ -66,6 +66,7 @@ class SupervisorShell:
 
     def __init__(self, plan: Plan) -> None:
         ray_process.end_with_raylet()
+        ray_process.set_title(SUPERVISOR)
         prepare_process()
         self._plan = plan
         self._server: asyncio.Server | None = None

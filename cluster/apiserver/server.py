@@ -165,6 +165,8 @@ class ApiServer:
             self._tasks.keep("address for pods", listen)
         if settings.control_plane_endpoint:
             self._tasks.keep("control plane endpoint", partial(self._join_endpoint, tls))
+        elif settings.localhost_port:
+            await self._listener.start("127.0.0.1", settings.localhost_port, tls)
         own = (settings.advertise_address or host, self._listener.port)
         self._membership = Membership(store, seams, self._served, own)
         for file in self._files:
@@ -205,6 +207,8 @@ class ApiServer:
         while self._problems():
             await self._seams.clock.sleep(ENDPOINT_S)
         assert self._listener is not None
+        if localhost_port := self._settings.localhost_port:
+            await self._listener.start("127.0.0.1", localhost_port, tls, shared=True)
         host, _, port = self._settings.control_plane_endpoint.rpartition(":")
         await self._listener.start(host, int(port), tls, shared=True)
         self._has_joined = True

@@ -6,8 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from actors.supervisor import UNRESPONSIVE
-
 NAMES_SHOWN = 5
 Statuses = Mapping[str, Mapping[str, Any]]
 
@@ -41,21 +39,6 @@ def collect(statuses: Statuses) -> list[ActiveFault]:
             fault.pods.update(report.get("pods", ()))
             fault.components.add(component if fault.pods else report.get("target", component))
     return [*faults.values()]
-
-
-def with_paused(statuses: Statuses, previous: Statuses) -> dict[str, dict[str, Any]]:
-    """Return `statuses` with the faults that paused components had in `previous`.
-
-    A paused process can neither report its faults nor undo them.
-    """
-    result = {}
-    for component, entry in statuses.items():
-        facts, reports = entry.get("facts", {}), _reports(previous.get(component, {}))
-        was_paused = any(report["fault"] == "pause" for report in reports)
-        result[component] = dict(entry)
-        if was_paused and facts.get("reason") == UNRESPONSIVE:
-            result[component]["facts"] = {**facts, "faults": reports}
-    return result
 
 
 def _reports(entry: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from actors.placement import Machine, find, spread
 from cluster.compose.cluster_spec import ClusterSpec
+from cluster.compose.node_options import LOCALHOST
 from cluster.compose.store_access import AUX, KINDS, MAIN, StoreGroup
 from cluster.kubelet.network.pod_networks import gateway
 
@@ -16,6 +17,8 @@ CLIENT_PORT, PEER_PORT, ETCD_PORT = MAIN.client_port, MAIN.peer_port, MAIN.etcd_
 API_PORT, KUBELET_PORT, DNS_PORT, METRICS_PORT, FLEET_PORT = 6443, 10250, 53, 4443, 20250
 ENDPOINT_AT, API_SERVERS_AT = 29, 30
 """Last octets of the control plane endpoint and the first API server in a single-host cluster."""
+LOCALHOST_API = f"api@{LOCALHOST}:{API_PORT}"
+"""The key in `ClusterSpec.ports` of the port that a single-host cluster's kubeconfig names."""
 FLEETS_AT = 90
 """Last octet of the first fleet's address in a single-host cluster."""
 MANAGER_PORT, CLOUD_MANAGER_PORT, SCHEDULER_PORT = 10257, 10258, 10259
@@ -66,6 +69,8 @@ class Layout:
     endpoint: str = ""
     """The `host:port` that several API servers on one host share as the control plane endpoint."""
     aux_members: tuple[Instance, ...] = ()
+    localhost_port: int = 0
+    """The port of 127.0.0.1 on which the API servers also listen, or 0."""
 
     def members_of(self, group: StoreGroup) -> tuple[Instance, ...]:
         return self.aux_members if group is AUX else self.members
@@ -108,13 +113,17 @@ class Layout:
         return [f"https://{each}" for each in self.addresses_of(MAIN, ETCD_PORT).values()]
 
 
+def is_single_host(cluster: ClusterSpec, machines: Sequence[Machine]) -> bool:
+    return len(machines) == 1 and not cluster.grows
+
+
 def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
     """Assign a host and an address to each instance.
 
     In a single-host cluster, each instance gets its own address. Otherwise it uses its host's
     address.
     """
-    alone = len(machines) == 1 and not cluster.grows
+    alone = is_single_host(cluster, machines)
 
     def place(kind: str, count: int, third: int, fourth: int) -> tuple[Instance, ...]:
         return tuple(
@@ -145,14 +154,18 @@ def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
         place("fleet", cluster.fleets, 0, FLEETS_AT),
         cluster.api_port,
         cluster.range_without_pods if has_api_range else "",
-        _endpoint(cluster) if alone and cluster.api_servers > 1 else "",
+        f"{endpoint_address(cluster.network)}:{cluster.api_port}"
+        if alone and cluster.api_servers > 1
+        else "",
         place(AUX.kind, cluster.members if cluster.aux_store else 0, 0, 20),
+        cluster.ports.get(LOCALHOST_API, 0) if alone else 0,
     )
     return _with_ports(placed, cluster.ports)
 
 
-def _endpoint(cluster: ClusterSpec) -> str:
-    return f"127.{cluster.network}.0.{ENDPOINT_AT}:{cluster.api_port}"
+def endpoint_address(network: int) -> str:
+    """Return the address that the API servers of a single-host cluster share."""
+    return f"127.{network}.0.{ENDPOINT_AT}"
 
 
 def _machines(

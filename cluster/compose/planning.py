@@ -14,6 +14,7 @@ from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.control import manager_actor, scheduler_actor
 from cluster.compose.keys import Keys, new_keys
 from cluster.compose.layout import Layout, layout, node_ip
+from cluster.compose.node_options import LOCALHOST
 from cluster.compose.nodes import fleet_actor, node_actor
 from cluster.compose.servers import api_server_actor
 from cluster.compose.store import member_actor
@@ -44,6 +45,8 @@ class Plan:
         If the API servers span several hosts, this is the address of the `kubernetes` Service.
         Every host with a node routes that address to a live API server.
         """
+        if port := self.layout.localhost_port:
+            return f"https://{LOCALHOST}:{port}"
         several = len({server.machine.pin for server in self.layout.api_servers}) > 1
         is_led = cluster.pod_networks and cluster.proxy_mode != "userspace"
         is_led = is_led and not cluster.node_namespaces

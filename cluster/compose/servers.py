@@ -7,6 +7,7 @@ from cluster.compose import translation
 from cluster.compose.actor_spec_builder import ENCRYPTION, ActorSpecBuilder
 from cluster.compose.cluster_spec import DOMAIN
 from cluster.compose.layout import Instance
+from cluster.compose.node_options import LOCALHOST
 from cluster.compose.store_access import AUX
 
 ISSUER = f"https://kubernetes.default.svc.{DOMAIN}"
@@ -19,7 +20,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         *([endpoint.rpartition(":")[0]] if endpoint else []),
         server.address, for_pods, builder.cluster.api_service, "localhost", "kubernetes",
         "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{DOMAIN}",
-        *builder.cluster.tls_sans,
+        LOCALHOST, *builder.cluster.tls_sans,
     ]  # fmt: skip
     tls, files = builder.identity(
         server.name, builder.authority.issue("kube-apiserver", names=names)
@@ -59,6 +60,8 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         config["service_account"] = {"issuer": ISSUER}
     front, front_files = builder.front_proxy()
     config |= front
+    if builder.layout.localhost_port:
+        config["localhost_port"] = builder.layout.localhost_port
     if builder.cluster.aux_store:
         config["aux_store"] = [*builder.layout.addresses_of(AUX, AUX.client_port).values()]
         config["aux_resources"] = builder.cluster.aux_store

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from actors import files
-from cluster.chaos import active_faults, progress, runs
+from cluster.chaos import progress, runs
 from cluster.chaos.verdict import Row
 from cluster.compose import store_access
 from cluster.dashboard.commands import CommandFailed, Commands
@@ -97,8 +97,8 @@ def apply(state: State, parts: Row, directory: Path) -> None:
         state.peer_addresses = {name: place.peer for name, place in places.items()}
     state.runs = parts.get("runs", state.runs)
     state.progress = parts.get("progress", state.progress)
-    if "components" in parts:
-        state.components = active_faults.with_paused(parts["components"], state.components)
+    state.components = parts.get("components", state.components)
+    state.host_warnings = parts.get("host_warnings", state.host_warnings)
     state.supervisor.problem = parts.get("problem", state.supervisor.problem)
     if not state.supervisor.problem:
         state.supervisor.succeeded(now_s := time.time())

@@ -145,6 +145,8 @@ class State:
         """The address at which each member of the store listens for the others."""
         self.members: dict[str, Member] = {}
         self.objects = Objects()
+        self.host_warnings: list[Row] = []
+        """The findings of the host check on the supervisor's host."""
         self.runs: list[Row] = []
         self.progress: dict[str, Row] = {}
         self.elections: deque[Election] = deque(maxlen=ENTRIES_MAX)

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from actors import user_directories, user_files
 from actors.errors import ActorError
 from actors.hosts import ray_head
 from cluster.compose import ClusterSpec
@@ -117,8 +118,13 @@ def _undo(cluster: ClusterSpec, error: BaseException, retain: bool, progress: Pr
 
 
 def _keep_logs(cluster: ClusterSpec) -> Path:
-    """Copy the logs of the cluster and its private Ray head to a temporary directory."""
-    target = Path(tempfile.mkdtemp(prefix=f"raykube-{cluster.name}-logs-"))
+    """Copy the logs of the cluster and its private Ray head to a new directory in the cache."""
+    parent, prefix = user_directories.cache() / "failed-starts", f"raykube-{cluster.name}-logs-"
+    try:
+        user_files.make_directories(parent)
+        target = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
+    except OSError:  # The user has no writable home directory.
+        target = Path(tempfile.mkdtemp(prefix=prefix))
     shutil.copytree(cluster.path("logs"), target, dirs_exist_ok=True)
     if (head := ray_head.load(cluster.folder)) is not None:
         with contextlib.suppress(OSError):  # Ray may not have started, or may be rotating a log.

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 from actors import control
-from cluster.lifecycle import supervisors
+from cluster.lifecycle import status, supervisors
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
 from cluster.rootless import power
 
 
 def kill(name: str, component: str, hold_s: float, *, power_off: bool = False) -> int:
-    """Kill a component, keep it down for `hold_s`, and return its PID."""
-    directory = clusters.load(name).folder
+    """Kill a component, keep it down for `hold_s`, and return its PID on the host."""
+    cluster = clusters.load(name)
+    directory = cluster.folder
     if power_off and not component.startswith("node-"):
         raise LifecycleError("--power-off is for nodes", hint="raykube kill node-0 --power-off")
+    before = status.observe(directory, cluster)[0] if cluster.in_namespaces else {}
     with supervisors.reporting_errors(name):
         if power_off:
-            return power.cut(directory, component, hold_s)
-        return int(control.call(directory, {"verb": "kill", "name": component, "hold_s": hold_s}))
+            pid = power.cut(directory, component, hold_s)
+        else:
+            pid = control.call(directory, {"verb": "kill", "name": component, "hold_s": hold_s})
+    return int(before.get(component, {}).get("pid") or pid)
 
 
 def release(name: str, component: str) -> None:

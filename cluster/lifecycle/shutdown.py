@@ -22,7 +22,7 @@ from cluster.lifecycle.directory import (
 )
 from cluster.lifecycle.directory.host_records import HostRecord
 from cluster.lifecycle.errors import LifecycleError
-from cluster.lifecycle.hosts import host_cleanup, shared_home
+from cluster.lifecycle.hosts import host_cleanup, reexec, shared_home
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
 
@@ -112,6 +112,7 @@ def _end(
                 here(cluster.folder, each.nodes)
     except OSError as error:
         raise LifecycleError(str(error), hint="then try again") from error
+    reexec.disconnect_from_host(cluster)
     _release_reservations(cluster)
 
 

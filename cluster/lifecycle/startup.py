@@ -30,7 +30,7 @@ from cluster.lifecycle.directory import (
     state,
 )
 from cluster.lifecycle.errors import AlreadyExists, NotReady
-from cluster.lifecycle.hosts import pod_networks, shared_home, shared_hosts
+from cluster.lifecycle.hosts import localhost_port, pod_networks, shared_home, shared_hosts
 from cluster.lifecycle.intents import Operation
 from cluster.lifecycle.progress import Progress
 from cluster.rootless import namespaces
@@ -110,6 +110,8 @@ def _launch(
     if is_new:
         cluster = shared_hosts.new(cluster, used, own)
     cluster = shared_hosts.with_ports(cluster, used, is_new=is_new)
+    if not ray_host.has_actors(cluster.name, "api-server-"):  # Adopted servers keep their ports.
+        cluster = localhost_port.assign(cluster, used, progress)
     cluster = clusters.save(located(cluster, own, address))
     plan = compose.plan(cluster, used, _keys(cluster, restore, there))
     host_records.check(plan)

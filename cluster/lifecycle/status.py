@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,8 @@ from cluster.lifecycle import installation, intents
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.errors import ClusterStopped
 from cluster.lifecycle.intents import Operation
+from cluster.rootless import namespaces
+from cluster.rootless.uplink import Uplink
 
 STALE_S = 10.0
 """Older information is shown as unknown. Standbys update theirs every second."""
@@ -39,7 +42,24 @@ def observe(folder: str, cluster: ClusterSpec) -> tuple[Picture, float, state.St
         return picture, age_s or 0.0, state.State.STOPPED if is_stopped else state.State.STARTING
     except ActorError:
         pass  # A supervisor of an older version responded, so its file is current.
-    return picture, 0.0, state.State.RUNNING
+    return _with_host_pids(cluster, picture), 0.0, state.State.RUNNING
+
+
+def _with_host_pids(cluster: ClusterSpec, picture: Picture) -> Picture:
+    """Translate the PIDs in a cluster's own PID namespace to those that `ps` shows on the host."""
+    if not cluster.in_namespaces or (own := namespaces.read(Path(cluster.folder))) is None:
+        return picture
+    try:
+        pids = _host_pids(own, frozenset(entry.get("pid") for entry in picture.values()))
+    except OSError:
+        pids = {}  # An untranslated PID would name an unrelated process.
+    return {name: each | {"pid": pids.get(str(each.get("pid")))} for name, each in picture.items()}
+
+
+@lru_cache(1)
+def _host_pids(own: namespaces.Namespaces, _pids: frozenset[int | None]) -> dict[str, int]:
+    """Query the uplink, but only if the components' PIDs have changed since the last call."""
+    return dict(Uplink(own).request("host_pids"))
 
 
 def _without_report(folder: str) -> state.State:

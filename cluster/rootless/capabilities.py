@@ -123,7 +123,8 @@ def _try_overlayfs(directory: str) -> str:
     options = "lowerdir=a,upperdir=b,workdir=c"
     if not id_maps.available().is_complete:
         options += ",userxattr"  # The runtime mounts images with this option too.
-    mount = f"mount -t overlay -o {options} overlay a && : > a/file"
+    # Without its own table, mount would leave /run/mount on the host.
+    mount = f"LIBMOUNT_UTAB=utab mount --no-mtab -t overlay -o {options} overlay a && : > a/file"
     try:
         with tempfile.TemporaryDirectory(prefix=".probe-", dir=directory) as scratch:
             script = f'cd "$0" && mkdir a b c && {mount}'

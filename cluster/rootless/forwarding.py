@@ -159,6 +159,11 @@ class Forwarder:
                 raise error
         tasks.keep("host ports", partial(self._run, tunnel))
 
+    async def close_ports(self) -> None:
+        """Close the host's listeners until the next `follow`."""
+        await self._cleanup.aclose()
+        await self._proxy.apply({})
+
     async def _run(self, tunnel: Tunnel | None) -> None:
         for informer in (self._services, self._nodes):
             await informer.synced()

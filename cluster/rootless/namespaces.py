@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import secrets
 import shutil
 import signal
@@ -84,6 +85,17 @@ class Namespaces:
         if -code in _STOP_SIGNALS:
             raise KeyboardInterrupt
         return code if code >= 0 else 128 - code
+
+    def host_pids(self) -> dict[str, int]:
+        """Map each PID in the namespaces to its PID on the host. Call this on the host."""
+        namespace, pids = os.readlink(f"/proc/{self.pid}/ns/pid"), {}
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):  # The process has exited, or is another user's.
+                if os.readlink(process / "ns/pid") == namespace:
+                    status = (process / "status").read_bytes()
+                    if match := re.search(rb"^NSpid:.*\t(\d+)$", status, re.MULTILINE):
+                        pids[match[1].decode()] = int(process.name)
+        return pids
 
     def environment(self) -> dict[str, str]:
         return {**os.environ, INSIDE: json.dumps(asdict(self))}

@@ -63,6 +63,8 @@ class Server:
             "reload": self._reload,
             "socket": self._socket,
             "socket_for": self._socket_for,
+            "host_pids": partial(asyncio.to_thread, namespaces.host_pids),
+            "close_ports": self._close_ports,
             "resolve": SystemNetwork().resolve,
             "forward": relays.LoopbackForwards(self._inside_socket).open,
         }
@@ -145,6 +147,12 @@ class Server:
                     socket.send_fds(connection, [b"."], [value.fileno()])
             else:
                 connection.send(json.dumps({"value": value}).encode())
+
+    async def _close_ports(self) -> None:
+        async with self._configuring:
+            self._settings = None
+            if self._forwarder is not None:
+                await self._forwarder.close_ports()
 
     def _inside_socket(self, family: int, kind: int) -> socket.socket:
         return self._inside.submit(socket.socket, family, kind).result()

@@ -177,10 +177,7 @@ def _networking(given: Object, result: Translation) -> None:
         for name, (ours, *defaults) in _SUBNETS.items():
             ranges = ip_families.each(str(given.get(name) or ""))
             result.settings[ours] = ",".join(ranges or defaults[: 2 if family == "dual" else 1])
-    if (address := given.get("apiServerAddress")) == "127.0.0.1":
-        text = "the API server listens on the cluster's own loopback address, as in the kubeconfig"
-        result.warnings.append(f"networking.apiServerAddress is ignored: {text}")
-    elif address:
+    if (given.get("apiServerAddress") or "127.0.0.1") != "127.0.0.1":
         reject("apiServerAddress", "on a single host the API server listens only on loopback")
     if int(given.get("apiServerPort") or 0) > 0:
         result.settings["apiPort"] = given["apiServerPort"]

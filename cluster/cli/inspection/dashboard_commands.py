@@ -14,7 +14,7 @@ import sys
 import tempfile
 import time
 import webbrowser
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import partial
 from html import escape
 from pathlib import Path
@@ -30,7 +30,7 @@ from cluster.compose import copies
 from cluster.dashboard import feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
-from cluster.lifecycle import status
+from cluster.lifecycle import host_check, status
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.hosts import reexec
 from cluster.rootless import access, namespaces
@@ -160,4 +160,9 @@ def _report(name: str) -> Row:
     cluster = clusters.load(name)
     components, age_s, found = status.observe(cluster.folder, cluster)
     reported_s = round(time.time() - age_s) if age_s else None
-    return {"components": components, "problem": _PROBLEMS[found], "reported_s": reported_s}
+    return {
+        "components": components,
+        "problem": _PROBLEMS[found],
+        "reported_s": reported_s,
+        "host_warnings": [asdict(each) for each in host_check.warnings(cluster)],
+    }

@@ -9,8 +9,7 @@ import resource
 import shutil
 import textwrap
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
-from typing import Literal
+from dataclasses import asdict
 
 import click
 
@@ -19,7 +18,7 @@ from actors.errors import ActorError
 from actors.hosts import python_environment, ray_version
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
-from cluster.lifecycle import startup, status
+from cluster.lifecycle import host_check, startup, status
 from cluster.lifecycle.clients import programs
 from cluster.lifecycle.directory import (
     certificate_files,
@@ -29,20 +28,11 @@ from cluster.lifecycle.directory import (
     user_kubeconfig,
 )
 from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.host_check import GIB, Finding, Level
 from cluster.lifecycle.hosts import pod_networks
 from cluster.rootless import capabilities
 
-Level = Literal["ok", "warning", "error"]
-GIB = 1 << 30
-FREE_DISK_SHARE, FREE_MEMORY_BYTES, OPEN_FILES, CERTIFICATE_DAYS = 0.1, GIB, 4096, 30
-
-
-@dataclass(frozen=True)
-class Finding:
-    level: Level
-    subject: str
-    message: str
-    remedy: str = ""
+FREE_MEMORY_BYTES, OPEN_FILES, CERTIFICATE_DAYS = GIB, 4096, 30
 
 
 def run(output: str) -> None:
@@ -75,10 +65,7 @@ def _host() -> Iterator[Finding]:
     fact = f"{home} is {'' if is_writable else 'not '}writable"
     remedy = "set RAYKUBE_HOME to a directory that you can write"
     yield _check(is_writable, "directory", fact, remedy, "error")
-    total, _, free = shutil.disk_usage(existing)
-    fact = f"{free / GIB:.1f} of {total / GIB:.0f} GiB are free in {existing}"
-    remedy = f"free some space: below {FREE_DISK_SHARE:.0%}, nodes may evict pods"
-    yield _check(free >= total * FREE_DISK_SHARE, "disk", fact, remedy)
+    yield from host_check.check()
     with open("/proc/meminfo", encoding="utf-8") as file:
         available = next(int(line.split()[1]) << 10 for line in file if "MemAvailable" in line)
     remedy = "stop other programs, or use `raykube up --members 1 --nodes 1`"
@@ -161,6 +148,9 @@ def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
         if not entry["ready"]:
             text = f"{component} is not ready: {entry['detail'] or entry['phase']}"
             yield Finding("error", subject, text, f"see `raykube logs {component} {option}`")
+    for each in host_check.warnings(cluster):
+        if each.subject != host_check.CPU:  # Thresholds and addresses differ among clusters.
+            yield Finding(each.level, subject, each.message, each.remedy)
     first = min(certificate_files.issued(cluster), key=lambda each: each.ends)
     if (first.ends - datetime.datetime.now(datetime.UTC)).days < CERTIFICATE_DAYS:
         text = f"the certificate {first.name} expires on {first.ends:%Y-%m-%d}"

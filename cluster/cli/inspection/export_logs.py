@@ -30,6 +30,15 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 REQUEST_S = 30.0
+_OUTPUTS = (
+    "settings.json",
+    "status.json",
+    "nodes.json",
+    "pods.json",
+    "events.txt",
+    "components",
+    "pods",
+)
 _MAY_HOLD_PASSWORDS = ("proxies", "cloud_config", "kubelet", "registries")
 
 
@@ -44,6 +53,7 @@ def run(name: str, directory: str | None) -> None:
     if target.resolve().is_relative_to(clusters.folder(name).resolve()):
         text = f"failed to export to {target}: it is inside the cluster's directory"
         raise CommandError(text, hint="choose another directory", code=USAGE)
+    _check_overwrites_nothing(target)
     target.mkdir(parents=True, exist_ok=True)
     versions = {"raykube": VERSION, "ray": ray_version.installed(), "python": sys.version}
     settings = {k: v for k, v in cluster.to_dict().items() if k not in _MAY_HOLD_PASSWORDS}
@@ -61,6 +71,16 @@ def run(name: str, directory: str | None) -> None:
     with _skipping("nodes, pods and events"):
         with_api(cluster, lambda client: _from_api(client, cluster, target))
     print(target)
+
+
+def _check_overwrites_nothing(target: Path) -> None:
+    """Raise CommandError if the export could overwrite files that no earlier export wrote."""
+    with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
+        if json.loads((target / "settings.json").read_bytes())["versions"]["raykube"]:
+            return
+    if existing := [name for name in _OUTPUTS if (target / name).exists()]:
+        text = f"failed to export to {target}: it already has {', '.join(existing)}"
+        raise CommandError(text, hint="choose a new directory", code=USAGE)
 
 
 @contextlib.contextmanager

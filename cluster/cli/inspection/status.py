@@ -12,7 +12,7 @@ from cluster.chaos import active_faults
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.inspection import status_warnings
 from cluster.cli.tables import lines
-from cluster.lifecycle import status
+from cluster.lifecycle import host_check, status
 from cluster.lifecycle.directory import clusters, state
 
 COLUMNS = ("COMPONENT", "KIND", "READY", "PHASE", "RESTARTS", "PID", "ADDRESS", "DETAIL")
@@ -46,6 +46,8 @@ def run(name: str, output: str) -> None:
         click.echo(f"Active fault: {fault}. `raykube chaos stop` removes it.", err=True)
     for remark in status_warnings.remarks(cluster, picture):
         click.echo(remark, err=True)
+    for finding in host_check.warnings(cluster):
+        click.echo(f"warning: {finding}", err=True)
     failures = list(
         status.problems(picture, is_stale=is_stale, disk_full=files.is_disk_full(folder))
     )

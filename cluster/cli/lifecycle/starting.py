@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import sys
 from collections.abc import Callable
@@ -9,8 +10,10 @@ from collections.abc import Callable
 from actors.hosts import python_environment
 from cluster.cli.options import PROGRAM
 from cluster.cli.progress import Progress
-from cluster.lifecycle import start, startup
+from cluster.compose import ClusterSpec
+from cluster.lifecycle import host_check, start, startup
 from cluster.lifecycle.directory import kubeconfig
+from cluster.lifecycle.errors import NotReady
 from cluster.lifecycle.hosts import host_selection, pod_networks, reexec
 
 
@@ -27,6 +30,9 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
         started = operation()
     except reexec.NamespacesRequired as required:
         sys.exit(reexec.begin(required, PROGRAM))
+    except NotReady:
+        _report_host(None, progress)  # The host may be the cause.
+        raise
     if started is None:
         return
     cluster, target = started.cluster, started.kubeconfig
@@ -34,8 +40,9 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
         progress.warn(f"{where}{message}\n  remedy: {remedy}")
     if remedy := startup.cgroup_remedy(cluster):
         progress.say(f"warning: pods have no CPU and memory limits\n  remedy: {remedy}")
+    _report_host(cluster, progress)
     progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
-    option = f" --kubeconfig {target}" if target else ""
+    option = f" --kubeconfig {shlex.quote(str(target))}" if target else ""
     context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"
     prefix = "" if shutil.which("kubectl") else f"{python_environment.raykube_command()} "
     progress.say(f"  {prefix}kubectl{option}{context} get nodes")
@@ -43,3 +50,11 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
         progress.say(f"  docker push localhost:{cluster.local_registry}/IMAGE")
     if cluster.etcd:
         progress.say(f"  . {cluster.path('etcd.env')} && etcdctl member list")
+
+
+def _report_host(cluster: ClusterSpec | None, progress: Progress) -> None:
+    for finding in host_check.warnings(cluster):
+        if finding.subject == host_check.CPU:  # A busy host is no reason to break --quiet.
+            progress.say(f"warning: {finding}")
+        else:
+            progress.warn(str(finding))

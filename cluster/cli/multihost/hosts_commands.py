@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import shutil
@@ -49,7 +48,7 @@ def _file() -> Path:
 
 
 def _keep(hosts: Hosts) -> None:
-    _file().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    clusters.create_home()
     _file().write_text(json.dumps(hosts.state), encoding="utf-8")
 
 
@@ -130,5 +129,4 @@ def delete() -> None:
 def _forget(hosts: Hosts) -> None:
     hosts.remove()
     _file().unlink()
-    with contextlib.suppress(OSError):  # It contains clusters.
-        clusters.home().rmdir()
+    clusters.remove_home_if_unused(clusters.home())

@@ -37,7 +37,7 @@ def render(page: Page) -> Html:
     header = tag("header", name, tag("nav", tabs), tag("span.sources", _sources(page)))
     return join(
         header,
-        tag("aside", experiments.banners(page), _actions(page)),
+        tag("aside", _host_warnings(page), experiments.banners(page), _actions(page)),
         tag("main", view(page), tabindex=-1),
     )
 
@@ -57,6 +57,12 @@ def _sources(page: Page) -> Iterator[Html]:
         yield badge("store: down", "bad")
     if page.settings.read_only:
         yield badge("read-only", "unknown")
+
+
+def _host_warnings(page: Page) -> Iterator[Html]:
+    for each in page.state.host_warnings:
+        remedy = tag("span.soft", f"Remedy: {each['remedy']}")
+        yield tag("p", badge(f"host {each['subject']}", "warn"), f"{each['message']}. ", remedy)
 
 
 def _actions(page: Page) -> Iterator[Html]:

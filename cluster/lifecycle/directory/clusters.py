@@ -10,11 +10,13 @@ import shutil
 import socket
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from actors import files, ports
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
+from cluster.compose.layout import LOCALHOST_API
 from cluster.lifecycle import intents
 from cluster.lifecycle.directory import spec_file
 from cluster.lifecycle.errors import AlreadyExists, InvalidRequest, LifecycleError, NoCluster
@@ -32,12 +34,13 @@ namespaces (see `rootless`).
 """
 FREE_A_NETWORK = "stopped clusters keep theirs; `raykube down` deletes a cluster with its data"
 _SUBDIRECTORIES = ("logs", "pki", "store", "nodes")
+_DEFAULT_HOME, _CREATED = ".raykube", ".created-by-raykube"
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?")
 
 
 def home() -> Path:
     """Return `$RAYKUBE_HOME`, or `~/.raykube` by default."""
-    return Path(os.environ.get("RAYKUBE_HOME") or Path.home() / ".raykube")
+    return Path(os.environ.get("RAYKUBE_HOME") or Path.home() / _DEFAULT_HOME)
 
 
 def folder(name: str) -> Path:
@@ -82,6 +85,8 @@ def create(
                 raise
             network, port = free_addresses(below_10=False)  # The host's routes will not change.
         cluster = ClusterSpec(name, str(folder(name)), network, api_port=api_port or port, **counts)
+        if api_port:
+            cluster = replace(cluster, ports={LOCALHOST_API: api_port})
         ranges.check_free(cluster)
         shutil.rmtree(folder(name), ignore_errors=True)
         folder(name).mkdir(mode=0o700)
@@ -123,8 +128,23 @@ def forget(name: str) -> None:
             path.unlink(missing_ok=True)
     (folder(name) / copies.SPEC).unlink(missing_ok=True)
     shutil.rmtree(folder(name))
-    with contextlib.suppress(OSError):  # It contains other clusters.
-        home().rmdir()
+    remove_home_if_unused(home())
+
+
+def create_home() -> None:
+    """Create the directory of all clusters if it is missing. Raises OSError."""
+    if not home().is_dir():
+        home().mkdir(mode=0o700, parents=True, exist_ok=True)
+        if home().name != _DEFAULT_HOME:
+            (home() / _CREATED).touch()
+
+
+def remove_home_if_unused(directory: Path) -> None:
+    """Remove the directory of all clusters if it is empty, unless the user has created it."""
+    with contextlib.suppress(OSError):  # It contains other clusters or does not exist.
+        if directory.name == _DEFAULT_HOME or os.listdir(directory) == [_CREATED]:
+            (directory / _CREATED).unlink(missing_ok=True)
+            directory.rmdir()
 
 
 def load(name: str) -> ClusterSpec:
@@ -157,7 +177,7 @@ def directory_here(name: str) -> Path:
 @contextlib.contextmanager
 def _locked() -> Iterator[None]:
     try:
-        home().mkdir(mode=0o700, parents=True, exist_ok=True)
+        create_home()
     except OSError as error:
         hint = "set RAYKUBE_HOME to a writable directory"
         raise LifecycleError(f"{home()}: {error.strerror}", hint=hint) from None

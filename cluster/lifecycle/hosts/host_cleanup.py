@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 from collections.abc import Callable, Iterable, Sequence
@@ -13,12 +14,28 @@ from typing import Any
 
 from actors.placement import Machine
 from actors.process_metrics import open_files
+from cluster.compose import HOME
 from cluster.kubelet.runtimes import reap
+from cluster.lifecycle.directory import clusters
 from cluster.rootless import namespaces, node
 
 GRACE_S = 10.0
 """The grace period of pods when their cluster stops."""
-_ACTOR_TITLES = (b"ray::ActorShell", b"ray::SupervisorShell")
+_CLUSTER_FILES = (
+    HOME,
+    "cluster.json",
+    "ports-*.json",
+    "replica.lock",
+    "pki/ca.crt",
+    "nodes/node-*",
+    "store/*store-*",
+    "logs/node-*.log",
+    "logs/store-*.log",
+    "logs/standby-*.log",
+    "logs/supervisor.log",
+)
+_ACTOR_TITLE = re.compile(rb"ray::(\S+ raykube-|ActorShell|SupervisorShell)")
+"""Matches the title from `ray_process.set_title`, and those of earlier releases."""
 
 
 def end_pods(folder: str, nodes: Iterable[str]) -> None:
@@ -56,7 +73,7 @@ def kill_actors(folder: str) -> None:
     logs = os.path.realpath(os.path.join(folder, "logs"))
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if not (process / "cmdline").read_bytes().startswith(_ACTOR_TITLES):
+            if not _ACTOR_TITLE.match((process / "cmdline").read_bytes()):
                 continue
             if logs in map(os.path.dirname, open_files(process)):
                 os.kill(int(process.name), signal.SIGKILL)
@@ -69,13 +86,21 @@ def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
     this host may have missed.
     """
     if nodes is None:
+        if is_foreign(folder):
+            raise FileExistsError(f"{folder} is not a cluster's directory: move it elsewhere")
         nodes = [path.name for path in Path(folder, "nodes").glob("*")]
     end_pods(folder, nodes)
     if not Path(folder, "cluster.json").exists():  # The hosts do not share home directories.
         namespaces.remove_container_files(folder)
         shutil.rmtree(folder, ignore_errors=True)
-        with contextlib.suppress(OSError):  # It contains other clusters or does not exist.
-            os.rmdir(os.path.dirname(folder))
+        clusters.remove_home_if_unused(Path(folder).parent)
+
+
+def is_foreign(folder: str) -> bool:
+    """Return whether a directory has files, but none that shows it to be a cluster's directory."""
+    if any(any(Path(folder).glob(pattern)) for pattern in _CLUSTER_FILES):
+        return False
+    return any(names for _, _, names in os.walk(folder))
 
 
 def remove_from(host: Machine, folder: str, nodes: Sequence[str]) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from cluster.compose import ClusterSpec, api_address, store_access
+from cluster.compose.layout import endpoint_address
 from cluster.compose.node_options import LOCALHOST
 from cluster.lifecycle.directory import clusters, kubeconfig
 from cluster.lifecycle.errors import LifecycleError, NotReady
@@ -79,6 +80,8 @@ def connect_to_host(cluster: ClusterSpec) -> None:
         time.sleep(0.05)
     server = urlsplit(kubeconfig.server_of(Path(cluster.path("kubeconfig"))))
     addresses = [(server.hostname, server.port), (api_address(cluster.network), cluster.api_port)]
+    if cluster.api_servers > 1:
+        addresses.append((endpoint_address(cluster.network), cluster.api_port))
     addresses += [(LOCALHOST, cluster.local_registry)] if cluster.local_registry else []
     addresses += _etcd_gateways(cluster) if cluster.etcd else []
     try:
@@ -94,3 +97,10 @@ def connect_to_host(cluster: ClusterSpec) -> None:
     except OSError as error:
         text = f"this host cannot reach the cluster's API server at {server.netloc}: {error}"
         raise NotReady(text, hint="raykube logs doorway") from None
+
+
+def disconnect_from_host(cluster: ClusterSpec) -> None:
+    """Free the host's ports at once, because the uplink outlives the cluster's components."""
+    if cluster.in_namespaces and (own := namespaces.read(Path(cluster.folder))):
+        with contextlib.suppress(OSError):  # The uplink has exited, or is of an earlier release.
+            Uplink(own).request("close_ports")

@@ -11,7 +11,7 @@ from pathlib import Path
 from actors.placement import Machine
 from cluster.compose import HOME, ClusterSpec, layout, usual_ports
 from cluster.lifecycle.directory import clusters
-from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.errors import AlreadyExists, LifecycleError
 from cluster.lifecycle.hosts import host_cleanup
 from cluster.netfilter import host_routes
 
@@ -27,6 +27,11 @@ def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterS
     if cluster.each_machine:
         cluster = replace(cluster, nodes=len(used))
     others = [machine for machine in used if machine != own]
+    are_foreign = ray_host.ask_each(others, f"{host_cleanup.__name__}:is_foreign", cluster.folder)
+    for host, is_foreign in zip(others, are_foreign, strict=True):
+        if is_foreign:
+            text = f"{cluster.folder} exists on {host.address}, and is not a cluster's directory"
+            raise AlreadyExists(text, hint="choose another --name or RAYKUBE_HOME")
     ray_host.ask_each(others, f"{host_cleanup.__name__}:remove_cluster", cluster.folder)
     if len(used) == 1:
         return cluster

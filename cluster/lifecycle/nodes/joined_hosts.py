@@ -11,6 +11,7 @@ from actors import added
 from actors.errors import ActorError
 from actors.placement import Machine
 from cluster.compose import Growth
+from cluster.lifecycle.hosts import host_cleanup
 from cluster.rootless import capabilities
 
 log = logging.getLogger(__name__)
@@ -23,6 +24,9 @@ async def add_node(
     from actors.hosts import ray as ray_host
 
     cluster = growth.spec
+    is_foreign = (f"{host_cleanup.__name__}:is_foreign", cluster.folder)
+    if await asyncio.to_thread(ray_host.ask, machine, *is_foreign):
+        raise ActorError(f"{cluster.folder} on the host is not a cluster's directory: move it")
     asked = (f"{capabilities.__name__}:probe", cluster.folder, cluster.proxy_mode)
     host = await asyncio.to_thread(ray_host.ask, machine, *asked, cluster.pod_network)
     if cause := capabilities.why_not(host, cluster.pod_network):

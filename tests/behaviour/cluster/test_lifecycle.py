@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -94,10 +95,27 @@ def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small
 
 def test_the_logs_that_a_failed_start_keeps_include_rays(cluster, monkeypatch, tmp_path):
     monkeypatch.setenv("RAYKUBE_HOME", cluster.home)
-    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     logs = create._keep_logs(clusters.load(cluster.name))
+    assert logs.is_relative_to(tmp_path)
     assert (logs / "store-0.log").exists()
     assert list((logs / "ray").glob("raylet.*"))
+
+
+def test_python_clients_bypass_a_proxy_with_the_usual_no_proxy(cluster, tmp_path):
+    code = (
+        "import kr8s, kubernetes; kr8s.version(); "
+        "kubernetes.config.load_kube_config(); kubernetes.client.CoreV1Api().list_node()"
+    )
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        environment = {
+            "HTTPS_PROXY": f"http://127.0.0.1:{refusing.getsockname()[1]}",
+            "NO_PROXY": "localhost,127.0.0.1",
+            "KUBECONFIG": cluster.kubeconfig,
+            "TMPDIR": str(tmp_path),
+        }
+        subprocess.run([sys.executable, "-c", code], env=environment, timeout=seconds(), check=True)
 
 
 def test_other_users_cannot_reach_rays_session_directory(cluster):

@@ -14,7 +14,9 @@ import pytest
 from cluster_commands import OrdinaryCluster, fetch, run, stoppable
 from patience import eventually, seconds, timeout
 
+from actors import ports
 from capabilities import fixture_needs
+from cluster.lifecycle.directory import kubeconfig
 
 pytestmark = pytest.mark.cluster
 
@@ -78,8 +80,13 @@ def test_rootless_pods_have_networking_dns_and_api_access(
 
     picture = json.loads(ordinary.raykube("status", "-o", "json").stdout)
     assert all(entry["ready"] for entry in picture.values())
+    for name, entry in picture.items():
+        assert Path(f"/proc/{entry['pid']}/cmdline").read_text().startswith(f"ray::{name} ")
+    server = kubeconfig.server_of(Path(ordinary.kubeconfig))
     ordinary.raykube("stop")
+    assert ports.is_free("127.0.0.1", int(server.rpartition(":")[2]))
     ordinary.raykube("start", wait)
+    assert kubeconfig.server_of(Path(ordinary.kubeconfig)) == server
     ordinary.kubectl("rollout", "status", "deployment/web", timeout())
     if shutil.which("etcdctl"):
         script = f". {ordinary.home}/.raykube/ordinary/etcd.env && etcdctl member list"

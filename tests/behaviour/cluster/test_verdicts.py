@@ -332,8 +332,8 @@ def test_no_experiment_with_a_mistake_passes(
     assert [result["reasons"] for result in perform(shop, valid)] == [[]]
 
 
-def process_state(cluster: Cluster, pid: int) -> str:
-    stat = cluster.run_inside("cat", f"/proc/{pid}/stat", timeout_s=seconds()).stdout
+def process_state(pid: int) -> str:
+    stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8")
     return stat.rpartition(")")[2].split()[0]
 
 
@@ -362,7 +362,7 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     command = [*RAYKUBE, "chaos", "run", written(tmp_path, content)]
     with subprocess.Popen(command, env=environment) as running:
         try:
-            eventually(lambda: process_state(shop, before[standby]["pid"]) == "T", "it is paused")
+            eventually(lambda: process_state(before[standby]["pid"]) == "T", "it is paused")
             assert "chaos" in shop.out("get", "namespaces")
             running.send_signal(number)
             if number == signal.SIGKILL:

@@ -210,7 +210,7 @@ def test_rays_head_is_lost_with_the_supervisor_and_the_old_supervisor_retires_on
         folder = f"{hosts.disk}/home/default"
         eventually(lambda: "has taken over" in first.run("cat", f"{folder}/logs/supervisor.log"))
         assert "cluster.json" not in first.run("ls", folder).split()
-        eventually(lambda: first.tried("pgrep", "-f", "^ray::(Actor|Supervisor)Shell").returncode)
+        eventually(lambda: first.tried("pgrep", "-f", "^ray::[^ ]+ raykube-").returncode)
         assert third.raykube("store", "members") == members
 
         assert "cannot be reached" in second.tried(*second.command("down")).stderr
@@ -228,10 +228,10 @@ def test_a_supervisor_that_is_cut_off_is_replaced_and_its_host_returns_as_a_stan
         hosts.link(2, "down")
         eventually(lambda: status(third)["supervisor"]["facts"]["term"] == 2, usual_s=180)
         assert "waiting for Ray's head" in second.tried(*second.command("status")).stdout or (
-            second.tried("pgrep", "-f", "^ray::SupervisorShell").returncode
+            second.tried("pgrep", "-f", "^ray::supervisor ").returncode
         )
         hosts.link(2, "up")
-        eventually(lambda: second.tried("pgrep", "-f", "^ray::SupervisorShell").returncode)
+        eventually(lambda: second.tried("pgrep", "-f", "^ray::supervisor ").returncode)
         hosts.restart_ray(2)
         eventually(lambda: is_whole(second, 0), usual_s=180)
         assert "cluster.json" not in second.run("ls", folder).split()
@@ -242,7 +242,7 @@ def test_a_supervisor_that_is_cut_off_is_replaced_and_its_host_returns_as_a_stan
 
         hosts.kill_ray_head()
         third.raykube("down", "--force")
-        assert third.tried("pgrep", "-f", "^ray::(Actor|Supervisor)Shell").returncode
+        assert third.tried("pgrep", "-f", "^ray::[^ ]+ raykube-").returncode
         assert not has_files(hosts, 3)
         first.raykube("down", "--force")
 

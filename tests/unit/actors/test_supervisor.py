@@ -15,7 +15,7 @@ from actors.component import ActorSpec, ComponentSpec, Health
 from actors.errors import ActorError, HostUnavailable, MachineAway, NotFound
 from actors.seams import system_seams
 from actors.supervision import Policy
-from actors.supervisor import Supervisor, stop_waves
+from actors.supervisor import UNRESPONSIVE, Supervisor, stop_waves
 
 STORY: list[str] = []
 POLICY = Policy(
@@ -295,3 +295,25 @@ def test_the_endpoints_file_is_replaced_atomically(tmp_path):
     assert discovery.read(str(tmp_path)) == {"store-0": {"pid": 2}}
     assert json.loads((tmp_path / "endpoints.json").read_text()) == {"store-0": {"pid": 2}}
     assert [path.name for path in tmp_path.iterdir()] == ["endpoints.json"]
+
+
+@pytest.mark.parametrize("fault", ["pause", "cpu"])
+def test_only_a_pause_stays_active_while_its_component_does_not_respond(fault, monkeypatch):
+    faults, published = [{"fault": fault}], []
+    responses = [{"faults": faults}, None, None, {}, None]
+
+    async def body(supervisor: Supervisor) -> None:
+        async def health(_self):
+            published.append(supervisor.picture()["a"]["facts"])
+            facts = responses.pop(0) if responses else {}
+            if facts is None:
+                await asyncio.Event().wait()
+            return Health(True, "", facts)
+
+        monkeypatch.setattr(Obedient, "health", health)
+        await until(lambda: len(published) > 5)
+
+    monkeypatch.setitem(globals(), "POLICY", replace(POLICY, silence_max_s=600))
+    supervise([spec("a")], body)
+    shown = [each.get("faults") for each in published if each.get("reason") == UNRESPONSIVE]
+    assert shown == ([faults, faults, None] if fault == "pause" else [None] * 3)

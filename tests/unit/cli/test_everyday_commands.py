@@ -12,7 +12,9 @@ from cluster.cli import groups
 from cluster.cli.errors import CommandError
 from cluster.cli.inspection import export_logs
 from cluster.cli.main import cli
+from cluster.cli.progress import Progress
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.hosts import host_cleanup
 
 
 @pytest.fixture(autouse=True)
@@ -88,3 +90,42 @@ def test_completion_offers_commands_and_reads_no_file() -> None:
         environment = {"_RAYKUBE_COMPLETE": "bash_complete", **words}
         done = CliRunner().invoke(cli, env=environment, prog_name="raykube")
         assert done.stdout == f"plain,{offer}\n"
+
+
+def test_an_export_of_logs_overwrites_only_an_earlier_export(tmp_path: Path) -> None:
+    clusters.create("default")
+    for _ in range(2):
+        assert raykube("export", "logs", str(tmp_path)).exit_code == 0
+    (tmp_path / "settings.json").write_text("{}")
+    assert "already has settings.json" in str(raykube("export", "logs", str(tmp_path)).exception)
+    assert (tmp_path / "settings.json").read_text() == "{}"
+
+
+@pytest.mark.parametrize("existed", [True, False])
+def test_down_removes_the_home_only_if_raykube_created_it(home: Path, existed: bool) -> None:
+    if existed:
+        home.mkdir()
+    clusters.create("default")
+    assert raykube("down").exit_code == 0
+    assert home.exists() == existed
+
+
+def test_only_a_clusters_leftovers_are_removed_from_another_host(home: Path) -> None:
+    for file in (home / "models/logs/training.log", home / "old/logs/node-1.log"):
+        file.parent.mkdir(parents=True)
+        file.touch()
+    host_cleanup.remove_cluster(str(home / "old"))
+    with pytest.raises(FileExistsError):
+        host_cleanup.remove_cluster(str(home / "models"))
+    assert [path.name for path in home.rglob("*.log")] == ["training.log"]
+
+
+def test_the_help_of_up_has_every_option_once_and_the_common_ones_first() -> None:
+    rows = [line for line in raykube("up", "--help").stdout.splitlines() if line.startswith("  -")]
+    assert len(set(rows)) == len(rows) == len(cli.commands["up"].params) + 1
+    assert [row.split()[0] for row in rows[:3]] == ["--name", "--nodes", "--members"]
+
+
+def test_redirected_progress_prints_a_step_as_it_begins(capsys: pytest.CaptureFixture[str]) -> None:
+    with Progress().step("Starting Ray"):
+        assert "Starting Ray" in capsys.readouterr().err

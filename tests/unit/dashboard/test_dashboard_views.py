@@ -10,7 +10,6 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from actors.supervisor import UNRESPONSIVE
 from cluster.chaos import experiment, progress, runs
 from cluster.chaos.history import Call
 from cluster.chaos.verdict import Observations, timeline
@@ -126,19 +125,13 @@ def test_faults_are_shown_on_their_pods_each_in_its_own_lane(state: State) -> No
     assert lanes == ["shop/a", "shop/b"]
 
 
-@pytest.mark.parametrize(("fault", "shown"), [("pause", ["Pause store-0"]), ("cpu", [])])
-def test_only_a_pause_stays_active_while_its_component_does_not_respond(
-    state: State, tmp_path: Path, fault: str, shown: list[str]
-) -> None:
-    def faults_after(entry: dict[str, Any]) -> list[str]:
-        feed.apply(state, {"components": {"store-0": entry}}, tmp_path)
-        return [*map(str, state.faults(state.supervisor.updated_s))]
-
-    assert faults_after(component("store", faults=[{"fault": fault, "action": fault.title()}]))
-    unresponsive = component("store", reason=UNRESPONSIVE) | {"ready": False}
-    assert [faults_after(unresponsive) for _ in range(2)] == [shown, shown]
-    assert not faults_after(component("store"))
-    assert not faults_after(unresponsive)
+def test_a_warning_about_the_host_is_shown_until_it_is_over(state: State, tmp_path: Path) -> None:
+    warning = {"subject": "disk", "message": "only 1 GiB is free", "remedy": "delete files"}
+    feed.apply(state, {"host_warnings": [warning]}, tmp_path)
+    feed.apply(state, {}, tmp_path)
+    assert "only 1 GiB is free" in render(state, view="workloads")
+    feed.apply(state, {"host_warnings": []}, tmp_path)
+    assert "only 1 GiB is free" not in render(state, view="workloads")
 
 
 def test_a_running_experiment_has_a_banner_and_its_failing_check_is_a_problem(state: State) -> None:
