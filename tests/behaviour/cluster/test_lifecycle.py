@@ -174,7 +174,7 @@ def test_a_cluster_runs_on_an_existing_ray_cluster(small, tmp_path, monkeypatch)
 
 def test_status_kubeconfig_and_logs_work_without_ray(cluster):
     assert "api-server-0" in cluster.raykube("status").stdout
-    assert cluster.raykube("kubeconfig").stdout == Path(cluster.kubeconfig).read_text()
+    assert cluster.raykube("kubeconfig").stdout == (cluster.folder / "kubeconfig").read_text()
     assert "starts as process" in cluster.raykube("logs", "store-0").stdout
     unknown = cluster.raykube("logs", "nothing", check=False)
     assert unknown.returncode == 1

@@ -254,3 +254,17 @@ def test_the_file_is_not_changed_while_kubectl_holds_its_lock(one, path, monkeyp
     one.start(path)
     assert contexts(path) == ["other", "raykube-one"]
     assert not lock.exists()
+
+
+@pytest.mark.needs("chown")
+def test_under_sudo_the_user_keeps_old_files_and_gets_new_ones(one, path, tmp_path, monkeypatch):
+    user, new = 12321, tmp_path / "user/.kube/config"
+    new.parents[1].mkdir()
+    for each in (path, new.parents[1]):
+        os.chown(each, user, user)
+    one.start(path)
+    monkeypatch.setenv("SUDO_UID", str(user))
+    one.start(new)
+    assert contexts(path) == ["work", "raykube-one"]
+    for each in (path, new, new.parent):
+        assert (each.stat().st_uid, each.stat().st_gid) == (user, user)
