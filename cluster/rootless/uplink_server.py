@@ -150,7 +150,6 @@ class Server:
 
     async def _close_ports(self) -> None:
         async with self._configuring:
-            self._settings = None
             if self._forwarder is not None:
                 await self._forwarder.close_ports()
 
