@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 import time
 from pathlib import Path
 
 import pytest
-from cluster_commands import stoppable
+from cluster_commands import fetch, stoppable
 from patience import eventually, output_with, timeout
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "guestbook" / "guestbook.yaml"
@@ -85,16 +86,19 @@ def test_all_nodes_and_components_are_ready(cluster):
     }  # fmt: skip
 
 
-def test_the_sample_serves_its_page_through_the_service(cluster, namespace):
-    cluster.kubectl("apply", "-n", namespace, "-f", str(EXAMPLE))
-    for deployment in ("guestbook-backend", "guestbook"):
-        cluster.kubectl("rollout", "status", f"deployment/{deployment}", "-n", namespace,
-                        timeout())  # fmt: skip
-    url = url_of(cluster, namespace, "guestbook")
-    page = eventually(lambda: cluster.fetch(url), "the page is served")
-    assert "<h1>Guestbook on raykube</h1>" in page
-    assert "<li>hello</li>" in cluster.fetch(url, b"entry=hello")
-    cluster.kubectl("delete", "-n", namespace, "-f", str(EXAMPLE), timeout())
+def test_the_demo_serves_its_page_and_keeps_the_entries_when_repeated(cluster):
+    def run_demo() -> str:
+        (url,) = re.findall(r"^Open (http://\S+)$", cluster.raykube("demo").stdout, re.MULTILINE)
+        return url
+
+    try:
+        url = run_demo()
+        assert "<h1>Guestbook on raykube</h1>" in fetch(url)
+        assert "<li>" not in fetch(url, b"entry=")
+        assert "<li>café</li>" in fetch(url, b"entry=caf%C3%A9")
+        assert "<li>café</li>" in fetch(run_demo())
+    finally:
+        cluster.kubectl("delete", "-f", str(EXAMPLE), "--cascade=foreground", timeout())
 
 
 def test_a_service_address_balances_over_all_ready_pods(cluster, web):
