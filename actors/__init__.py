@@ -4,3 +4,7 @@ This package starts, finds, supervises, kills and inspects components. It gives 
 randomness, the network and the disk through four replaceable interfaces, called seams. The package
 is independent of Raft and Kubernetes. Only `actors.hosts` imports Ray.
 """
+
+from raykube import _shared_names
+
+_shared_names.share(__name__)

@@ -4,3 +4,7 @@
 state. The package also contains the server (`member`) and the client. It is independent of
 Kubernetes, and of how members are placed and supervised.
 """
+
+from raykube import _shared_names
+
+_shared_names.share(__name__)

@@ -2,35 +2,34 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import sys
+import warnings
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-_PACKAGES = ("actors", "raftstore", "cluster")
+from raykube import _shared_names
+from raykube._shared_names import PACKAGES, ROOT
 
 
 def shadows() -> dict[str, str]:
     """Return the path of each module that shadows one of raykube's packages, by package name."""
-    found = {}
-    for name in _PACKAGES:
+    import importlib.util  # Container launchers load this module, and never call this function.
+
+    paths = {}
+    for name in PACKAGES:
         if name in sys.modules:
             path = getattr(sys.modules[name], "__file__", None)
-            places = getattr(sys.modules[name], "__path__", ())
         else:
-            spec = importlib.util.find_spec(name)
-            path = spec and spec.origin
-            places = (spec and spec.submodule_search_locations) or ()
-        path = path or next(iter(places), None)  # A directory without __init__.py has no file.
-        own = os.path.join(ROOT, name, "__init__.py")
-        if path and os.path.realpath(path) != os.path.realpath(own):
-            found[name] = path
-    return found
+            path = getattr(importlib.util.find_spec(name), "origin", None)
+        # A directory without __init__.py has no file, and shares its name with raykube.
+        if path and not _shared_names.is_own(name, path):
+            paths[name] = path
+    return paths
 
 
 def check() -> None:
-    """Raise ImportError if a user's file shadows one of raykube's packages. sys.path is not
-    changed.
+    """Prepare a user's program for importing raykube's modules. sys.path is not changed.
+
+    Raises ImportError if a user's file shadows one of those modules.
     """
     for name, path in shadows().items():
         raise ImportError(
@@ -38,6 +37,14 @@ def check() -> None:
             name=name,
             path=path,
         )
+    for name, path in _shared_names.conflicts().items():
+        module = sys.modules.get(name)
+        if module and not _shared_names.is_own(name, getattr(module, "__file__", None)):
+            text = f"{path} hides raykube's module {name!r}: rename it"
+            raise ImportError(text, name=name, path=path)
+        text = f"raykube's module {name!r} hides {path} in this process: rename that file to use it"
+        warnings.warn(text, stacklevel=1)
+    _shared_names.claim()
 
 
 def prefer_own() -> None:
@@ -45,7 +52,8 @@ def prefer_own() -> None:
 
     Call this only in raykube's own processes, never in a user's program.
     """
-    if shadows():
+    _shared_names.claim()
+    if shadows() or _shared_names.conflicts():
         sys.path.insert(0, ROOT)
         paths = [ROOT, *filter(None, [os.environ.get("PYTHONPATH")])]
         os.environ["PYTHONPATH"] = os.pathsep.join(paths)

@@ -120,9 +120,11 @@ def _inspector() -> Callable[[], dict[str, str]]:
         import runpy
 
         # Nothing is imported, because a module of that name may be a user's.
-        origins = [getattr(importlib.util.find_spec(name), "origin", None) for name in packages]
-        roots = {pathlib.Path(origin or "/").parent.parent for origin in origins}
-        root = roots.pop()
+        specs = [importlib.util.find_spec(name) for name in packages]
+        # A user's directory without __init__.py has no origin, and hides nothing.
+        origins = [spec.origin if spec else "/" for spec in specs]
+        roots = {pathlib.Path(origin).parent.parent for origin in origins if origin}
+        root = roots.pop() if roots else pathlib.Path("/")
         file = root / "actors" / "version.py"
         # An unpacked package is inherited from the caller, and is not the host's installation.
         is_installed = not roots and file.exists() and not (root / digest_file).exists()
