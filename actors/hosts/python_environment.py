@@ -37,6 +37,13 @@ def install_command() -> list[str]:
     raise FileNotFoundError(f"{sys.prefix} has no package installer: put uv or pip3 on PATH")
 
 
+def install_hint(requirement: str) -> str:
+    try:
+        return shlex.join([*install_command(), requirement])
+    except FileNotFoundError as error:
+        return f"install {requirement} ({error})"
+
+
 def _bundled_pip() -> Path | None:
     """Return the wheel from which `ensurepip` would install pip. pip can run from its wheel."""
     default = Path(sysconfig.get_path("stdlib"), "ensurepip", "_bundled")

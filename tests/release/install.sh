@@ -33,7 +33,7 @@ with_uv_tool() {
   rm -f bin/{kubectl,helm,raykube,pip*}
   ln -sf "$work/venv/bin/uv" bin
   PATH=$work/bin
-  uv tool install --quiet --python "$work/venv/bin/python" "$source"
+  TMPDIR=$work uv tool install --quiet --python "$work/venv/bin/python" "$source"
   rm "$source"
 
   url=$(raykube demo | sed -n 's/^Open //p')

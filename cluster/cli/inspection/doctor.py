@@ -58,7 +58,8 @@ def _host() -> Iterator[Finding]:
     version = ray_version.installed()
     is_known, newest = ray_version.is_known(version), "{}.{}".format(*ray_version.NEWEST_KNOWN)
     fact = f"version {version or 'unknown'}{'' if is_known else ', which is untested'}"
-    yield _check(is_known, "Ray", fact, f"if clusters fail to start: pip install 'ray=={newest}.*'")
+    install = python_environment.install_hint(f"ray=={newest}.*")
+    yield _check(is_known, "Ray", fact, f"if clusters fail to start: {install}")
     home = clusters.home().absolute()
     existing = next(path for path in (home, *home.parents) if os.path.exists(path))
     is_writable = existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)

@@ -38,7 +38,8 @@ def directories(data_dir: str, pod_uid: str = "*") -> list[str]:
 def missing_requirement() -> str:
     """Return what this host lacks to serve a volume through FUSE, with the remedy, or ""."""
     if importlib.util.find_spec("mfusepy") is None:
-        return "the Python package mfusepy: run `raykube install-extras io-faults`"
+        remedy = "run `raykube install-extras io-faults` wherever you have installed raykube"
+        return f"the Python package mfusepy: {remedy}"
     if not ctypes.util.find_library("fuse3"):
         return "libfuse 3: install it (Debian: libfuse3-3)"
     if isolation.kernel_version() < (5, 12):

@@ -34,7 +34,10 @@ def load_client(settings: dict[str, Any]) -> Any:
         try:
             client = importlib.import_module(f".{name}_client", __package__).Client
         except ImportError as error:
-            remedy = "run `raykube install-extras databases` on each host, or set client.image"
+            remedy = (
+                "set client.image, or run `raykube install-extras databases` on each host "
+                f"(on a host without raykube, install that module for {sys.executable})"
+            )
             raise ImportError(f"{error}; {remedy}") from None
     else:
         file, _, name = settings["python"].rpartition(":")
