@@ -27,6 +27,7 @@ from raftstore.errors import (
     Unavailable,
     UnknownOutcome,
 )
+from raftstore.guard import StoreGuard
 from raftstore.mvcc import txn
 from raftstore.types import (
     AddedMember,
@@ -78,6 +79,7 @@ class StoreClient(StoreCalls):
     """A client of the store that sends its requests to the current leader.
 
     `endpoints` are the members' client addresses. `timeout_s` applies to all calls except `watch`.
+    With `store_id`, the client refuses another store, and a store whose revision has fallen.
     """
 
     def __init__(
@@ -85,7 +87,10 @@ class StoreClient(StoreCalls):
         endpoints: Sequence[str],
         tls: Mapping[str, str] | None = None,
         timeout_s: float = 10.0,
+        *,
+        store_id: str = "",
     ) -> None:
+        self._guard = StoreGuard(store_id) if store_id else None
         self._endpoints = list(endpoints)
         self._timeout_s = timeout_s
         self._tls = tls_files.client_context(tls) if tls else None
@@ -97,7 +102,8 @@ class StoreClient(StoreCalls):
     async def start(self, seams: Seams) -> None:
         """Start connecting in the background. This returns even if no member is up."""
         self._seams = seams
-        self._connector = Connector(seams, self._endpoints, self._tls)
+        admits = self._guard.admits if self._guard else None
+        self._connector = Connector(seams, self._endpoints, self._tls, admits)
         self._connector.start()
 
     async def stop(self) -> None:
@@ -111,6 +117,11 @@ class StoreClient(StoreCalls):
         await self._connector.stop()
         self._connector = None
 
+    @property
+    def refusal(self) -> str:
+        """Why the client refuses the store that it has found, or an empty string."""
+        return self._guard.refusal if self._guard else ""
+
     # ---- operations
 
     async def execute(self, op: Op, *, serializable: bool = False) -> Any:
@@ -118,7 +129,10 @@ class StoreClient(StoreCalls):
             answer = await self.query(wire.encode_op(op), serializable=serializable)
         else:
             answer = await self.command(wire.encode_op(op))
-        return wire.decode_result(op, answer)
+        result = wire.decode_result(op, answer)
+        if self._guard is not None:
+            self._guard.observe(result.revision)
+        return result
 
     async def query(self, operation: Sequence[Any], *, serializable: bool = False) -> Any:
         for _ in range(READ_ATTEMPTS - 1):
@@ -156,6 +170,8 @@ class StoreClient(StoreCalls):
                     async for packed in batches:
                         batch = wire.decode_batch(packed)
                         next_revision = max(next_revision, batch.revision + 1)
+                        if self._guard is not None and batch.events:
+                            self._guard.observe(batch.revision)
                         yield batch
             except (ConnectionLost, Unavailable):
                 await self._seams.clock.sleep(RETRY_S)
@@ -355,7 +371,8 @@ class StoreClient(StoreCalls):
             connected = self._connector.connected()
             return await bounded(self._seams, connected, deadline_s)
         except TimeoutError:
-            raise Unavailable("the store has no leader, or no member is reachable") from None
+            cause = self.refusal or "the store has no leader, or no member is reachable"
+            raise Unavailable(cause) from None
 
     def _redirect(self, connection: ServerConnection, address: str) -> None:
         if self._connector is not None:

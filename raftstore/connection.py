@@ -6,7 +6,7 @@ import asyncio
 import logging
 import ssl
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import closing
 from functools import reduce
 from operator import getitem
@@ -256,9 +256,14 @@ class Connector:
     """Maintains one connection to the leader. Hints from followers shorten the search."""
 
     def __init__(
-        self, seams: Seams, endpoints: Sequence[str], context: ssl.SSLContext | None
+        self,
+        seams: Seams,
+        endpoints: Sequence[str],
+        context: ssl.SSLContext | None,
+        admits: Callable[[ServerConnection], Awaitable[bool]] | None = None,
     ) -> None:
         self._seams, self._endpoints, self._tls = seams, list(endpoints), context
+        self._admits = admits
         self._learned: list[str] = []  # Members that were added after the client started.
         self.current: ServerConnection | None = None
         self._hint = ""
@@ -357,11 +362,17 @@ class Connector:
             return None
         leads = False
         try:
-            leads = await self._leads(connection)
+            leads = await self._leads(connection) and await self._is_admitted(connection)
         finally:
             if not leads:
                 connection.abort()
         return connection if leads else None
+
+    async def _is_admitted(self, connection: ServerConnection) -> bool:
+        try:
+            return self._admits is None or await self._admits(connection)
+        except (ConnectionLost, StoreError, TimeoutError):
+            return False
 
     async def _use(self, connection: ServerConnection) -> None:
         self.current = connection

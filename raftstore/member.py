@@ -411,7 +411,9 @@ class Member:
         self._sweep_soon()
 
     def _report_progress(self) -> None:
-        lost = self._node is None or self._node.raft.leader is None
+        assert self._node is not None
+        self._node.record_progress()
+        lost = self._node.raft.leader is None
         for connection in list(self._connections):
             if lost:
                 connection.end_watches(Unavailable("this member has no leader"))
@@ -470,6 +472,7 @@ def _bootstrap_config(settings: MemberSettings) -> BootstrapConfig:
         settings.cluster_token,
         settings.state == "existing",
         (int(assigned["cluster"], 16), int(assigned["member"], 16)) if assigned else None,
+        int(settings.store_id, 16) if settings.store_id else None,
     )
 
 

@@ -33,6 +33,8 @@ class MemberSettings:
     """`existing` for a member that was added to a running store."""
     identity: Mapping[str, str] | None = None
     """The `cluster` and `member` IDs to use, in hex. Another member's directory is moved aside."""
+    store_id: str = ""
+    """The store's ID, in hex. A missing, foreign or outdated directory is then refused."""
     cluster_token: str = ""
     """A token from which the founding members derive their IDs."""
     client_urls: Sequence[str] = ()

@@ -89,6 +89,15 @@ def _may_have_data(copy: Copy) -> bool:
     return bool(copy.damage) or copy.position > folder.FOUNDED
 
 
+def reason_to_keep(copy: Copy, store_id: str, commit_index: int) -> str:
+    """Return why a copy may have data that the running store lacks, or an empty string."""
+    if copy.store_id not in ("", store_id):
+        return f"it has the data of another store, {copy.store_id}" if _may_have_data(copy) else ""
+    if copy.position.index > commit_index:
+        return f"its log reaches entry {copy.position.index}, and the store's only {commit_index}"
+    return ""
+
+
 def problems(copies: Mapping[str, Copy], store_id: str) -> list[str]:
     """Return a line for each unusable copy."""
     reasons = {name: copy.problem(store_id) for name, copy in copies.items()}
@@ -120,6 +129,7 @@ def inspect_directory(disk: Disk, directory: str) -> Copy:
         voters = Configurations(base.position.index, initial, entries).current.voters
         copy = replace(copy, position=last, voters=tuple(voters))
         folder.check_not_corrupt(disk, directory)
+        folder.check_complete(disk, directory, last.index)
     except _DAMAGE as error:
         return replace(copy, damage=copy.damage or str(error))
     return copy

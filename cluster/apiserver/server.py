@@ -214,9 +214,11 @@ class ApiServer:
         self._has_joined = True
 
     async def _open_store(self, seams: Seams, settings: ApiServerSettings) -> Store:
-        store = self._given_store or await self._dialled(settings.store)
+        store = self._given_store or await self._dialled(settings.store, settings.store_id)
         if settings.aux_resources:
-            aux = self._given_aux_store or await self._dialled(settings.aux_store)
+            aux = self._given_aux_store or await self._dialled(
+                settings.aux_store, settings.aux_store_id
+            )
             self._aux = AuxStorage(aux, store, seams, settings)
         if not settings.encryption:
             return store
@@ -230,8 +232,9 @@ class ApiServer:
         )
         return cast(Store, self._encrypted)
 
-    async def _dialled(self, members: Sequence[str]) -> Store:
-        self._clients.append(client := StoreClient(list(members), self._settings.store_tls))
+    async def _dialled(self, members: Sequence[str], store_id: str) -> Store:
+        client = StoreClient(list(members), self._settings.store_tls, store_id=store_id)
+        self._clients.append(client)
         await client.start(self._seams)
         return client
 
@@ -558,7 +561,8 @@ class ApiServer:
         return [f"{name}: {p}" for name, check in self._checks().items() if (p := check())]
 
     async def health(self) -> Health:
-        problems = self._problems()
+        problems = [client.refusal for client in self._clients if client.refusal]
+        problems += self._problems()
         if self._settings.control_plane_endpoint and not self._has_joined:
             problems.append("does not listen at the control plane endpoint yet")
         revision = self._feed.revision if self._feed is not None else 0

@@ -42,10 +42,14 @@ class ApiServerSettings:
     """The front proxy certificate for aggregated APIs: `cert`, `key`."""
     store: Sequence[str] = ()
     """Addresses of the store's members."""
+    store_id: str = ""
+    """The store's ID. Another store is then refused, as is a revision that has fallen."""
     store_tls: Section | None = None
     """The client certificate for the store."""
     aux_store: Sequence[str] = ()
     """Addresses of the auxiliary store's members. `store_tls` applies to them too."""
+    aux_store_id: str = ""
+    """Like `store_id`, for the auxiliary store."""
     aux_resources: Sequence[str] = ()
     """The resources in the auxiliary store: `events`, `leases`."""
     service_cidr: str

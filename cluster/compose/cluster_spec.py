@@ -9,6 +9,7 @@ from ipaddress import ip_network
 from typing import Any
 
 from cluster.compose.node_options import Mount, PortMapping
+from cluster.compose.store_access import StoreGroup
 from cluster.machinery import address_pools, ip_families
 from cluster.machinery.ip_families import IPV6
 
@@ -42,6 +43,8 @@ class ClusterSpec:
     home: str = ""
     """The `Machine.pin` of the supervisor's host; "" with a private Ray head."""
     members: int = 3
+    store_ids: dict[str, str] = field(default_factory=dict)
+    """The ID of each store by `StoreGroup.kind`. Older clusters get it at a start or upgrade."""
     aux_store: list[str] = field(default_factory=list)
     """The resources in the auxiliary store, which has as many members as the main store."""
     api_servers: int = 1
@@ -157,6 +160,9 @@ class ClusterSpec:
     @classmethod
     def from_dict(cls, saved: Mapping[str, Any]) -> ClusterSpec:
         return cls(**saved)
+
+    def store_id(self, group: StoreGroup) -> str:
+        return self.store_ids.get(group.kind, "")
 
     @property
     def node_indices(self) -> list[int]:

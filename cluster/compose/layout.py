@@ -189,6 +189,12 @@ def _machines(
     return [m if m in present else present[i % len(present)] for i, m in enumerate(found)]
 
 
+def least_used(taken: Sequence[Machine], live: Sequence[Machine]) -> Machine:
+    """Return the live host with the fewest store members, given the host of each member."""
+    pins = [machine.pin for machine in taken]
+    return min(live, key=lambda each: (pins.count(each.pin), each.address))
+
+
 def _moved(pin: str, machines: Sequence[Machine]) -> Machine:
     """Return the host to which a store member was moved.
 

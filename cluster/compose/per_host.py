@@ -8,6 +8,7 @@ from typing import Any
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.layout import Layout
+from cluster.compose.store_access import MAIN
 
 STANDBY, BACKUP = "standby", "backup"
 KINDS = (STANDBY, BACKUP)
@@ -32,6 +33,7 @@ def actors(cluster: ClusterSpec, layout: Layout) -> Iterator[ActorSpec]:
             yield actor(STANDBY, pin, "cluster.lifecycle.standby:Standby", config)
         if cluster.backup_every_s:
             schedule = {
+                "store_id": cluster.store_id(MAIN),
                 "every_s": cluster.backup_every_s,
                 "keep": cluster.backup_keep,
                 "directory": cluster.backup_dir or cluster.path("backups"),

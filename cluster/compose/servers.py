@@ -8,7 +8,7 @@ from cluster.compose.actor_spec_builder import ENCRYPTION, ActorSpecBuilder
 from cluster.compose.cluster_spec import DOMAIN
 from cluster.compose.layout import Instance
 from cluster.compose.node_options import LOCALHOST
-from cluster.compose.store_access import AUX
+from cluster.compose.store_access import AUX, MAIN
 
 ISSUER = f"https://kubernetes.default.svc.{DOMAIN}"
 """The issuer of service account tokens."""
@@ -45,6 +45,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         "address_for_pods": for_pods if listens_for_pods else "",
         "control_plane_endpoint": endpoint,
         "store": builder.layout.store_endpoints,
+        "store_id": builder.cluster.store_id(MAIN),
         "store_tls": store_tls,
         "tls": tls,
         "kubelet_tls": kubelet_tls,
@@ -64,6 +65,7 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
         config["localhost_port"] = builder.layout.localhost_port
     if builder.cluster.aux_store:
         config["aux_store"] = [*builder.layout.addresses_of(AUX, AUX.client_port).values()]
+        config["aux_store_id"] = builder.cluster.store_id(AUX)
         config["aux_resources"] = builder.cluster.aux_store
     if builder.cluster.feature_gates:
         config["feature_gates"] = builder.cluster.feature_gates

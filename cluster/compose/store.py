@@ -5,7 +5,7 @@ from __future__ import annotations
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose.actor_spec_builder import ActorSpecBuilder
 from cluster.compose.layout import Instance
-from cluster.compose.store_access import AUX, group_of
+from cluster.compose.store_access import group_of
 
 _MEMBER, _GATEWAY = "raftstore.member:Member", "raftstore.gateway.server:Gateway"
 
@@ -25,8 +25,7 @@ def member_actor(builder: ActorSpecBuilder, member: Instance) -> ActorSpec:
         "data_dir": builder.cluster.path("store", member.name),
         "peer_address": peers[member.name],
         "client_address": clients[member.name],
-        "peers": peers,
-        "cluster_token": f"raykube-{builder.cluster.name}{'/aux' if group is AUX else ''}",
+        "store_id": builder.cluster.store_id(group),
         "heartbeat_s": 0.2,  # This halves an idle store's messages. Elections start no later.
         "tls": tls,
     }

@@ -53,7 +53,9 @@ def perform(name: str, request: Request, ray_address: str, progress: Progress) -
         case requests.RenewCertificates(within_s):
             certificate_renewal.renew(name, within_s, progress)
         case requests.ReplaceMember(member, if_foreign):
-            store_replace.replace_member(name, member, WAIT_S, progress, if_foreign=if_foreign)
+            store_replace.replace_member(
+                name, member, WAIT_S, progress, if_foreign=if_foreign, is_automatic=True
+            )
         case requests.ReplaceHost(host):
             replace_machine.replace_host(name, host, WAIT_S, progress)
         case requests.TakeOver():

@@ -45,6 +45,10 @@ class UnusableBackup(LifecycleError):
     """A backup is damaged, or cannot be decrypted."""
 
 
+class StoreLost(LifecycleError):
+    """Too few members of a store have its data."""
+
+
 class UnfinishedOperation(LifecycleError):
     """An interrupted operation must be finished first."""
 

@@ -34,6 +34,7 @@ class Operation(StrEnum):
     DRAIN = "drain"
     REMOVE_NODES = "removal of nodes"
     REPLACE_MEMBER = "member replacement"
+    RECOVER = "store recovery"
     REPLACE_HOST = "host replacement"
     REPLACE_SUPERVISOR = "supervisor replacement"
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 from actors import certificates
 from actors.errors import MachineAway
@@ -15,7 +16,6 @@ from cluster.lifecycle import requests
 from raftstore.failures import Reason
 
 WITHOUT_NODES = (*KINDS, "api-server", "controller-manager", "scheduler", "fleet")
-LEADERLESS_S = 30.0
 REPLAYING_S = 10.0
 """How long restarts may try to apply an entry before the member is replaced."""
 
@@ -41,9 +41,13 @@ def of_supervisor(cluster: ClusterSpec) -> Iterator[Repair]:
     if cluster.members > 1:
         yield repair(KINDS, Reason.DATA_DAMAGED, requests.ReplaceMember("{name}"))
         yield repair(KINDS, Reason.ENTRY_NOT_APPLIED, requests.ReplaceMember("{name}"), REPLAYING_S)
-        # After a restore or a move, a wiped member founds another store, which never has a leader.
-        if_foreign = requests.ReplaceMember("{name}", if_foreign=True)
-        yield repair(KINDS, Reason.NO_LEADER, if_foreign, LEADERLESS_S)
     if grace_s := cluster.machine_grace_period_s:
         replace_host = requests.ReplaceHost("{machine}")
         yield repair(WITHOUT_NODES, MachineAway.failure_reason, replace_host, grace_s)
+
+
+def needs_recovery(members: Sequence[Mapping[str, Any]]) -> bool:
+    """Return whether a store has a survivor, but has lost too many members for any repair."""
+    causes = Reason.DATA_DAMAGED, Reason.REMOVED, MachineAway.failure_reason
+    remaining = sum(member.get("reason") not in causes for member in members)
+    return 0 < 2 * remaining <= len(members)

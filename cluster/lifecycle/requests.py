@@ -44,6 +44,7 @@ class RenewCertificates:
 class ReplaceMember:
     member: str
     if_foreign: bool = False
+    """Set by the supervisors of older releases, until they are upgraded."""
 
 
 @dataclass(frozen=True)

@@ -25,7 +25,7 @@ from cluster.lifecycle.directory import (
     state,
     user_kubeconfig,
 )
-from cluster.lifecycle.errors import InvalidRequest, LifecycleError, NotReady
+from cluster.lifecycle.errors import InvalidRequest, LifecycleError, NotReady, StoreLost
 from cluster.lifecycle.hosts import host_ports, pod_networks, reexec
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
@@ -140,6 +140,9 @@ def _start(
         directory, Operation.CREATE
     ):
         raise incomplete.refusal(cluster.name)
+    recovery = intents.find(directory, Operation.RECOVER)
+    if recovery and not intents.is_active(directory, Operation.RECOVER):
+        raise recovery.refusal(cluster.name)
     component_settings.check(cluster)
     clusters.reserve(cluster)
     earlier = pending.details if (pending := intents.find(directory, Operation.START)) else {}
@@ -155,6 +158,10 @@ def _start(
             if not is_launched:
                 cluster = _launch(cluster, ray_address, fallbacks, deadline, progress)
             return finish(cluster, setup, deadline, progress)
+    except StoreLost:
+        if (head := ray_head.load(directory)) is not None:
+            ray_head.end(head)  # No component has started, so the cluster stays stopped.
+        raise
     except ActorError as error:
         raise deadline.failure(error, "nothing is lost: `raykube start` tries again") from error
     finally:
@@ -217,7 +224,8 @@ def finish(cluster: ClusterSpec, setup: Setup, deadline: Deadline, progress: Pro
         try:
             startup.wait_ready(cluster, deadline, progress)
         except NotReady:
-            intents.discard(cluster.folder, Operation.START)  # The supervisor does the rest.
+            # The supervisor does the rest.
+            intents.discard(cluster.folder, Operation.START, Operation.RECOVER)
             raise
     return Started(cluster, None if path == user_kubeconfig.default_path() else path)
 

@@ -18,6 +18,7 @@ from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
+from cluster.compose.store_access import MAIN
 from cluster.kubelet.cgroups import detection
 from cluster.lifecycle import component_settings, installation, intents, supervisors
 from cluster.lifecycle.deadline import Deadline
@@ -113,24 +114,67 @@ def _launch(
     if not ray_host.has_actors(cluster.name, "api-server-"):  # Adopted servers keep their ports.
         cluster = localhost_port.assign(cluster, used, progress)
     cluster = clusters.save(located(cluster, own, address))
-    plan = compose.plan(cluster, used, _keys(cluster, restore, there))
-    host_records.check(plan)
+    keys = _keys(cluster, restore, there)
+    if is_new:
+        cluster = _found_stores(cluster, used, keys, restore, progress)
+    else:
+        cluster = _open_stores(cluster, used, progress)
+    plan = compose.plan(cluster, used, keys)
     if cluster.home:
         servers = [each.machine for each in (*plan.layout.api_servers, *plan.layout.schedulers)]
         component_settings.check_hosts(cluster, [host for host in there if host in servers])
     save(cluster, plan, address)
     added_actors.renew(cluster, plan)
     host_records.remember(cluster.folder, plan, used, own)
-    if restore:
-        from cluster.lifecycle.store import store_backup
-
-        with progress.step("Restoring the backup"):
-            store_backup.restore_cluster(cluster, plan, own, restore, progress)
     if not ray_host.has_actors(cluster.name, "store-"):  # Otherwise running actors are adopted.
         installation.record(cluster)
         intents.discard(cluster.folder, Operation.UPGRADE, Operation.RENEW)
     intents.discard(cluster.folder, Operation.CREATE, Operation.REPLACE_SUPERVISOR)
     ray_host.launch(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
+    return cluster
+
+
+def _found_stores(
+    cluster: compose.ClusterSpec,
+    used: Sequence[Machine],
+    keys: compose.Keys,
+    restore: str | None,
+    progress: Progress,
+) -> compose.ClusterSpec:
+    from cluster.lifecycle.store import store_directories
+
+    directories = store_directories.Directories.in_ray(cluster, used)
+    layout = compose.layout(cluster, used)
+    for group in store_directories.groups_of(cluster):
+        if restore and group is MAIN:
+            from cluster.lifecycle.store import store_backup
+
+            with progress.step("Restoring the backup"):
+                store_id = store_backup.restore_cluster(
+                    cluster, layout, keys, directories, restore, progress=progress
+                )
+        else:
+            store_id = store_directories.found_empty(directories, layout, group)
+        cluster = store_directories.record_id(cluster, group, store_id)
+    return cluster
+
+
+def _open_stores(
+    cluster: compose.ClusterSpec, used: Sequence[Machine], progress: Progress
+) -> compose.ClusterSpec:
+    """Check that the stores have their data, or rebuild them if this start is a recovery."""
+    from cluster.lifecycle.store import store_directories
+
+    directories = store_directories.Directories.in_ray(cluster, used)
+    if intents.find(cluster.folder, Operation.RECOVER):
+        from cluster.lifecycle.store import store_recovery
+
+        cluster = store_directories.adopt_ids(cluster, directories)
+        with progress.step("Rebuilding the store"):
+            return store_recovery.rebuild(cluster, used, progress)
+    host_records.check(compose.layout(cluster, used))
+    cluster = store_directories.adopt_ids(cluster, directories)
+    store_directories.check_quorum(cluster, directories)
     return cluster
 
 
@@ -165,7 +209,8 @@ def _has_started(cluster: compose.ClusterSpec) -> bool:
     """Return whether the cluster has ever been started, in which case keys and store data may
     exist.
     """
-    return Path(cluster.path("store-members")).exists()
+    has_data = bool(cluster.store_ids) or any(Path(cluster.path("store")).glob("*"))
+    return has_data or Path(cluster.path(MAIN.members_file)).exists()
 
 
 def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> None:

@@ -12,7 +12,7 @@ from actors import control, discovery
 from actors.errors import ActorError, HostUnavailable
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec, copies
-from cluster.lifecycle import installation, intents
+from cluster.lifecycle import installation, intents, repairs
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.errors import ClusterStopped
 from cluster.lifecycle.intents import Operation
@@ -90,7 +90,10 @@ def problems(
         ready = sum(entry["ready"] for entry in members)
         if ready * 2 <= len(members) and (members or kind == "store"):
             text = f"the {name} is down: {ready} of {len(members)} members are ready"
-            yield text, f"see `raykube store status{option}` and `raykube logs {kind}-0`"
+            hint = f"see `raykube store status{option}` and `raykube logs {kind}-0`"
+            if repairs.needs_recovery(members):
+                hint += ". If most members are lost for good, run `raykube store recover`"
+            yield text, hint
 
 
 def reminders(cluster: ClusterSpec, *, is_running: bool) -> Iterator[tuple[str, str]]:

@@ -124,7 +124,9 @@ def replace_supervisor(
 ) -> compose.Plan:
     """Save the cluster spec, and start a new supervisor that adopts the running actors."""
     from actors.hosts import ray as ray_host
+    from cluster.lifecycle.store.store_directories import Directories, adopt_ids
 
+    cluster = adopt_ids(cluster, Directories.in_ray(cluster, hosts.used))
     cluster = clusters.save(startup.located(cluster, hosts.own, hosts.ray_address))
     plan = compose.plan(cluster, hosts.used, key_files.read(cluster, hosts.used))
     startup.save(cluster, plan, hosts.ray_address)

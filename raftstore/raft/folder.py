@@ -7,13 +7,16 @@ leader first sends it a snapshot, which contains the configuration.
 The `identity` file holds the store ID, the member ID and a random incarnation. Peers reject another
 incarnation, because an emptied member could contradict its votes. A joining member learns its ID
 from the first handshake, and has no peer list that could be outdated.
+
+A member that is configured with its store's ID never founds a store. It also records its committed
+index next to its directory, so that it notices a shortened log or an older copy of the directory.
 """
 
 from __future__ import annotations
 
 import posixpath
 import zlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -29,6 +32,7 @@ from raftstore.raft.wal import CorruptLog
 
 _FILE, _TEMPORARY, _WAL = "identity", "identity.tmp", "wal"
 _CORRUPT_MARKER = "corrupt"
+_COMMITTED_SUFFIX = ".committed"
 FOUNDED = Position(0, 1)
 JOINED = Position(0, 0)
 
@@ -55,7 +59,8 @@ class BootstrapConfig:
 
     `founders` maps member names to peer addresses. If `joins` is true, the store already exists and
     its members assign this member's ID. If `assigned` is a (cluster ID, member ID) pair, a
-    directory that belongs to a different member is moved aside.
+    directory that belongs to a different member is moved aside. If `store_id` is set, the directory
+    must exist and belong to that store, unless `assigned` names a new member of that store.
     """
 
     name: str
@@ -63,6 +68,7 @@ class BootstrapConfig:
     token: str = ""
     joins: bool = False
     assigned: tuple[int, int] | None = None
+    store_id: int | None = None
 
     def _founder_ids(self) -> dict[str, int]:
         return {
@@ -88,28 +94,65 @@ def read(disk: Disk, folder: str) -> Identity | None:
     path = f"{folder}/{_FILE}"
     if not disk.exists(path):
         return None
+    fields = _read_sealed(disk, path)
+    if fields is None or len(fields) != len(Identity._fields):
+        raise CorruptLog(f"{path}: damaged, so the directory's owner is unknown")
+    return Identity(*fields)
+
+
+def _seal(numbers: Sequence[int]) -> bytes:
+    fields = msgpack.packb(list(numbers))
+    return bytes(msgpack.packb([zlib.crc32(fields), fields]))
+
+
+def _read_sealed(disk: Disk, path: str) -> list[int] | None:
+    """Return the numbers in a file that `_seal` has encoded, or None if the file is damaged."""
     file = disk.open(path)
     data = file.read_at(0, file.size())
     file.close()
     try:
         crc, fields = msgpack.unpackb(data)
-        if zlib.crc32(fields) != crc:
-            raise ValueError("checksum")
-        return Identity(*msgpack.unpackb(fields))
-    except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
-        raise CorruptLog(f"{path}: damaged, so the directory's owner is unknown") from error
+        return list(msgpack.unpackb(fields)) if zlib.crc32(fields) == crc else None
+    except (ValueError, TypeError, msgpack.exceptions.UnpackException):
+        return None
 
 
 def write(disk: Disk, folder: str, found: Identity) -> None:
     """Write a directory's identity durably."""
-    fields = msgpack.packb(list(found))
     file = disk.open(f"{folder}/{_TEMPORARY}", create=True)
     file.truncate(0)
-    file.write_at(0, msgpack.packb([zlib.crc32(fields), fields]))
+    file.write_at(0, _seal(found))
     file.sync()
     file.close()
     disk.rename(f"{folder}/{_TEMPORARY}", f"{folder}/{_FILE}")
     disk.sync_folder(folder)
+
+
+def record_committed(disk: Disk, folder: str, owner: Identity, index: int) -> None:
+    """Record the index of a committed and durable entry. Losing this record is harmless."""
+    file = disk.open(folder + _COMMITTED_SUFFIX, create=True)
+    try:
+        data = _seal([owner.cluster, owner.member, index])
+        file.write_at(0, data)
+        file.truncate(len(data))
+    finally:
+        file.close()
+
+
+def check_complete(disk: Disk, folder: str, last_index: int) -> int:
+    """Return the index of `record_committed`, or 0. Raises CorruptLog if the log ends before it."""
+    path = folder + _COMMITTED_SUFFIX
+    record = _read_sealed(disk, path) if disk.exists(path) else None
+    owner = read(disk, folder)
+    if record is None or owner is None or record[:-1] != [owner.cluster, owner.member]:
+        return 0
+    index = record[-1]
+    if index > last_index:
+        raise CorruptLog(
+            f"{folder}: the log ends at entry {last_index}, but had reached entry {index} "
+            f"(if you have put back an older copy of every member on purpose, delete {path})"
+        )
+    return index
 
 
 def mark_corrupt(disk: Disk, folder: str) -> None:
@@ -134,15 +177,35 @@ def begin(
     Returns None if the existing members must assign the identity. `head` is the snapshot head of
     the empty state, and `incarnation` is used if the directory is new.
     """
+    store_id, assigned = bootstrap.store_id, bootstrap.assigned
+    # An assignment for another store is left over from before a recovery.
+    if store_id is not None and (assigned is None or assigned[0] != store_id):
+        found = _require(disk, folder, store_id)
+        _make_log_folder(disk, folder)
+        return found
+    _make_log_folder(disk, folder)
+    if assigned is not None:
+        return _assign(disk, folder, *assigned, incarnation)
+    existing = read(disk, folder)
+    if existing is not None or bootstrap.joins:
+        return existing
+    return _found(disk, folder, bootstrap, head, incarnation)
+
+
+def _make_log_folder(disk: Disk, folder: str) -> None:
     disk.make_folder(f"{folder}/{_WAL}")
     disk.sync_folder(folder)
     disk.sync_folder(posixpath.dirname(folder) or ".")
-    if bootstrap.assigned is not None:
-        return _assign(disk, folder, *bootstrap.assigned, incarnation)
-    found = read(disk, folder)
-    if found is not None or bootstrap.joins:
-        return found
-    return _found(disk, folder, bootstrap, head, incarnation)
+
+
+def _require(disk: Disk, folder: str, store_id: int) -> Identity:
+    owner = read(disk, folder)
+    if owner is None:
+        raise CorruptLog(f"{folder} is missing or has no identity file")
+    if owner.cluster != store_id:
+        actual, expected = map(identity.format_id, (owner.cluster, store_id))
+        raise CorruptLog(f"{folder} belongs to store {actual}, not {expected}")
+    return owner
 
 
 def _found(

@@ -22,7 +22,14 @@ from raftstore.identity import Organizations
 from raftstore.raft import snapshot
 from raftstore.raft.consensus import Position, SafetyViolation
 from raftstore.raft.core import Raft
-from raftstore.raft.folder import JOINED, BootstrapConfig, check_not_corrupt, mark_corrupt
+from raftstore.raft.folder import (
+    JOINED,
+    BootstrapConfig,
+    check_complete,
+    check_not_corrupt,
+    mark_corrupt,
+    record_committed,
+)
 from raftstore.raft.identity_discovery import IdentityDiscovery
 from raftstore.raft.install import SnapshotReceiver, SnapshotSender
 from raftstore.raft.interface import Callback, Outcome, Timing
@@ -112,6 +119,7 @@ class RaftNode:
         self._reads: list[tuple[int, int, Callable[[bool], None]]] = []
         self._read_numbers = count()
         self._senders: dict[str, SnapshotSender] = {}
+        self._recorded_index = 0
         self._scheduled = False
         self._running = False
         self._timer: TimerHandle | None = None
@@ -153,6 +161,10 @@ class RaftNode:
         self.wal = Wal.open(self._seams.disk, f"{self._folder}/wal", self._policy.segment_bytes)
         if not self.wal.continues(position):
             self.wal.reset(position.index, position.term)
+        if self._bootstrap.store_id is not None:
+            self._recorded_index = check_complete(
+                self._seams.disk, self._folder, self.wal.last_index
+            )
         self._key = key
         self._membership = MembershipManager(self.transport, key)
         self._read_index = ReadIndex(key, (), self._ask)
@@ -196,6 +208,7 @@ class RaftNode:
         if not self._running:
             await self.transport.stop()
             return
+        self.record_progress()
         self._running = False
         if self._timer is not None:
             self._timer.cancel()
@@ -246,6 +259,20 @@ class RaftNode:
         """
         self.raft.transfer_leadership(target, done)
         self.kick()
+
+    def record_progress(self) -> None:
+        """Record how far the log must reach at the next start: see `check_complete`."""
+        owner, raft = self.transport.identity, self.raft
+        if self._bootstrap.store_id is None or owner is None or not self._running:
+            return
+        index = min(raft.commit_index, self.wal.durable_index)
+        if index <= self._recorded_index:
+            return
+        try:
+            record_committed(self._seams.disk, self._folder, owner, index)
+            self._recorded_index = index
+        except OSError as error:
+            _logger.warning("failed to record the committed index of %s: %s", self._name, error)
 
     def stop_as_corrupt(self, reason: str) -> None:
         """Stop this member until it is replaced."""

@@ -17,11 +17,17 @@ from cluster.lifecycle.errors import NotReady
 from cluster.lifecycle.hosts import host_selection, pod_networks, reexec
 
 
-def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
+def run(
+    name: str,
+    wait: float,
+    ray_address: str,
+    quiet: bool,
+    operation: Callable[..., start.Started | None] = start.start,
+) -> None:
     need, progress = host_selection.HostRequirement.START, Progress(quiet=quiet)
     if (code := host_selection.route(name, ray_address, need, {}, PROGRAM)) is not None:
         sys.exit(code)
-    report(lambda: start.start(name, wait, progress, ray_address=ray_address), progress)
+    report(lambda: operation(name, wait, progress, ray_address=ray_address), progress)
 
 
 def report(operation: Callable[[], start.Started | None], progress: Progress) -> None:

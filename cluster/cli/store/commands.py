@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import OUTPUT, Seconds, of_cluster, of_copy
+from cluster.cli.options import NAME, OUTPUT, QUIET, Seconds, of_cluster, of_copy
 
 _AUX = click.option("--aux", is_flag=True, help="Show the auxiliary store (see `up --aux-store`).")
 
@@ -66,6 +66,26 @@ def replace_member(**options: Any) -> None:
     again.
     """
     _run("members", "replace_member", **options)
+
+
+@store.command("recover", epilog=EXIT_CODES)
+@NAME
+@click.option("--wait", type=Seconds(), default="5m", show_default=True,
+              help="How long to wait until the cluster is ready.")  # fmt: skip
+@click.option("--ray-address", default="", metavar="ADDRESS",
+              help="The new address of the Ray cluster, if it has changed.")  # fmt: skip
+@QUIET
+def recover(**options: Any) -> None:
+    """Rebuild a store that has lost most of its members for good.
+
+    The cluster restarts with the data of the most advanced remaining member, and keeps its volumes,
+    keys and addresses. Writes that this member never received are lost. If the command is
+    interrupted, run it again.
+    """
+    from cluster.cli.lifecycle import starting
+    from cluster.lifecycle.recover import recover
+
+    starting.run(operation=recover, **options)
 
 
 @store.command("snapshot", epilog=EXIT_CODES)

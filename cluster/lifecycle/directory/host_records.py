@@ -11,6 +11,7 @@ from typing import Any
 from actors import added, files
 from actors.placement import Machine, find
 from cluster.compose import Plan
+from cluster.compose.layout import Layout
 from cluster.lifecycle.errors import LifecycleError
 
 _FILE, _FORMER_FILE = "machines.json", "node-machines"
@@ -99,9 +100,9 @@ def return_to(known: Sequence[HostRecord], live: Sequence[Machine]) -> list[Mach
     return [find(machine, live) or replace(machine, away=True) for machine in first]
 
 
-def check(plan: Plan) -> None:
+def check(layout: Layout) -> None:
     """Raise LifecycleError if a majority of a store's members are on unavailable hosts."""
-    for members in (plan.layout.members, plan.layout.aux_members):
+    for members in (layout.members, layout.aux_members):
         away = [member.machine for member in members if member.machine.away]
         if len(away) * 2 > len(members):
             names = ", ".join(dict.fromkeys(machine.host or machine.address for machine in away))
@@ -109,5 +110,6 @@ def check(plan: Plan) -> None:
                 f"the Ray cluster does not have {names}, where most of this cluster's store is",
                 hint="start Ray there again (`ray start --address=...`), then `raykube start`. "
                 "A host keeps its components at a new address only if it always ran with "
-                "`ray start --labels=host=NAME`, or if the hosts share the cluster's directory",
+                "`ray start --labels=host=NAME`, or if the hosts share the cluster's directory. "
+                "If the hosts are lost for good, run `raykube store recover`",
             )

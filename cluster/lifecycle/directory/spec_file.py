@@ -14,7 +14,7 @@ from actors.version import VERSION
 from cluster.compose import ClusterSpec
 from cluster.lifecycle.errors import LifecycleError
 
-FORMAT = 1
+FORMAT = 2
 """The format that this version writes, and the newest that it reads."""
 _NAME = "cluster.json"
 

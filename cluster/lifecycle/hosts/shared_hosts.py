@@ -74,17 +74,20 @@ def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:
     ]
 
 
-def with_ports(cluster: ClusterSpec, used: Sequence[Machine], *, is_new: bool) -> ClusterSpec:
+def with_ports(
+    cluster: ClusterSpec, used: Sequence[Machine], *, is_new: bool, later: Sequence[Machine] = ()
+) -> ClusterSpec:
     """Return the cluster spec with a free port assigned to each component that does not have
     one.
 
-    Raises HostUnavailable.
+    `later` lists further hosts to which store members have moved. Raises HostUnavailable.
     """
     usual = {
         address: {place: port for place, port in ports.items() if place not in cluster.ports}
         for address, ports in usual_ports(layout(cluster, used)).items()
     }
-    asked = [(each, usual[each.address]) for each in used if usual.get(each.address)]
+    hosts = {each.pin: each for each in (*used, *later)}.values()
+    asked = [(each, usual[each.address]) for each in hosts if usual.get(each.address)]
     if not is_new and not cluster.ports:  # The cluster predates port allocation.
         return replace(
             cluster, ports={place: p for _, ports in asked for place, p in ports.items()}

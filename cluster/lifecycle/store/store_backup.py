@@ -3,32 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import shutil
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from itertools import chain
 from pathlib import Path
 
-from actors.placement import Machine
 from actors.seams import system_seams
 from cluster import compose
 from cluster.compose import backups
+from cluster.compose.layout import Layout
 from cluster.compose.readdressing import RangeTooSmall, Readdressing
 from cluster.compose.store_access import MAIN
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists, InvalidRequest, LifecycleError, UnusableBackup
 from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.store.store_directories import Directories
 from cluster.storage.encryption import config
 from cluster.storage.encryption.store import decrypt
+from raftstore import survivors
 from raftstore.backup.file import Backup
 from raftstore.backup.records import InvalidBackup
 from raftstore.backup.restoring import Edit, FolderInUse, Restored, restore
 from raftstore.errors import StoreError
-
-CHUNK_BYTES = 16 << 20
-"""The most data that one Ray call sends to a member's host."""
 
 
 def snapshot(cluster: compose.ClusterSpec, file: str) -> backups.Backup:
@@ -36,7 +33,9 @@ def snapshot(cluster: compose.ClusterSpec, file: str) -> backups.Backup:
     data_root = str(clusters.folder(cluster.name) / "store")  # `cluster.folder` may be a replica.
     try:
         with _reported(file):
-            return asyncio.run(backups.take(cluster.folder, data_root, "", file))
+            return asyncio.run(
+                backups.take(cluster.folder, data_root, cluster.store_id(MAIN), file)
+            )
     except StoreError as error:
         hint = f"see `raykube store status --name {cluster.name}`"
         raise LifecycleError(f"failed to save {file}: {error}", hint=hint) from error
@@ -81,57 +80,45 @@ def check_decryptable(file: str, progress: Progress) -> None:
 
 
 def restore_cluster(
-    cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str, progress: Progress
-) -> None:
-    """Restore a backup into the data directory of each member, on that member's host.
+    cluster: compose.ClusterSpec,
+    layout: Layout,
+    keys: compose.Keys,
+    directories: Directories,
+    file: str,
+    *,
+    progress: Progress,
+) -> str:
+    """Found a cluster's main store from a backup, and return the store's ID.
 
     Raises LifecycleError or HostUnavailable.
     """
-    members, peers = plan.layout.members, plan.layout.addresses_of(MAIN, MAIN.peer_port)
     if cluster.aux_store:
         left_out = " and ".join(cluster.aux_store)
         progress.warn(f"{left_out} are not restored into the auxiliary store")
-    edit = Readdressing(cluster, plan.layout, plan.authority.certificate)
-    with tempfile.TemporaryDirectory(dir=cluster.folder) as staging:
-        restore_directories(file, {name: f"{staging}/{name}" for name in peers}, peers, edit=edit)
-        for member in members:
-            source, target = Path(staging, member.name), cluster.path("store", member.name)
-            if member.machine == own:
-                source.rename(target)
-            else:
-                _send(source, member.machine, target)
-                shutil.rmtree(source)
-    _sync(cluster.path("store"))
+    edit = Readdressing(cluster, layout, keys.authority.certificate)
+    return distribute(file, directories, layout.addresses_of(MAIN, MAIN.peer_port), edit=edit)
 
 
-def _send(source: Path, host: Machine, target: str) -> None:
-    from actors.hosts import ray as ray_host
-
-    for path in source.iterdir():
-        with path.open("rb") as file:
-            while chunk := file.read(CHUNK_BYTES):
-                place = target, path.name, file.tell() - len(chunk)
-                ray_host.ask(host, f"{__name__}:receive", *place, chunk)
-
-
-def receive(directory: str, name: str, offset: int, chunk: bytes) -> None:
-    """Durably append a chunk to a file in a member's data directory.
-
-    Raises OSError if this is the first chunk and the file already exists.
-    """
-    for each in (os.path.dirname(directory), directory):
-        os.makedirs(each, mode=0o700, exist_ok=True)
-    flags = os.O_APPEND if offset else os.O_CREAT | os.O_EXCL
-    with os.fdopen(os.open(f"{directory}/{name}", os.O_WRONLY | flags, 0o600), "wb") as file:
-        file.write(chunk)
-        file.flush()
-        os.fsync(file.fileno())
-    _sync(directory, os.path.dirname(directory))
-
-
-def _sync(*directories: str) -> None:
-    for directory in directories:
-        system_seams().disk.sync_folder(directory)
+def distribute(
+    file: str,
+    directories: Directories,
+    peers: Mapping[str, str],
+    *,
+    suffix: str = "",
+    bump_revision: int = 0,
+    edit: Edit | None = None,
+) -> str:
+    """Restore a backup into a directory on each member's host, and return the new store's ID."""
+    staging = Path(directories.root, ".staging")
+    shutil.rmtree(staging, ignore_errors=True)  # An interrupted run may have left it.
+    staging.parent.mkdir(mode=0o700, exist_ok=True)
+    folders = {name: str(staging / name) for name in peers}
+    restore_directories(file, folders, peers, bump_revision, edit=edit)
+    store_id = survivors.identify_directory(system_seams().disk, min(folders.values())).store_id
+    for name, source in folders.items():
+        directories.deliver(name, Path(source), suffix)
+    staging.rmdir()
+    return store_id
 
 
 def restore_directories(

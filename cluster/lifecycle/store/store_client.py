@@ -12,7 +12,7 @@ from cluster.compose import store_access
 from cluster.compose.store_access import AUX, MAIN, StoreGroup
 from cluster.lifecycle.errors import InvalidRequest, LifecycleError
 from raftstore.client import StoreClient
-from raftstore.errors import StoreError, UnknownOutcome
+from raftstore.errors import StoreError, Unavailable, UnknownOutcome
 
 T = TypeVar("T")
 TIMEOUT_S = 10.0
@@ -38,11 +38,25 @@ def run(
         raise LifecycleError(f"the store rejected the request: {error}", hint=hint) from error
 
 
+def has_quorum(cluster: compose.ClusterSpec, group: StoreGroup) -> bool:
+    async def ask(client: StoreClient) -> bool:
+        if not any(status.leader_id for status in await client.status()):
+            return False
+        try:
+            await client.member_list()
+        except Unavailable:
+            return False
+        return True
+
+    return run(cluster, ask, group)
+
+
 async def _run(
     cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]], group: StoreGroup
 ) -> T:
     addresses = [*store_access.client_addresses(cluster.folder, group).values()]
-    client = StoreClient(addresses, store_access.certificates(cluster.folder), TIMEOUT_S)
+    certificates = store_access.certificates(cluster.folder)
+    client = StoreClient(addresses, certificates, TIMEOUT_S, store_id=cluster.store_id(group))
     await client.start(system_seams())
     try:
         return await work(client)

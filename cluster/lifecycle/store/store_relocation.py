@@ -13,10 +13,12 @@ from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
 from cluster.compose import ClusterSpec, store_access
+from cluster.compose.layout import least_used
 from cluster.lifecycle import startup, supervisors
 from cluster.lifecycle.directory import client_files, clusters, host_records, key_files
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import shared_hosts
+from cluster.lifecycle.store.store_directories import Directories
 
 
 def is_away(cluster: ClusterSpec, member: str) -> bool:
@@ -63,12 +65,23 @@ def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
         raise LifecycleError(str(error), hint="see `raykube status`") from error
 
 
+@contextlib.contextmanager
+def reaching(cluster: ClusterSpec) -> Iterator[Directories]:
+    """Yield the data directories of a running cluster. Raises LifecycleError."""
+    if not startup.ray_address_of(cluster):
+        yield Directories(cluster.path("store"), [*store_access.all_places(cluster.folder)], {})
+        return
+    with joined(cluster) as live:
+        used = host_records.return_to(host_records.recall(cluster.folder), live)
+        yield Directories.in_ray(cluster, used)
+
+
 def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSpec:
     known = host_records.recall(cluster.folder)
     used = host_records.return_to(known, live)
     members = compose.layout(cluster, used).members_of(store_access.group_of(member))
     standing = [each for each in members if each.name != member]
-    target = choose([each.machine for each in standing], live)
+    target = least_used([each.machine for each in standing], live)
     cluster = replace(cluster, moved=cluster.moved | {member: target.pin})
     plan = planned(cluster, used, live, target)
     client_files.save_members(cluster, plan)
@@ -88,9 +101,3 @@ def planned(
     plan = compose.plan(cluster, used, key_files.read(cluster, live))
     host_records.remember(cluster.folder, plan, used, ray_host.own_machine(live))
     return plan
-
-
-def choose(taken: Sequence[Machine], live: Sequence[Machine]) -> Machine:
-    """Return the live host with the fewest members."""
-    pins = [machine.pin for machine in taken]
-    return min(live, key=lambda each: (pins.count(each.pin), each.address))

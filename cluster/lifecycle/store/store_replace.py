@@ -27,6 +27,7 @@ from cluster.lifecycle.errors import LifecycleError, NotReady
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.store import store_client, store_relocation
+from raftstore import survivors
 from raftstore.client import StoreClient
 from raftstore.errors import (
     LearnerNotReady,
@@ -39,6 +40,7 @@ from raftstore.errors import (
     UnhealthyCluster,
 )
 from raftstore.failures import Reason
+from raftstore.identity import format_id
 from raftstore.types import Member, Members, MemberStatus
 
 SILENT_S = 10.0
@@ -49,7 +51,13 @@ Configure = Callable[[dict[str, Any]], None]
 
 
 def replace_member(
-    name: str, member: str, wait_s: float, progress: Progress, *, if_foreign: bool = False
+    name: str,
+    member: str,
+    wait_s: float,
+    progress: Progress,
+    *,
+    if_foreign: bool = False,
+    is_automatic: bool = False,
 ) -> bool:
     """Rebuild a store member from its peers unless it is healthy. Return whether it was rebuilt."""
     cluster = clusters.load(name)
@@ -61,10 +69,31 @@ def replace_member(
     if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member]), group):
         return False
     if not store_relocation.is_away(cluster, member):
+        if is_automatic or if_foreign:
+            _check_expendable(cluster, member)
         # The plan stays unlocked, because a start or an upgrade may be waiting for this member.
         return rebuild(cluster, member, wait_s, progress)
     with intents.exclusive(cluster.folder, progress):
         return rebuild(clusters.load(name), member, wait_s, progress)
+
+
+def _check_expendable(cluster: compose.ClusterSpec, member: str) -> None:
+    """Raise LifecycleError if the member may have data that the running store lacks."""
+    with store_relocation.reaching(cluster) as directories:
+        copy = directories.call(member, survivors.inspect_directory)
+    reason = store_client.run(cluster, partial(reason_to_keep, copy), store_access.group_of(member))
+    if reason:
+        raise LifecycleError(
+            f"{member} is not replaced automatically, because {reason}",
+            hint=f"`raykube store replace-member {member}` replaces it, and keeps its old files",
+        )
+
+
+async def reason_to_keep(copy: survivors.Copy, client: StoreClient) -> str:
+    members = await _check_majority(client)
+    member_ids = {member.id for member in members.members}
+    indexes = [each.raft_index for each in await client.status() if each.member_id in member_ids]
+    return survivors.reason_to_keep(copy, format_id(members.cluster_id), max(indexes, default=0))
 
 
 def rebuild(cluster: compose.ClusterSpec, member: str, wait_s: float, progress: Progress) -> bool:
@@ -120,13 +149,10 @@ async def _is_foreign(place: MemberAddresses, client: StoreClient) -> bool:
         return (await member.status()).member_id not in known
 
 
-async def _check_majority(client: StoreClient) -> None:
-    """Raise LifecycleError if the store has no quorum.
-
-    This is checked before a member is assigned to a new host.
-    """
+async def _check_majority(client: StoreClient) -> Members:
+    """Return the store's members. Raises LifecycleError if the store has no quorum."""
     try:
-        await client.member_list()
+        return await client.member_list()
     except Unavailable as error:
         raise no_majority(error) from error
 
@@ -134,7 +160,7 @@ async def _check_majority(client: StoreClient) -> None:
 def no_majority(error: Unavailable) -> LifecycleError:
     return LifecycleError(
         f"the store has no leader ({error}): nothing can be replaced without a majority",
-        hint="start the other members; if most are lost, `raykube up --restore BACKUP`",
+        hint="start the other members; if most are lost, run `raykube store recover`",
     )
 
 
@@ -186,10 +212,7 @@ class Replacement:
         return next(iter(known + [m for m in members if m.name == self.name]), None)
 
     async def _members(self) -> Members:
-        try:
-            return await self.client.member_list()
-        except Unavailable as error:
-            raise no_majority(error) from error
+        return await _check_majority(self.client)
 
     async def _begin_again(self, found: Member | None) -> Member:
         if found is not None and found.name:

@@ -116,6 +116,7 @@ ELSEWHERE = {
         "raykube store list-members",
         "raykube store replace-member store-1",
     ],
+    "tests/behaviour/lifecycle/test_recover.py": ["raykube store recover"],
     "tests/behaviour/hosts/test_hosts.py": [
         "ray start --head",
         "ray start --address=A:6379",

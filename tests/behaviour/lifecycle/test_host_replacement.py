@@ -87,3 +87,42 @@ def test_every_step(signal: str) -> None:
             if interrupted_command.MARK not in output:
                 break
             lost, spare = spare, lost
+
+
+@pytest.mark.more
+def test_a_store_is_recovered_from_a_survivor_on_another_host() -> None:
+    with quick(3, **NOTICED_SOON) as hosts:
+        head = started(hosts, "0s")
+
+        def wipe(number: int) -> None:
+            member = f"store-{number - 1}"
+            shutil.rmtree(f"{hosts.state['folder']}/disks/{number}/home/default/store/{member}")
+            head.raykube("kill", member)
+
+        wipe(2)  # The supervisor replaces a single member.
+        log = Path(directory_of(hosts), "logs/supervisor.log")
+        eventually(lambda: "repair exited with code 0" in log.read_text(), usual_s=180)
+
+        hosts.power_off(3)
+        wait_until_lost(hosts, 3)
+        wipe(1)
+        eventually(lambda: "store recover" in head.tried(*head.command("status")).stderr)
+        head.raykube("store", "recover")
+        eventually(lambda: is_whole(head, 3))
+
+
+@pytest.mark.more
+def test_a_store_is_recovered_after_the_loss_of_the_supervisor_and_another_host() -> None:
+    with quick(3, **NOTICED_SOON) as hosts:
+        head, second = (Machine(hosts, f"{hosts.disk}/home", number) for number in (1, 2))
+        second.up("--nodes=3", "--no-metrics", "--no-ingress")
+        second.kubectl("create", "secret", "generic", "kept", "--from-literal=word=secret")
+        for number in (3, 2):
+            hosts.power_off(number)
+        eventually(
+            lambda: "store recover" in head.tried(*head.command("status")).stderr, usual_s=180
+        )
+        head.raykube("store", "recover")
+        assert "c2VjcmV0" in head.kubectl("get", "secret", "kept", "-o", "json")
+        entries = status(head).items()
+        assert {name for name, entry in entries if not entry["ready"]} == {"node-1", "node-2"}

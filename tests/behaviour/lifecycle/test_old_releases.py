@@ -16,6 +16,7 @@ from stateful_cluster import StatefulCluster, temporary
 
 from actors import files
 from cluster.client import ClientError
+from cluster.lifecycle.directory import spec_file
 from cluster.machinery.status import ApiError
 
 pytestmark = [
@@ -24,6 +25,7 @@ pytestmark = [
     pytest.mark.needs("cluster", "pod-networks", "other-user", "old-releases"),
 ]
 LAST, USER = "ac3734fc", 12322
+BEFORE_STORE_IDS = "cbf0b376"
 
 
 def install(cluster: StatefulCluster, commit: str = "") -> None:
@@ -64,14 +66,23 @@ def writing(cluster: StatefulCluster) -> Iterator[None]:
         print(f"{len(acknowledged)} acknowledged writes")
 
 
-@pytest.mark.parametrize("user", [None, pytest.param(USER, marks=pytest.mark.more)])
-def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(user: int | None) -> None:
+@pytest.mark.parametrize(
+    ("commit", "user"),
+    [
+        (LAST, None),
+        pytest.param(LAST, USER, marks=pytest.mark.more),
+        pytest.param(BEFORE_STORE_IDS, None, marks=pytest.mark.more),
+    ],
+)
+def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
+    commit: str, user: int | None
+) -> None:
     """Invariant: An upgrade loses no acknowledged write and restarts no pod.
 
     Implemented in `upgrade`.
     """
     with temporary(user) as cluster:
-        install(cluster, LAST)
+        install(cluster, commit)
         cluster.raykube("up", "--nodes=1", "--chaos", "--no-ingress")
         cluster.fill()
         old = {
@@ -87,6 +98,7 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(user: 
         assert "upgrade" not in cluster.raykube("status").stderr
         eventually(lambda: old.isdisjoint(cluster.processes()))
         assert cluster.components()["node-0"]["certificates_expire_s"]  # Only new code reports it.
+        assert spec_file.read(cluster.directory).store_ids
         cluster.assert_whole()
         with cluster.api() as api:
             (pod,) = api.list("pods", "default")
@@ -95,7 +107,8 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(user: 
 
 @pytest.mark.more
 @pytest.mark.parametrize(
-    ("commit", "user"), [("1390259", None), ("580ab481", None), (LAST, None), (LAST, USER)]
+    ("commit", "user"),
+    [("1390259", None), ("580ab481", None), (LAST, None), (LAST, USER), (BEFORE_STORE_IDS, None)],
 )
 def test_directories_and_backups_open_whole(commit: str, user: int | None) -> None:
     with temporary(user) as cluster:

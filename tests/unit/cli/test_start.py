@@ -97,7 +97,7 @@ def test_a_cluster_starts_without_a_host_unless_it_has_the_store_majority() -> N
     used = host_records.return_to(host_records.recall(cluster.folder), [ONE])
     assert [machine.away for machine in used] == [False, True]
     without = compose.plan(cluster, used)
-    host_records.check(without)
+    host_records.check(without.layout)
     assert [one.address for one in without.layout.members] == [
         ONE.address,
         TWO.address,
@@ -106,7 +106,7 @@ def test_a_cluster_starts_without_a_host_unless_it_has_the_store_majority() -> N
     assert {one.address for one in without.layout.api_servers} == {ONE.address}
     used = host_records.return_to(host_records.recall(cluster.folder), [TWO])
     with pytest.raises(LifecycleError, match=ONE.address) as refused:
-        host_records.check(compose.plan(cluster, used))
+        host_records.check(compose.layout(cluster, used))
     assert "ray start" in refused.value.hint
 
 

@@ -1,0 +1,67 @@
+"""The format number of a cluster directory changes whenever its stored records do."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import fields
+from pathlib import Path
+
+from actors.component import ActorSpec, ComponentSpec
+from actors.placement import Machine
+from cluster.compose import ClusterSpec, copies, user_settings
+from cluster.compose.node_options import Label, Mount, PortMapping, Taint
+from cluster.compose.store_access import MemberAddresses
+from cluster.lifecycle.directory import clusters, spec_file
+from cluster.lifecycle.directory.host_records import HostRecord
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.setup import Setup
+from raftstore.raft import snapshot
+from raftstore.raft.folder import Identity
+from raftstore.raft.membership import Configuration, Peer
+from raftstore.wire import Kind
+
+FORMATS = Path(__file__).with_name("directory_formats")
+RECORDS = (
+    ClusterSpec,
+    Mount,
+    PortMapping,
+    Machine,
+    HostRecord,
+    Intent,
+    Setup,
+    Label,
+    Taint,
+    ActorSpec,
+    ComponentSpec,
+    Configuration,
+    Peer,
+)
+
+
+def stored_shape() -> set[str]:
+    """Return a line for each name that an older version would have to know."""
+    return {
+        *(f"{kind.__name__}.{each.name}: {each.type}" for kind in RECORDS for each in fields(kind)),
+        *(f"{kind.__name__}: {' '.join(kind._fields)}" for kind in (Identity, MemberAddresses)),
+        *(f"file {name}" for name in copies.FILES),
+        *(f"operation {each}" for each in Operation),
+        *(f"settings of {name}" for name in user_settings.COMPONENTS),
+        *(f"log operation {each.name}: {each.value}" for each in Kind),
+        f"snapshot format {snapshot._FORMAT}",
+    }
+
+
+def test_the_stored_shape_is_that_of_the_format_number() -> None:
+    recorded = set((FORMATS / f"{spec_file.FORMAT}.txt").read_text().splitlines())
+    assert stored_shape() == recorded, (
+        f"if format {spec_file.FORMAT} is released, increment spec_file.FORMAT and add a file to "
+        f"{FORMATS}; otherwise update its file"
+    )
+
+
+def test_a_directory_without_a_format_is_read_and_saved_in_the_current_format() -> None:
+    path = clusters.folder("old") / "cluster.json"
+    path.parent.mkdir(parents=True)
+    path.write_text(json.dumps({"name": "old", "folder": "/former", "network": 16}))
+    clusters.save(clusters.load("old"))
+    assert json.loads(path.read_text())["format"] == spec_file.FORMAT

@@ -1,0 +1,206 @@
+"""Founding, checking and recovering a cluster's store, on real directories."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from actors.errors import MachineAway
+from actors.placement import Machine
+from actors.seams.disk import SystemDisk
+from cluster import compose
+from cluster.compose import ClusterSpec
+from cluster.compose.store_access import AUX, MAIN
+from cluster.lifecycle import intents, start, status
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import StoreLost, UnfinishedOperation
+from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
+from cluster.lifecycle.store import store_directories, store_recovery
+from cluster.lifecycle.store.store_directories import Directories
+from raftstore import survivors, wire
+from raftstore.mvcc.state_machine import NO_CLIENT, Request
+from raftstore.raft.engine import REGULAR
+from raftstore.raft.wal import Wal
+from raftstore.types import Put
+
+HOSTS = [Machine("127.0.0.1", "", "1", {})]
+QUIET = Progress(lambda event: None)
+
+
+def locate(cluster: ClusterSpec, _hosts: Any = None) -> Directories:
+    layout = compose.layout(cluster, HOSTS)
+    names = [member.name for member in (*layout.members, *layout.aux_members)]
+    return Directories(cluster.path("store"), names, {})
+
+
+def founded(name: str = "one", **settings: Any) -> ClusterSpec:
+    cluster = ClusterSpec(name, str(clusters.folder(name)), 16, **settings)
+    layout = compose.layout(cluster, HOSTS)
+    for group in store_directories.groups_of(cluster):
+        store_id = store_directories.found_empty(locate(cluster), layout, group)
+        cluster = store_directories.record_id(cluster, group, store_id)
+    return cluster
+
+
+def write_log(cluster: ClusterSpec, member: str, **terms: int) -> None:
+    """Give a member a log that puts each key in the given term."""
+    wal = Wal.open(SystemDisk(), cluster.path("store", member, "wal"), 4096)
+    wal.reset(1, 0)
+    for index, (key, term) in enumerate(terms.items(), 2):
+        request = Request(NO_CLIENT, 0, 0, wire.pack(wire.encode_op(Put(key.encode(), b""))))
+        wal.append((REGULAR + wire.pack([request]), index, term))
+    wal.sync()
+    wal.close()
+
+
+def keys(cluster: ClusterSpec, member: str) -> list[str]:
+    _, *chunks = locate(cluster).export(member)
+    return [record[0].decode() for chunk in chunks for records in chunk for record in records]
+
+
+def wipe(cluster: ClusterSpec, *members: str) -> None:
+    for member in members:
+        shutil.rmtree(cluster.path("store", member))
+
+
+def check(cluster: ClusterSpec) -> None:
+    store_directories.check_quorum(cluster, locate(cluster))
+
+
+def rebuild(cluster: ClusterSpec) -> ClusterSpec:
+    return store_recovery.rebuild(clusters.load(cluster.name), HOSTS, QUIET, locate)
+
+
+def test_a_start_needs_a_majority_of_directories_and_a_recovery_needs_one() -> None:
+    cluster = founded()
+    wipe(cluster, "store-0")
+    check(cluster)
+    assert rebuild(cluster) == cluster
+    wipe(cluster, "store-1")
+    with pytest.raises(StoreLost, match="store/store-1 is missing") as refusal:
+        check(cluster)
+    assert "store recover --name one` rebuilds the store from store-2" in refusal.value.hint
+    wipe(cluster, "store-2")
+    for operation in (check, rebuild):
+        with pytest.raises(StoreLost, match="all its data") as refusal:
+            operation(cluster)
+        assert "--restore" in refusal.value.hint
+    assert os.listdir(cluster.path("store")) == []
+
+
+def test_a_majority_of_another_store_is_neither_started_nor_adopted() -> None:
+    cluster, other = founded(), founded("other")
+    write_log(cluster, "store-0", kept=1)
+    for member in ("store-1", "store-2"):
+        wipe(cluster, member)
+        os.rename(other.path("store", member), cluster.path("store", member))
+    with pytest.raises(StoreLost, match=f"belongs to store {other.store_id(MAIN)}"):
+        check(cluster)
+    of_older_release = replace(cluster, store_ids={})
+    assert store_directories.adopt_ids(of_older_release, locate(cluster)) == cluster
+    write_log(cluster, "store-1", foreign=5, longer=5)
+    with pytest.raises(StoreLost, match="different stores"):
+        store_directories.adopt_ids(of_older_release, locate(cluster))
+    assert keys(rebuild(cluster), "store-1") == ["kept"]
+
+
+def test_an_automatic_repair_keeps_a_copy_with_data_that_the_store_lacks() -> None:
+    cluster = founded()
+    write_log(cluster, "store-0", a=1, b=1)
+    wipe(cluster, "store-2")
+    advanced, unused, missing = locate(cluster).inspect(MAIN).values()
+    assert "entry 3" in survivors.reason_to_keep(advanced, cluster.store_id(MAIN), 2)
+    assert not survivors.reason_to_keep(advanced, cluster.store_id(MAIN), 3)
+    assert "another store" in survivors.reason_to_keep(advanced, "other", 1000)
+    assert not survivors.reason_to_keep(unused, "other", 2)
+    assert not survivors.reason_to_keep(missing, "other", 2)
+
+
+def test_the_survivor_of_the_latest_term_wins_and_earlier_revisions_expire() -> None:
+    cluster = founded(members=5)
+    write_log(cluster, "store-0", a=1, never=1, committed=1)
+    write_log(cluster, "store-1", a=1, b=2)
+    wipe(cluster, "store-2", "store-3", "store-4")
+    recovered = rebuild(cluster)
+    assert recovered.store_id(MAIN) != cluster.store_id(MAIN)
+    assert [keys(recovered, f"store-{number}") for number in range(5)] == [["a", "b"]] * 5
+    revision, compacted, *_ = next(locate(recovered).export("store-4"))
+    assert revision == compacted == 3 + store_recovery.REVISION_BUMP
+
+
+def test_a_lost_auxiliary_store_is_rebuilt_without_the_main_store() -> None:
+    cluster = founded(members=1, aux_store=["events"])
+    wipe(cluster, "aux-store-0")
+    with pytest.raises(StoreLost, match="aux-store"):
+        check(cluster)
+    recovered = rebuild(cluster)
+    check(recovered)
+    assert recovered.store_id(MAIN) == cluster.store_id(MAIN)
+    assert recovered.store_id(AUX) != cluster.store_id(AUX)
+
+
+def test_a_recovery_that_is_interrupted_at_any_rename_can_be_repeated(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    renames_left = -1
+
+    def rename(source: Any, target: Any, real: Any = os.rename) -> None:
+        nonlocal renames_left
+        renames_left -= 1
+        if renames_left == 0:
+            raise KeyboardInterrupt
+        real(source, target)
+
+    for function in ("rename", "replace"):
+        monkeypatch.setattr(os, function, rename)
+    for function in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, function, lambda descriptor: None)
+    for step in itertools.count(1):
+        cluster = founded(f"step-{step}")
+        write_log(cluster, "store-1", kept=1)
+        wipe(cluster, "store-0", "store-2")
+        renames_left = step
+        try:
+            rebuild(cluster)
+            break
+        except KeyboardInterrupt:
+            recovered = rebuild(cluster)
+        assert not survivors.problems(locate(cluster).inspect(MAIN), recovered.store_id(MAIN)), step
+        [old] = Path(cluster.path("store")).glob("*.*")
+        for member in ("store-0", "store-1", "store-2", old.name):
+            assert keys(recovered, member) == ["kept"], step
+    assert step > 10
+
+
+def test_only_the_recovery_command_finishes_a_recovery() -> None:
+    cluster = founded()
+    intents.record(cluster.folder, Intent(Operation.RECOVER, "store recover"))
+    with pytest.raises(UnfinishedOperation) as refusal:
+        start.start(cluster.name, 0, QUIET)
+    assert "raykube store recover" in refusal.value.hint
+
+
+@pytest.mark.parametrize(
+    ("reasons", "applies"),
+    [
+        (("NoLeader", "DataDamaged", MachineAway.failure_reason), True),
+        (("NoLeader", "DataDamaged", "HeldDown"), False),
+        (("DataDamaged", "DataDamaged", "DataDamaged"), False),
+    ],
+)
+def test_status_names_the_recovery_only_if_it_can_help(
+    reasons: tuple[str, ...], applies: bool
+) -> None:
+    members = {
+        f"store-{number}": {"kind": "store", "ready": False, "reason": reason}
+        for number, reason in enumerate(reasons)
+    }
+    [(_, hint)] = status.problems(members, is_stale=False, disk_full=False)
+    assert ("raykube store recover" in hint) == applies
