@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+import json
 import os
 import re
 import shutil
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from actors import files, ports
+from actors import files, ports, replica
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
 from cluster.compose.layout import LOCALHOST_API
 from cluster.lifecycle import intents
@@ -158,6 +159,18 @@ def load(name: str) -> ClusterSpec:
         raise NoCluster(f"no cluster named {name} in {home()}", hint=hint) from None
 
 
+def load_each(selected: Iterable[str]) -> Iterator[ClusterSpec]:
+    """Yield the readable clusters, and then raise the error of the first unreadable one."""
+    errors = []
+    for name in selected:
+        try:
+            yield load(name)
+        except LifecycleError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+
+
 def load_copy(name: str) -> ClusterSpec:
     """Load a cluster's spec for read-only use. The spec's `folder` may point to a local replica."""
     directory = Path(copies.best(str(folder(name))))
@@ -202,8 +215,21 @@ def free_addresses(*, below_10: bool) -> tuple[int, int]:
     )
 
 
+def networks_of(directories: Iterable[Path]) -> set[int]:
+    """Return the networks that these cluster directories reserve, whatever their format.
+
+    A damaged file reserves nothing. `check_addresses` detects a conflict that results from this.
+    """
+    networks = set()
+    for directory in directories:
+        for name in (copies.SPEC, HOME, f"{replica.DIRECTORY}/{copies.SPEC}"):
+            with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+                networks.add(int(json.loads((directory / name).read_text())["network"]))
+    return networks
+
+
 def _free_network(*, below_10: bool) -> int:
-    taken = {load_copy(name).network for name in (*names(), *replicated_names())}
+    taken = networks_of(home().glob("*"))
     routed = [route.to for route in host_routes.table() if route.to.prefixlen]
     for network in NETWORKS:
         own = ipaddress.ip_network(f"10.{network}.0.0/15")

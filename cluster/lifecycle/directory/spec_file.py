@@ -32,9 +32,13 @@ def saved_folder(folder: Path) -> str:
 def read(folder: Path) -> ClusterSpec:
     """Read the saved spec, with its path set to the directory's current location.
 
-    Raises FileNotFoundError, or LifecycleError if only a newer raykube can read the directory.
+    Raises FileNotFoundError, or LifecycleError if the file is damaged or needs a newer raykube.
     """
-    saved = json.loads((folder / _NAME).read_text())
+    try:
+        saved = {**json.loads((folder / _NAME).read_text())}
+    except (ValueError, TypeError) as error:
+        hint = "put back a copy of the file; the directory was not changed"
+        raise LifecycleError(f"{folder / _NAME} is damaged: {error}", hint=hint) from None
     found, writer = saved.pop("format", 1), saved.pop("written_by", "0.1.0")
     try:
         if found > FORMAT:

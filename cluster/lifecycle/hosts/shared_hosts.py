@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import ipaddress
-import json
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from actors.placement import Machine
-from cluster.compose import HOME, ClusterSpec, layout, usual_ports
+from cluster.compose import ClusterSpec, layout, usual_ports
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists, LifecycleError
 from cluster.lifecycle.hosts import host_cleanup
@@ -60,9 +59,8 @@ def networks(folder: str, below_10: bool) -> list[int]:
     With `below_10`, also include the networks in 10.0.0.0/8 for which this host has a route.
     """
     siblings = [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
-    notes = [each / name for each in siblings for name in ("cluster.json", HOME)]
-    noted = [json.loads(note.read_text())["network"] for note in notes if note.exists()]
-    return noted + _routed(route.to for route in host_routes.table()) * below_10
+    routed = _routed(route.to for route in host_routes.table()) if below_10 else []
+    return [*sorted(clusters.networks_of(siblings)), *routed]
 
 
 def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:

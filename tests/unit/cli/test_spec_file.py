@@ -6,6 +6,8 @@ import json
 from dataclasses import fields
 from pathlib import Path
 
+import pytest
+
 from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from cluster.compose import ClusterSpec, copies, user_settings
@@ -13,6 +15,7 @@ from cluster.compose.node_options import Label, Mount, PortMapping, Taint
 from cluster.compose.store_access import MemberAddresses
 from cluster.lifecycle.directory import clusters, spec_file
 from cluster.lifecycle.directory.host_records import HostRecord
+from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.setup import Setup
 from raftstore.raft import snapshot
@@ -65,3 +68,16 @@ def test_a_directory_without_a_format_is_read_and_saved_in_the_current_format() 
     path.write_text(json.dumps({"name": "old", "folder": "/former", "network": 16}))
     clusters.save(clusters.load("old"))
     assert json.loads(path.read_text())["format"] == spec_file.FORMAT
+
+
+@pytest.mark.parametrize("content", ['{"format": 99, "network": 16}', "", "\0\0", "[]"])
+def test_an_unreadable_directory_does_not_block_other_clusters(content: str) -> None:
+    path = clusters.folder("broken") / "cluster.json"
+    path.parent.mkdir(parents=True)
+    path.write_text(content)
+    assert clusters.networks_of([path.parent]) == ({16} if "network" in content else set())
+    other = clusters.create("other")
+    loaded = clusters.load_each(clusters.names())
+    assert next(loaded) == other
+    with pytest.raises(LifecycleError, match=str(path.parent)):
+        next(loaded)
