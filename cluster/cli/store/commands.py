@@ -76,7 +76,7 @@ def replace_member(**options: Any) -> None:
               help="The new address of the Ray cluster, if it has changed.")  # fmt: skip
 @QUIET
 def recover(**options: Any) -> None:
-    """Rebuild a store that has lost most of its members for good.
+    """Rebuild a store after most of its members are lost.
 
     The cluster restarts with the data of the most advanced remaining member, and keeps its volumes,
     keys and addresses. Writes that this member never received are lost. If the command is
