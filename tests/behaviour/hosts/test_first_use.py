@@ -59,7 +59,10 @@ def test_a_clean_clone_serves_the_guestbook_on_a_laptop() -> None:
         for _ in range(2):
             output = user.run(*environment, python, "scripts/run", usual_s=600)
             (url,) = re.findall(r"^Open (http://\S+)$", output, re.MULTILINE)
-            assert "back end guestbook-backend" in user.run("busybox", "wget", "-qO-", url)
+            # A browser bypasses the laptop's proxy for loopback, but BusyBox ignores NO_PROXY.
+            assert url.startswith("http://127.0.0.1:")
+            page = user.run("busybox", "wget", "-Y", "off", "-qO-", url)
+            assert "back end guestbook-backend" in page
         installed = user.run("sh", "-c", "ls ~/.local/share/raykube/*/bin").split()
         assert installed == ["nft", "slirp4netns"]
         lookup = ("exec", "deployment/guestbook", "--", "getent", "hosts", "www.test")
