@@ -8,14 +8,17 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from other_user import PROJECT
 from patience import eventually
+from ray_machines import Machine
 from stateful_cluster import StatefulCluster, temporary
 
 from actors import files
 from cluster.client import ClientError
+from cluster.harness.hosts import quick
 from cluster.lifecycle.directory import spec_file
 from cluster.machinery.status import ApiError
 
@@ -126,6 +129,23 @@ def test_directories_and_backups_open_whole(commit: str, user: int | None) -> No
         cluster.raykube("down")
         cluster.raykube("up", "--nodes=1", "--members=1", "--restore=backup.db")
         cluster.assert_whole(volume=False)
+
+
+@pytest.mark.more
+@pytest.mark.needs("hosts")
+def test_an_upgrade_on_several_hosts_records_the_id_of_the_store(tmp_path: Path) -> None:
+    installation = StatefulCluster(tmp_path)
+    install(installation, BEFORE_STORE_IDS)
+    with quick(2, **installation.environment) as hosts:
+        head = Machine(hosts, f"{hosts.disk}/home")
+        directory = Path(hosts.state["folder"], "disks/1/home/default")
+        head.up("--nodes=0", "--no-metrics")
+        head.kubectl("create", "secret", "generic", "kept", "--from-literal=word=secret")
+        assert not spec_file.read(directory).store_ids
+        install(installation)
+        head.raykube("upgrade")
+        assert spec_file.read(directory).store_ids
+        assert "c2VjcmV0" in head.kubectl("get", "secret", "kept", "-o", "json")
 
 
 OPTIONS = """
