@@ -25,6 +25,8 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 _FRONT_END = "guestbook"
+_FIRST_OBJECT = "ConfigMap guestbook-code"
+"""This object is applied first, so it identifies an earlier run of the demo."""
 _RESPONSES = 20
 """After a restart, the pods' status is stale. This many responses in a row cover all replicas."""
 
@@ -39,6 +41,7 @@ def run(name: str, node_port: int | None, wait_s: float) -> None:
     with contextlib.closing(Cluster(clusters.folder(name) / "kubeconfig", None)) as cluster:
         try:
             with Progress().step("Deploying the guestbook"):
+                _check_names_are_free(cluster, objects)
                 _apply(cluster, objects, node_port)
                 url = _wait_until_served(cluster, node_port, time.monotonic() + wait_s)
         except TimeoutError as error:
@@ -78,6 +81,18 @@ def _kubectl_option(name: str) -> str:
         if any(entry.get("name") == context for entry in entries):
             return f"--context {context}"
     return shlex.join(["--kubeconfig", str(clusters.folder(name).absolute() / "kubeconfig")])
+
+
+def _check_names_are_free(cluster: Cluster, objects: list[Object]) -> None:
+    """Refuse to overwrite another application. Many tutorials have one named guestbook."""
+    existing = [f"{obj['kind']} {meta.name(obj)}" for obj in objects if _exists(cluster, obj)]
+    if existing and _FIRST_OBJECT not in existing:
+        text = f"the demo would overwrite your {', '.join(existing)} in the namespace default"
+        raise CommandError(text, hint="run the demo in a new cluster with --name")
+
+
+def _exists(cluster: Cluster, obj: Object) -> bool:
+    return meta.name(obj) in map(meta.name, cluster.list(obj["kind"], "default"))
 
 
 def _apply(cluster: Cluster, objects: list[Object], node_port: int | None) -> None:

@@ -86,6 +86,16 @@ def test_all_nodes_and_components_are_ready(cluster):
     }  # fmt: skip
 
 
+def test_the_demo_does_not_overwrite_another_guestbook(cluster):
+    cluster.kubectl("create", "service", "clusterip", "guestbook", "--tcp=3000")
+    try:
+        assert "overwrite your Service guestbook" in cluster.raykube("demo", check=False).stderr
+        ports = cluster.get("service", "guestbook")["spec"]["ports"]
+        assert [each["port"] for each in ports] == [3000]
+    finally:
+        cluster.kubectl("delete", "service", "guestbook")
+
+
 def test_the_demo_serves_its_page_and_keeps_the_entries_when_repeated(cluster):
     def run_demo() -> str:
         (url,) = re.findall(r"^Open (http://\S+)$", cluster.raykube("demo").stdout, re.MULTILINE)
