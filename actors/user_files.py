@@ -11,11 +11,11 @@ from pathlib import Path
 _NOT_REPLACEABLE = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EINVAL)
 
 
-def make_directories(directory: Path) -> int:
-    """Create a private directory and its missing parents, and return how many were missing."""
+def make_directories(directory: Path, mode: int = 0o700) -> int:
+    """Create a directory and its missing parents, and return how many were missing."""
     missing = [path for path in (directory, *directory.parents) if not path.exists()]
     for path in reversed(missing):
-        path.mkdir(mode=0o700, exist_ok=True)
+        path.mkdir(mode=mode, exist_ok=True)
         _give_to_user(path)
     return len(missing)
 

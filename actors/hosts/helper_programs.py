@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from actors import files, user_directories
+from actors import files, user_directories, user_files
 
 Bundle = Mapping[str, bytes]
 """The contents of a bundle's files, by relative path."""
@@ -125,7 +125,7 @@ def install(name: str, bundle: Bundle) -> None:
     digest = hashlib.sha256(b"".join(content for _, content in sorted(bundle.items()))).hexdigest()
     target, helper = directory() / f"{name}-{digest[:12]}", HELPERS[name]
     commands = (*helper.other_commands, name)  # `find` succeeds once the last command exists.
-    (directory() / "bin").mkdir(parents=True, exist_ok=True)
+    user_files.make_directories(directory() / "bin", mode=0o755)
     with tempfile.TemporaryDirectory(dir=directory(), prefix=".new-") as temporary:
         new, launchers = Path(temporary, target.name), Path(temporary, "bin")
         for relative, content in bundle.items():

@@ -8,7 +8,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from actors import files, user_directories
+from actors import files, user_directories, user_files
 from cluster.lifecycle.clients import programs
 
 VARIABLES = {
@@ -45,7 +45,7 @@ def install(directory: Path) -> dict[str, Path]:
             scripts["kubectl"] = f'{_HEADER}exec {shlex.quote(str(installed))} "$@"\n'
         else:
             kubectl.unlink(missing_ok=True)
-    directory.mkdir(parents=True, exist_ok=True)
+    user_files.make_directories(directory, mode=0o755)
     with files.locked(directory):
         for name, script in scripts.items():
             path, content = directory / name, os.fsencode(script)

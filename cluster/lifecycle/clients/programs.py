@@ -8,7 +8,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from actors import files, user_directories
+from actors import files, user_directories, user_files
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.progress import Progress
 from cluster.machinery import release
@@ -48,7 +48,7 @@ def obtain(name: str, progress: Progress) -> Path:
 
     target = directory() / name
     try:
-        target.parent.mkdir(parents=True, exist_ok=True)
+        user_files.make_directories(target.parent, mode=0o755)
         with files.locked(target.parent):
             if os.access(target, os.X_OK):  # Another process has downloaded the program.
                 return target
