@@ -107,6 +107,7 @@ def pytest_collection() -> Generator[None, Any, Any]:
     given(strategies.none())(lambda _: None)()
     gc.collect()
     gc.freeze()
+    gc.set_threshold(20_000)
     return result
 
 

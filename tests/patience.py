@@ -80,12 +80,15 @@ def eventually(check: Callable[[], Any], what: object = None, usual_s: float = U
     """
     limit = Limit(usual_s)
     while True:
+        begun_s = time.monotonic()
         try:
             if found := check():
                 return found
         except Exception as error:
             found = error
-        time.sleep(limit.pause_s(what or getattr(check, "__name__", check), found))
+        # A check that runs a command would otherwise take most of a CPU from the awaited work.
+        check_s = min(time.monotonic() - begun_s, 1.0)
+        time.sleep(max(check_s, limit.pause_s(what or getattr(check, "__name__", check), found)))
 
 
 def output_with(read: Callable[[], str], *texts: str) -> str:

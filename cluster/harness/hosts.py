@@ -337,13 +337,17 @@ class Hosts:
             objects, node = host_boot.RAYLET_PORTS
             options += [f"--object-manager-port={objects}", f"--node-manager-port={node}"]
         wiring = json.dumps([self._switch, f"v{number}", self.disk]) if self.profile.is_root else ""
+        environment = self.environment | {emulated_host.VARIABLE: wiring}
+        if number == 1 and self._dashboard:
+            # A killed dashboard leaves a directory in TMPDIR, which may be the real host's.
+            environment = {"RAY_TMPDIR": tempfile.gettempdir(), **environment, "TMPDIR": self.disk}
         log = Path(self._folder) / f"h{number}.log"
         python = self._pythons.get(number, sys.executable)
         starting = [python, "-P", "-m", "ray.scripts.scripts", "start", *options]
         with log.open("wb") as output:
             done = subprocess.run(
                 [*self.inside(number), *starting],
-                env=self.environment | {emulated_host.VARIABLE: wiring},
+                env=environment,
                 cwd="/",
                 stdin=subprocess.DEVNULL,
                 stdout=output,

@@ -11,10 +11,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
-pytestmark = [
-    pytest.mark.more,
-    pytest.mark.needs("cc", "libssl-dev"),
-]
+pytestmark = [pytest.mark.more, pytest.mark.needs("cc", "libssl-dev", "cluster")]
 
 
 def run(name: str, *options: str) -> list[dict[str, Any]]:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
-pytestmark = pytest.mark.more
+pytestmark = [pytest.mark.more, pytest.mark.needs("cluster")]
 
 FOLDER = pathlib.Path(__file__).parent
 

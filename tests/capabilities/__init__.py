@@ -10,7 +10,7 @@ import functools
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from capabilities.catalogue import CAPABILITIES, Program
+from capabilities.catalogue import CAPABILITIES, PROGRAMS
 
 _Function = TypeVar("_Function", bound=Callable[..., object])
 
@@ -40,7 +40,7 @@ def expand(names: Iterable[str]) -> list[str]:
 
 def programs(names: Iterable[str]) -> list[str]:
     """Return the programs among the capabilities and their prerequisites."""
-    return [name for name in expand(names) if isinstance(CAPABILITIES[name], Program)]
+    return [name for name in expand(names) if name in PROGRAMS]
 
 
 def host_features(names: Iterable[str]) -> list[str]:
@@ -54,6 +54,11 @@ def first_missing(*names: str) -> str | None:
         if not _probe(name):
             return name
     return None
+
+
+def can_unpack(name: str) -> bool:
+    """Return whether a capability is a program that works on this host once it is unpacked."""
+    return name in PROGRAMS and (PROGRAMS[name].is_movable or has("mounts"))
 
 
 def has(*names: str) -> bool:

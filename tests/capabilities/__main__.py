@@ -17,7 +17,7 @@ from pathlib import Path
 
 import capabilities
 from capabilities import overlay, program_cache
-from capabilities.catalogue import CAPABILITIES, PROGRAMS
+from capabilities.catalogue import CAPABILITIES
 from capabilities.program_cache import ProgramCache
 
 _PYTEST = [sys.executable, "-m", "pytest"]
@@ -32,7 +32,7 @@ def main(names: str, *arguments: str) -> int:
             return _run_pytest(arguments)
         with program_cache.opened() as cache:
             if names == "pytest":
-                _provide(cache, _selected_programs(cache, arguments), Path(scratch))
+                _provide(cache, _selected_programs(arguments), Path(scratch))
                 return _run_pytest(arguments)
             _provide(cache, capabilities.programs(names.split(",")), Path(scratch))
             if missing := capabilities.first_missing(*names.split(",")):
@@ -40,10 +40,8 @@ def main(names: str, *arguments: str) -> int:
             return _run(arguments)
 
 
-def _selected_programs(cache: ProgramCache, arguments: Sequence[str]) -> list[str]:
+def _selected_programs(arguments: Sequence[str]) -> list[str]:
     """Collect the tests, and return the programs of those that this host can run."""
-    if not cache.lacking(PROGRAMS):
-        return []
     with tempfile.NamedTemporaryFile("r") as listing:
         # The real run reports any error in the arguments or the tests.
         command = [*_PYTEST, "--collect-only", "-qq", f"--list-programs={listing.name}", *arguments]
@@ -53,7 +51,7 @@ def _selected_programs(cache: ProgramCache, arguments: Sequence[str]) -> list[st
 
 def _provide(cache: ProgramCache, names: Sequence[str], scratch: Path) -> None:
     """Unpack the lacking programs, and make all unpacked programs available to child processes."""
-    if lacking := cache.lacking(names):
+    if lacking := cache.lacking(filter(capabilities.can_unpack, names)):
         print(f"Unpacking {', '.join(lacking)} into {cache.root}", file=sys.stderr)
         failures = cache.unpack(lacking)
         for cause in dict.fromkeys(failures.values()):
@@ -72,6 +70,7 @@ def _run_pytest(arguments: Sequence[str]) -> int:
         workers = ["--tx", f"{_WORKERS}*popen//python=scripts/apart python"]
     files = tempfile.mkdtemp(prefix="rk-tests-")
     options = ["--dist=loadscope", "--no-loadscope-reorder", f"--basetemp={files}", *workers]
+    options.append("--max-worker-restart=0")  # A new worker would repeat the test that crashed.
     exit_code = _run([*_PYTEST, *options, *arguments])
     if exit_code == 1:
         print(f"The files of the tests are kept in {files}", file=sys.stderr)

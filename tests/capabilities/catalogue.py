@@ -40,12 +40,15 @@ class Program:
     """A command on PATH, or a pattern for an absolute path."""
     packages: tuple[str, ...] = ()
     """The Debian packages. kubectl and helm have none, and come from `scripts/client-path`."""
+    is_movable: bool = True
+    """Whether the program works outside its usual path, where only root's overlay can put it."""
     needs: tuple[str, ...] = ()
 
     @property
     def remedy(self) -> str:
         names = " and ".join(self.packages) or self.file
-        return f"run scripts/test with access to package repositories, or install {names}"
+        account = "" if self.is_movable else " as root"
+        return f"run scripts/test{account} with access to package repositories, or install {names}"
 
     def probe(self) -> bool:
         if self.file.startswith("/"):
@@ -61,7 +64,8 @@ def _succeeds(script: str) -> Callable[[], bool]:
             result = subprocess.run(
                 ["sh", "-ec", script],
                 cwd=directory,
-                env=os.environ | {"PROJECT": str(PROJECT)},
+                # Without LIBMOUNT_UTAB, `mount` creates /run/mount.
+                env=os.environ | {"PROJECT": str(PROJECT), "LIBMOUNT_UTAB": "utab"},
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 timeout=_PROBE_TIMEOUT_S,
@@ -117,16 +121,17 @@ _COMMANDS = {
     "victoria-metrics": "victoria-metrics",
     "wrk": "wrk",
 }
-# These work only at their usual paths, where only an overlay can put them.
 _AT_USUAL_PATHS = {
-    "cc": Program("cc", ("gcc", "libc6-dev"), ("mounts",)),
-    "cni-plugins": Program("/usr/lib/cni/bridge", ("containernetworking-plugins",), ("mounts",)),
-    "libfuse": Program("/usr/lib/*/libfuse3.so.*", ("fuse3",), ("mounts",)),
-    "libssl-dev": Program("/usr/include/openssl/ssl.h", ("libssl-dev",), ("mounts",)),
-    "mmdebstrap": Program("mmdebstrap", ("mmdebstrap",), ("mounts",)),
-    "newuidmap": Program("newuidmap", ("uidmap",), ("mounts",)),
-    "patroni": Program("/usr/bin/patroni", ("patroni",), ("mounts",)),
-    "postgres": Program("/usr/lib/postgresql/*/bin/postgres", ("postgresql",), ("mounts",)),
+    "cc": Program("cc", ("gcc", "libc6-dev"), is_movable=False),
+    "cni-plugins": Program(
+        "/usr/lib/cni/bridge", ("containernetworking-plugins",), is_movable=False
+    ),
+    "libfuse": Program("/usr/lib/*/libfuse3.so.*", ("fuse3",), is_movable=False),
+    "libssl-dev": Program("/usr/include/openssl/ssl.h", ("libssl-dev",), is_movable=False),
+    "mmdebstrap": Program("mmdebstrap", ("mmdebstrap",), is_movable=False),
+    "newuidmap": Program("newuidmap", ("uidmap",), is_movable=False),
+    "patroni": Program("/usr/bin/patroni", ("patroni",), is_movable=False),
+    "postgres": Program("/usr/lib/postgresql/*/bin/postgres", ("postgresql",), is_movable=False),
 }
 _FEATURES = {
     "chown": Feature("run the tests as root", _succeeds("touch file; chown 12321:12321 file")),
@@ -151,7 +156,9 @@ _FEATURES = {
     "loop-devices": Feature(
         "load the kernel module loop", _succeeds("losetup --find"), ("mounts", "mkfs.ext4")
     ),
-    "fuse": Feature("load the kernel module fuse", Path("/dev/fuse").is_char_device, ("libfuse",)),
+    "fuse": Feature(
+        "load the kernel module fuse", Path("/dev/fuse").is_char_device, ("mounts", "libfuse")
+    ),
     "nfqueue": Feature(
         "load the kernel module xt_NFQUEUE",
         _succeeds("unshare --net iptables -t mangle -A INPUT -j NFQUEUE"),
@@ -209,16 +216,17 @@ _FEATURES = {
     ),
 }
 _GROUPS = {
+    "control-plane": (),  # A cluster without real nodes, or a store of several processes.
     "containers": ("ps",),
     "helpers": ("proot", "slirp4netns", "nft", "iptables", "haproxy"),
     "cluster": ("containers", "kubectl", "helpers", "ip"),
     "other-user": ("mounts", "chown", "user-namespaces"),
-    "pod-networks": ("network-namespaces", "ip", "nft", "iptables"),
+    "pod-networks": ("network-namespaces", "containers", "ip", "nft", "iptables"),
     "userspace-proxy": ("pod-networks",),
     "iptables-proxy": ("pod-networks",),
     "cri": ("mounts", "cgroups", "containerd", "runc", "busybox"),
     "docker": ("cri", "dockerd"),
-    "server-images": ("postgres", "redis-server", "nginx", "gosu", "busybox"),
+    "server-images": ("mounts", "postgres", "redis-server", "nginx", "gosu", "busybox"),
     "hosts": ("cluster", "pod-networks"),
     "host-profiles": (
         *("hosts", "other-user", "server-images", "docker-registry"),

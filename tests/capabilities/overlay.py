@@ -16,21 +16,23 @@ from capabilities.catalogue import PROJECT
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.runtimes.helpers import linux
 
+_EMPTIED = ("/run/netns", "/var/cache/fontconfig", "/var/cache/ldconfig")
+
 
 def enter(root: Path, scratch: Path) -> None:
     """Enter a mount namespace in which /usr and /etc include the files below `root`.
 
-    Writes to both directories, and new entries in /run, are discarded with the namespace.
+    Writes to both directories are discarded with the namespace.
     """
     linux.unshare(linux.CLONE_NEWNS)
     linux.mount("", "/", flags=linux.MS_REC | linux.MS_SLAVE)
     # A package's libraries may have to be newer than the host's, but the host's settings apply.
     _merge(Path("/usr"), [root / "usr", Path("/usr")], scratch / "usr")
     _merge(Path("/etc"), [Path("/etc"), root / "etc"], scratch / "etc")
-    _replace_run_directory()
-    # ldconfig also writes a cache below /var.
-    update = "mount -t tmpfs none /var/cache && ldconfig -X"
-    subprocess.run(["unshare", "--mount", "sh", "-c", update], check=True)
+    # containerd, runc, `ip netns` and fontconfig create directories here, and never delete them.
+    for directory in ("/run", "/opt", "/var/cache"):
+        _discard_new_entries(Path(directory).resolve())
+    subprocess.run(["ldconfig", "-X"], check=True)
     os.chdir(os.getcwd())
 
 
@@ -63,13 +65,15 @@ def _mount_overlay(target: Path, layers: list[Path], scratch: Path) -> None:
     linux.unmount(str(scratch), linux.MNT_DETACH)
 
 
-def _replace_run_directory() -> None:
-    """Keep the directories that containerd, runc and `ip netns` never delete off the host."""
-    entries = [path for path in Path("/run").iterdir() if path.name != "netns"]
+def _discard_new_entries(directory: Path) -> None:
+    """Replace a directory with a temporary one that has the same entries."""
+    if not directory.is_dir():
+        return
+    entries = [path for path in directory.iterdir() if str(path) not in _EMPTIED]
     links = {path: path.readlink() for path in entries if path.is_symlink()}
     is_directory = {path: path.is_dir() for path in entries if path not in links}
     with _kept_visible(list(is_directory)):
-        linux.mount("tmpfs", "/run", "tmpfs", options="mode=755")
+        linux.mount("tmpfs", str(directory), "tmpfs", options="mode=755")
         for path in entries:
             if path in links:
                 path.symlink_to(links[path])

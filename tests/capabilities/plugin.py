@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import os
+import shutil
+import subprocess
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -13,6 +16,11 @@ import capabilities
 from capabilities.catalogue import CAPABILITIES, PROGRAMS
 
 _LACKS_FEATURE = pytest.StashKey[bool]()
+_CONTAINER_LAUNCHER = "cluster.kubelet.runtimes.helpers.launcher"
+_PATH = os.environ.get("PATH")
+"""Programs outside the original PATH are substitutes that a test has written."""
+_used: set[str] = set()
+"""The capabilities for which the current test has started a process."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -28,6 +36,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "needs(*names): see tests/capabilities/catalogue.py")
+    # An audit hook would see the same calls, but would slow down every call of `id`.
+    start_process = subprocess.Popen.__init__
+
+    def record_and_start(process: Any, args: Any, *more: Any, **options: Any) -> None:
+        _record_use(args if isinstance(args, list | tuple) else [args])
+        start_process(process, args, *more, **options)
+
+    patch = pytest.MonkeyPatch()
+    patch.setattr(subprocess.Popen, "__init__", record_and_start)
+    config.add_cleanup(patch.undo)
+
+
+def _record_use(command: Sequence[Any]) -> None:
+    program = os.fsdecode(command[0])
+    name = os.path.basename(program)
+    if _CONTAINER_LAUNCHER in str(command):
+        _used.add("containers")
+    elif name in PROGRAMS and shutil.which(program) == shutil.which(name, path=_PATH):
+        _used.add(name)
 
 
 def declared(item: pytest.Item) -> list[str]:
@@ -59,9 +86,18 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    _used.clear()
     if missing := capabilities.first_missing(*declared(item)):
-        item.stash[_LACKS_FEATURE] = missing not in PROGRAMS
+        item.stash[_LACKS_FEATURE] = not capabilities.can_unpack(missing)
         pytest.skip(f"needs {missing}: {CAPABILITIES[missing].remedy}")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    yield
+    if _used and not declared(item):
+        names = ", ".join(f'"{name}"' for name in sorted(_used))
+        pytest.fail(f"this test is not quick: add @pytest.mark.needs({names})", pytrace=False)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

@@ -13,6 +13,7 @@ import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from actors import user_directories
 from actors.hosts import apt_packages
 from capabilities.catalogue import PROGRAMS, PROJECT
 
@@ -32,10 +33,6 @@ export LD_LIBRARY_PATH="$libraries:$libraries/pulseaudio" XTABLES_LIBDIR="$libra
 [ -e /etc/fonts/fonts.conf ] || export FONTCONFIG_SYSROOT="$root"
 exec {program} "$@"
 """
-
-
-def cache_home() -> Path:
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "raykube")
 
 
 class ProgramCache:
@@ -127,7 +124,7 @@ def opened() -> Iterator[ProgramCache]:
     """
     status = Path("/var/lib/dpkg/status")
     key = hashlib.sha256(status.read_bytes() if status.exists() else b"").hexdigest()[:12]
-    parent = cache_home() / f"test-programs-{os.uname().machine}"
+    parent = user_directories.cache() / f"test-programs-{os.uname().machine}"
     parent.mkdir(mode=0o700, parents=True, exist_ok=True)  # Some packages have setuid programs.
     cache = ProgramCache(parent / key)
     with _locked(parent / key, fcntl.LOCK_SH):

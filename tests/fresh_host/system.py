@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from actors import user_directories
 from capabilities.catalogue import PROJECT
-from capabilities.program_cache import cache_home
 
 ROOT, USER, CONTAINER = ACCOUNTS = ("root", "user", "container")
 USER_ID = 1000
@@ -36,7 +36,7 @@ ip route add default via 10.0.2.2
 
 def base_image(suite: str) -> Path:
     """Return the root directory of a minimal Debian, which is built once."""
-    image = cache_home() / "minimal-debian" / suite
+    image = user_directories.cache() / "minimal-debian" / suite
     if not image.exists():
         image.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=image.parent) as work:

@@ -11,12 +11,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 
+import capabilities
+from fresh_host.system import ACCOUNTS
 from release.benchmarks import BENCHMARKS
 from release.runner import Stage, Step
 
 ROOT = Path(__file__).parents[2]
 _SOME_PASSED = r"\d+ passed"
 _NONE_SKIPPED = r"\d+ passed(?!.*skipped)"
+_INSTALLERS = ("wheel", "git", "uv-tool")
 _PROFILE_TESTS = [
     f"tests/behaviour/hosts/test_{name}.py"
     for name in ("host_profiles", "real_images", "first_use", "gpus_and_volumes", "shared_home")
@@ -41,7 +44,7 @@ class Inputs:
 
 
 def stages(inputs: Inputs, commit: str) -> list[Stage]:
-    needs_root = "needs root" if os.geteuid() else ""
+    needs_root = "" if capabilities.has("network-namespaces") else "needs root"
     needs_peer = "" if inputs.peer else "needs --peer"
     peer = quote(inputs.peer or "")
     planted = (
@@ -55,7 +58,12 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         Stage("planted", [Step(f"scripts/{command}") for command in planted], needs_root),
         Stage("profiles", [_test(path) for path in _PROFILE_TESTS], needs_root),
         *_versions(),
-        Stage("install", [Step(f"tests/release/install.sh {way}") for way in ("wheel", "git")]),
+        Stage("install", [Step(f"tests/release/install.sh {way}") for way in _INSTALLERS]),
+        Stage(
+            "fresh-hosts",
+            [Step(f"scripts/fresh-host {account}", _SOME_PASSED) for account in ACCOUNTS],
+            needs_root,
+        ),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
         Stage(
             "differential",

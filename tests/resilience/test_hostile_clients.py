@@ -28,6 +28,8 @@ from raftstore.service import MAX_REQUEST_BYTES
 from raftstore.types import Compare, Put, Range, Txn
 from raftstore.wire import Kind
 
+pytestmark = pytest.mark.needs("control-plane")
+
 MEBIBYTE = 1 << 20
 Target = tuple[StoreProcesses, str]
 

@@ -15,6 +15,8 @@ from campaigns.store.processes import StoreProcesses, free_addresses
 from raftstore.client import StoreClient
 from raftstore.gateway import protocol_pb2 as pb
 
+pytestmark = pytest.mark.needs("control-plane")
+
 TTL_S = 4
 NAMES = ("m0", "m1", "m2")
 

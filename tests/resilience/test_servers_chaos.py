@@ -13,7 +13,7 @@ from random_cases import first_seed
 from campaigns.servers import campaigns
 from campaigns.servers.processes import ServerProcesses
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.timeout(120), pytest.mark.needs("control-plane")]
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from random_cases import first_seed
 from campaigns.store import campaigns
 from campaigns.store.processes import StoreProcesses
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.timeout(120), pytest.mark.needs("control-plane")]
 
 
 @pytest.fixture

@@ -17,6 +17,8 @@ from raftstore.client import StoreClient
 from raftstore.errors import Unavailable, UnknownOutcome
 from raftstore.types import Compare, Put, Range
 
+pytestmark = pytest.mark.needs("control-plane")
+
 WORKERS = 8
 SETTLE_S = 0.7
 UNDER_WAY_S = 0.1

@@ -422,6 +422,7 @@ def test_jobs_and_replication_controllers_orphan_their_pods_by_default(api: Any)
     assert api.json("GET", f"{jobs}/said")[0] == 404
 
 
+@pytest.mark.needs("kubectl")
 def test_eviction_deletes_and_scale_sets_replicas(api: Any) -> None:
     api.json("POST", PODS, pod("evicted"))
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "evicted"}}

@@ -6,6 +6,7 @@ import contextlib
 import os
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Iterator
 
 from cluster_commands import RAYKUBE, Cluster
@@ -31,8 +32,15 @@ def serving(cluster: Cluster, *options: str) -> Iterator[str]:
 @contextlib.contextmanager
 def browsing(**options: object) -> Iterator[Page]:
     """Provide a page. Script errors and violations of the content security policy fail the test."""
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, timeout=1000 * seconds(60))
+    with (
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home,
+        sync_playwright() as playwright,
+    ):
+        # Chromium writes settings and caches outside its profile too.
+        environment = {"PATH": os.environ["PATH"], "HOME": home, "TMPDIR": home}
+        browser = playwright.chromium.launch(
+            executable_path=CHROMIUM, env=environment, timeout=1000 * seconds(60)
+        )
         page, errors = browser.new_page(**options), []
         page.set_default_timeout(1000 * seconds(60))
         expect.set_options(timeout=1000 * seconds(60))

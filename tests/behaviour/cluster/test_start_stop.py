@@ -18,6 +18,8 @@ from patience import eventually, seconds
 from actors.hosts import ray_head
 from capabilities import fixture_needs
 
+pytestmark = pytest.mark.cluster
+
 FOLDERS = sorted((Path(__file__).parent / "folders").glob("format-*.tar.xz"))
 """One archive per directory format, written by the first release with that format. Each has one
 application and an example of everything that a cluster persists. Its processes were killed and its

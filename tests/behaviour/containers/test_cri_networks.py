@@ -43,7 +43,9 @@ def apart(tmp_path: Path) -> Iterator[Containerd]:
     plugins = NETWORK["plugins"]
     assert isinstance(plugins, list)
     plugins[0]["ipam"]["dataDir"] = str(tmp_path / "addresses")
-    made = Containerd(prefix=("unshare", "--net"), cni=json.dumps(NETWORK))
+    hide_cni_cache = 'mount -t tmpfs none /var/lib && exec "$@"'  # Its path cannot be configured.
+    prefix = ("unshare", "--net", "--mount", "sh", "-c", hide_cni_cache, "sh")
+    made = Containerd(prefix=prefix, cni=json.dumps(NETWORK))
     yield made
     made.close()
 

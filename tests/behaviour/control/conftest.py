@@ -13,6 +13,7 @@ from patience import ELECTION, comes_true, within
 
 from actors.seams import system_seams
 from actors.seams.network import SystemNetwork
+from capabilities import fixture_needs
 from cluster.apiserver.server import ApiServer
 from cluster.client import Client, ClientConfig, Informer
 from cluster.controllers.manager import ControllerManager
@@ -293,6 +294,7 @@ class Kubelet:
 
 
 @pytest.fixture
+@fixture_needs("control-plane")
 def control_plane(tmp_path):
     """Run `test(plane)` against a fresh API server."""
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 from patience import timeout
 
 from cluster.controllers.autoscaling.metrics import Sample
 from cluster.controllers.program import custom_resource
 from cluster.machinery import meta
+
+pytestmark = pytest.mark.needs("kubectl")
 
 RINGS = custom_resource("example.com", "v1", "rings", "Ring")
 BUDGETS = "poddisruptionbudgets.policy"

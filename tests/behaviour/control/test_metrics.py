@@ -19,6 +19,8 @@ from cluster.metrics import HOST
 from cluster.metrics.registration import unregister
 from cluster.metrics.server import MetricsServer
 
+pytestmark = pytest.mark.needs("containers")
+
 ADDON = """
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

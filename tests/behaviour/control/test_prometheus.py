@@ -15,6 +15,8 @@ sys.path.insert(0, str(Path(__file__).parent))
 from collectors import Prometheus, VictoriaMetrics
 from kubelets import kubelet
 
+pytestmark = pytest.mark.needs("containers", "kubectl")
+
 EXAMPLE = Path(__file__).parents[3] / "examples" / "prometheus"
 IN_POD = "/var/run/secrets/kubernetes.io/serviceaccount"
 SERVED = """

@@ -19,6 +19,8 @@ sys.path.insert(0, str(pathlib.Path(__file__).parent))
 from etcd_clusters import OwnCluster, make_certificates
 from raw_client import RawClient, RawStream, put, read, txn
 
+pytestmark = pytest.mark.needs("control-plane")
+
 REQUIRE_LEADER = (("hasleader", "true"),)
 
 

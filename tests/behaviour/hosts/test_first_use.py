@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +12,7 @@ from package_sources import add_apt_source, add_pip_source
 from profile_hosts import hide, login, profile_hosts
 
 from cluster.harness.host_profiles import USER_ID
+from fresh_host.system import copy_project
 
 ROOT = Path(__file__).parents[3]
 pytestmark = [
@@ -34,24 +34,15 @@ def test_the_ray_example_runs_next_to_a_ray_head_on_the_port_of_redis(profile: s
     assert "Redis still has 7837 primes" in output
 
 
-def copy_checkout(target: Path) -> None:
-    """Copy the files that a clone would have, including uncommitted changes."""
-    listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
-    for name in subprocess.check_output(listing, cwd=ROOT, text=True).splitlines():
-        if (ROOT / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / name, target / name)
-    subprocess.run(["chown", "-R", f"{USER_ID}:{USER_ID}", target], check=True)
-    subprocess.run(["chmod", "-R", "o=", target], check=True)  # as with umask 027
-
-
 def test_a_clean_clone_serves_the_guestbook_on_a_laptop() -> None:
     with profile_hosts("laptop", 1, ray=False, registry=False) as hosts:
         helpers = {"slirp4netns": Path("/usr/bin/slirp4netns"), "nftables": Path("/usr/sbin/nft")}
         hide(hosts, 1, "pasta", "newuidmap", *helpers.values())
         add_apt_source(hosts, helpers, "[trusted=yes]")
         add_pip_source(hosts)
-        copy_checkout(clone := hosts.shared / "clone")
+        clone = hosts.shared / "clone"
+        copy_project(clone, USER_ID)
+        subprocess.run(["chmod", "-R", "o=", clone], check=True)  # as with umask 027
         path = hosts.environment["PATH"].removeprefix(f"{Path(sys.executable).parent}:")
         environment = ("env", "-C", str(clone), f"PATH={path}")
         python, user = f"PYTHON={Path(sys.executable).resolve()}", login(hosts)

@@ -16,7 +16,7 @@ COVERED = [
     for path in Path(__file__).parents[1].rglob("test_*.py")
     for text in re.findall(r"Covers kubectl\s([^.]+)\.", path.read_text())
 ]
-SILENT = {"completion", "config", "options", "plugin", "alpha", "kubectl", "help"}
+SILENT = {"completion", "config", "kuberc", "options", "plugin", "alpha", "kubectl", "help"}
 
 
 def commands(*of: str) -> set[str]:

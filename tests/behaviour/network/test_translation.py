@@ -32,6 +32,8 @@ from cluster.translation import availability, node_network, relay_protocol
 from cluster.translation.addresses import ANY, Address
 from cluster.translation.relay_protocol import RelayUnreachable, Request
 
+pytestmark = pytest.mark.needs("containers")
+
 CLIENT, NEAR, FAR = "127.240.1.2", "127.240.1.3", "127.240.2.2"
 SERVICE, DNS, KEY = "127.241.0.7", "127.241.0.10", b"key"
 SHIM = """

@@ -16,6 +16,8 @@ from cluster.chaos.runner import Tell
 from cluster.client import Client, ClientConfig
 from raykube.testing import dev_cluster
 
+pytestmark = pytest.mark.needs("control-plane", "kubectl")
+
 FILES = resources.files("cluster.chaos")
 PLURAL = "experiments.chaos.raykube.dev"
 

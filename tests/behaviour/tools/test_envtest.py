@@ -21,6 +21,8 @@ from actors import syscalls
 from cluster.envtest import assets
 from cluster.pki import Authority
 
+pytestmark = pytest.mark.needs("control-plane", "kubectl")
+
 HOST = "127.0.0.1"
 MAPS = "/api/v1/namespaces/default/configmaps"
 
@@ -238,6 +240,7 @@ def test_faults_fail_the_writes_of_chosen_clients_only(plane):
 
 
 @pytest.mark.more
+@pytest.mark.needs("etcd", "etcdctl")
 def test_a_real_etcd_shows_the_objects_and_keeps_them_across_its_restart(plane):
     processes = plane.start_etcd(ETCD="real"), plane.start_api()
     plane.create(MAPS, "shown", data={"a": "b"})

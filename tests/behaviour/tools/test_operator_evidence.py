@@ -19,6 +19,8 @@ from cluster.operator_tests import definition_file, plans, verdict
 from cluster.operator_tests.good_runs import GoodRuns
 from cluster.operator_tests.request import Request
 
+pytestmark = pytest.mark.needs("control-plane")
+
 OPERATOR = Path(__file__).parents[1] / "operators" / "watcher.py"
 STEPS = [
     {"apply": "{apiVersion: v1, kind: ConfigMap, metadata: {name: x, labels: {copy: all}}}"},

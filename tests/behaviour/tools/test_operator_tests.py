@@ -18,6 +18,8 @@ from cluster.operator_tests.request import Request
 from cluster.operator_tests.running.runners import DirectRunner
 from cluster.operator_tests.verdict import FOUND
 
+pytestmark = pytest.mark.needs("control-plane", "kubectl")
+
 FILE = Path(__file__).parents[3] / "examples" / "testing" / "websites-test.yaml"
 WITH_BUGS = Path(__file__).parents[1] / "operators" / "websites_with_bugs.py"
 

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from patience import seconds
 
+pytestmark = pytest.mark.needs("control-plane")
+
 UNRELATED = """
 import sys
 import pytest

@@ -30,6 +30,8 @@ from cluster.stress.session import RUN_LABEL
 from cluster.stress.steady import SteadyLoad
 from raykube.testing import dev_cluster
 
+pytestmark = pytest.mark.needs("control-plane", "kubectl")
+
 HEAD = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "StressProfile"}
 PATIENT = dict.fromkeys(("create", "delete", "patch", "get", "list", "podStart"), "2m")
 EXAMPLES = Path(__file__).parents[3] / "examples" / "stress"

@@ -15,6 +15,8 @@ from patience import eventually, seconds
 
 from raykube.testing import Cluster, dev_cluster
 
+pytestmark = pytest.mark.needs("control-plane", "kubectl")
+
 EXAMPLE = Path(__file__).parents[3] / "examples" / "testing"
 WEB = """
 apiVersion: apps/v1

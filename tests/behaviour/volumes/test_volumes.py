@@ -15,7 +15,7 @@ from volume_cluster import VolumeCluster, claim, of_claim, user
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.volumes import mounting
 
-pytestmark = pytest.mark.needs("kubectl", "mounts")
+pytestmark = pytest.mark.needs("kubectl", "mounts", "mkfs.ext4")
 
 
 @pytest.fixture(scope="module")

@@ -137,6 +137,7 @@ def test_a_long_list_takes_more_seats() -> None:
     assert [width(count) for count in (0, 100, 101, 100_000)] == [1, 1, 2, 10]
 
 
+@pytest.mark.needs("kubectl")
 def test_responses_name_their_level_and_a_full_level_returns_429(tmp_path: Path) -> None:
     api = RunningApi(tmp_path)
     try:
@@ -184,6 +185,7 @@ def test_responses_name_their_level_and_a_full_level_returns_429(tmp_path: Path)
         api.close()
 
 
+@pytest.mark.needs("kubectl")
 def test_the_bootstrap_objects_exist_and_are_valid(tmp_path: Path) -> None:
     api: Any = RunningApi(tmp_path)
     try:

@@ -137,6 +137,7 @@ def request_for(group: str) -> str:
     return base64.b64encode(request.public_bytes(serialization.Encoding.PEM)).decode()
 
 
+@pytest.mark.needs("kubectl")
 def test_a_certificate_request_for_an_administrator_is_rejected(api: Any) -> None:
     spec = {"signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]}
     body = {"metadata": {"name": "r"}, "spec": {**spec, "request": request_for("system:masters")}}

@@ -88,6 +88,7 @@ def _make_pods(api: RunningApi, port: int) -> None:
         assert api.json("POST", PODS, pod)[0] == 201
 
 
+@pytest.mark.needs("kubectl")
 def test_logs_come_from_the_kubelet_with_the_options_given(api: RunningApi) -> None:
     said = api.kubectl("logs", "one", "--tail=3", "--timestamps", "--limit-bytes=100")
     assert said == "first\n"
@@ -97,6 +98,7 @@ def test_logs_come_from_the_kubelet_with_the_options_given(api: RunningApi) -> N
     assert ("commonName", "kubelet-client") in [pair for [pair] in Kubelet.users[-1]["subject"]]
 
 
+@pytest.mark.needs("kubectl")
 def test_followed_logs_arrive_as_they_are_written(api: RunningApi) -> None:
     with subprocess.Popen(api.command("logs", "-f", "one"), stdout=subprocess.PIPE) as process:
         assert process.stdout is not None

@@ -195,6 +195,7 @@ class SlowStore(MemoryStore):
         return await super().range(*args, **options)
 
 
+@pytest.mark.needs("kubectl")
 def test_a_starting_server_returns_503(tmp_path: Path) -> None:
     """Without roles and CRDs, it would reject allowed requests and report objects as missing.
 

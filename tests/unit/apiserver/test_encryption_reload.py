@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 from api_fixture import RunningApi
 from patience import eventually
@@ -27,6 +28,7 @@ def provider(kind: str, name: str) -> Any:
     return {kind: {"keys": [{"name": name, "secret": secret}]}}
 
 
+@pytest.mark.needs("kubectl")
 def test_a_new_key_is_loaded_and_an_invalid_file_is_ignored(tmp_path: Path) -> None:
     """Invariant: A running server never loads an invalid configuration file.
 

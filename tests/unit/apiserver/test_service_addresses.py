@@ -39,6 +39,7 @@ def addresses(api: Any) -> dict[str, str]:
     return {a["metadata"]["name"]: a["spec"]["parentRef"]["name"] for a in found}
 
 
+@pytest.mark.needs("kubectl")
 def test_an_ip_address_object_exists_as_long_as_its_service(api: Any) -> None:
     """Invariant: No two Services ever share an address or node port; each has an IPAddress while it
     exists.

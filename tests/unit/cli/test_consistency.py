@@ -35,7 +35,9 @@ def test_each_command_is_in_one_section() -> None:
 
 
 def test_summaries_fit_and_the_help_says_host() -> None:
-    helps = [output(*path, "--help") for path in [(), *dict(visible(cli))]]
+    # `raykube kubectl --help` would replace this process with kubectl.
+    paths = [path for path, command in visible(cli) if command.add_help_option]
+    helps = [output(*path, "--help") for path in [(), *paths]]
     lines = [line for text in helps for line in text.splitlines()]
     cut_off = [line for line in lines if re.match(r"  \w\S+  .*(\.\.|e\.g)\.$", line)]
     assert cut_off == []

@@ -156,6 +156,7 @@ def test_the_kubectl_wrapper_never_calls_itself(tmp_path, monkeypatch):
     installed.write_text('#!/bin/sh\necho installed "$1"\n')
     installed.chmod(0o755)
     monkeypatch.setenv("PATH", f"{own}:{installed.parent}")
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))  # The user may have a downloaded kubectl.
     assets.install(own)
     assert subprocess.check_output([assets.install(own)["kubectl"], "a b"]) == b"installed a b\n"
     installed.unlink()

@@ -16,6 +16,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from patience import Limit
 
+from capabilities import fixture_needs
+
 sys.path.insert(0, str(Path(__file__).parent))
 from kubelet_rig import Rig
 from post_collector import PostCollector, running
@@ -190,6 +192,7 @@ def api() -> Iterator[SmallApi]:
 
 
 @pytest.fixture
+@fixture_needs("containers")
 def rig(api: Any, tmp_path: Path) -> Any:
     yield Rig(api, tmp_path / "node")
     reap(str(tmp_path / "node"))

@@ -32,6 +32,8 @@ from cluster.streaming.spdy.connection import Connection, Stream
 from cluster.streaming.spdy.headers import DICTIONARY, Compressor
 from cluster.streaming.spdy.session import STREAMS_MAX, Session
 
+pytestmark = pytest.mark.needs("containers")
+
 HOST = "127.78.3.1"
 
 

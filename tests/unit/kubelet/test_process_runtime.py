@@ -25,6 +25,8 @@ from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import power_off, reap
 
+pytestmark = pytest.mark.needs("containers")
+
 
 @pytest.fixture(params=[pytest.param("root", marks=pytest.mark.needs("mounts")), "plain"])
 def isolation(request: pytest.FixtureRequest) -> str:
