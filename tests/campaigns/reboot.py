@@ -66,6 +66,7 @@ def power_cut(folder: str) -> int:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
     for node in sorted(Path(folder, "nodes").iterdir()):
+        reap.power_off(str(node))
         reap.halt(str(node), grace_s=0.0)
     return len(pids)
 

@@ -19,10 +19,12 @@ from cluster.kubelet.cgroups import detection
 from cluster.kubelet.network import node_network, pod_networks
 from cluster.kubelet.runtimes import pod_directories, records, root_copies
 from cluster.kubelet.runtimes.helpers import external, linux
+from cluster.kubelet.runtimes.helpers.shim import KILL_NOW
 from cluster.kubelet.runtimes.host_mounts import mounts
 from cluster.kubelet.volumes import local_store, prepared
 
 _DEATH_TIMEOUT_S = 10.0
+_RECORDING_S = 2.0
 _KILLERS = 16
 CONTAINER_MANAGER = "container-manager.json"
 """The file in a node's directory that names its container runtime's endpoint."""
@@ -93,7 +95,7 @@ def _remove_pod_directories(data_dir: str, *, keep_volumes: bool) -> None:
 def terminate(data_dirs: Iterable[str], grace_s: float) -> None:
     """Send all containers of these nodes their stop signal, and wait until they have exited.
 
-    Each container gets `grace_s`, or its pod's grace period if that is shorter.
+    Each container gets `grace_s`, or its pod's grace period if that is shorter, and is then killed.
     """
     deadlines: dict[records.Process, float] = {}
     for folder in (each for data_dir in data_dirs for each in records.folders(data_dir)):
@@ -102,9 +104,17 @@ def terminate(data_dirs: Iterable[str], grace_s: float) -> None:
             deadlines[shim] = time.monotonic() + min(grace_s, own_s)
             with contextlib.suppress(ProcessLookupError):
                 os.kill(shim.pid, signal.SIGTERM)
-    for shim, deadline in deadlines.items():
-        while shim.is_alive() and time.monotonic() < deadline:
-            time.sleep(0.01)
+    for shim in sorted(deadlines, key=deadlines.__getitem__):
+        _wait_for_exit(shim, deadlines[shim])
+        _kill([shim], KILL_NOW)  # The shim kills its container, and records when it exited.
+    recording_deadline = time.monotonic() + _RECORDING_S
+    for shim in deadlines:
+        _wait_for_exit(shim, recording_deadline)
+
+
+def _wait_for_exit(process: records.Process, deadline: float) -> None:
+    while process.is_alive() and time.monotonic() < deadline:
+        time.sleep(0.01)
 
 
 def _alive(folder: str) -> records.Process | None:
@@ -178,10 +188,14 @@ def kill_container(folder: str) -> int:
     This call blocks, and returns the number of processes killed. Raises TimeoutError if a process
     survives SIGKILL for 10 s.
     """
+    if records.process_of(folder) is None:
+        # A shim may be about to start. Without this file, it exits before it runs anything.
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(os.path.join(folder, "config.json"))
     found: list[records.Process] = []
     for process in (records.process_of(folder), records.init_of(folder)):
         if process is not None and process.is_alive() and process not in found:
-            found += [process, *_family(process.pid)]
+            found += [process, *_stop_family(process.pid)]
     # proot comes last, because its tracees would otherwise continue on the host's paths.
     tracer = (records.read_json(folder, "init.json") or {}).get("tracer")
     _kill(sorted(found, key=lambda process: process.pid == tracer))
@@ -203,11 +217,14 @@ def _kill_all(data_dir: str) -> int:
     return killed + len(strays) + last
 
 
-def _family(pid: int) -> list[records.Process]:
-    """List all descendants of a process."""
+def _stop_family(pid: int) -> list[records.Process]:
+    """Stop a process and its descendants, so that none forks unseen, and list the descendants."""
     found, parents = [], [pid]
     while parents:
-        for child in linux.children(parents.pop()):
+        parent = parents.pop()
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(parent, signal.SIGSTOP)
+        for child in linux.children(parent):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 found.append(records.Process(child, linux.start_ticks(child)))
                 parents.append(child)
@@ -216,25 +233,30 @@ def _family(pid: int) -> list[records.Process]:
 
 def _marked_processes(data_dir: str) -> list[records.Process]:
     """Find unisolated container processes by their environment, even if their shim is gone."""
-    marker = b"RAYKUBE_MOUNTS=" + os.fsencode(data_dir) + b"/"
     found = []
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
-            if any(entry.startswith(marker) for entry in _environment(name)):
+            if _is_marked(name, os.fsencode(data_dir) + b"/"):
                 found.append(records.Process(int(name), linux.start_ticks(int(name))))
     return found
 
 
-def _environment(pid: str) -> list[bytes]:
-    with open(f"/proc/{pid}/environ", "rb") as file:
-        return file.read().split(b"\0")
+def _is_marked(pid: str, directory: bytes) -> bool:
+    try:
+        with open(f"/proc/{pid}/environ", "rb") as file:
+            return b"\0RAYKUBE_MOUNTS=" + directory in b"\0" + file.read()
+    except PermissionError:
+        # The node's HAProxy changes its user. Root in a container lacks CAP_SYS_PTRACE, and can
+        # then read only its arguments.
+        with open(f"/proc/{pid}/cmdline", "rb") as file:
+            return os.geteuid() == 0 and b"haproxy\0-D\0-C\0" + directory in file.read()
 
 
-def _kill(processes: list[records.Process]) -> None:
+def _kill(processes: list[records.Process], number: int = signal.SIGKILL) -> None:
     for process in processes:
         if process.is_alive():
             with contextlib.suppress(ProcessLookupError):
-                os.kill(process.pid, signal.SIGKILL)
+                os.kill(process.pid, number)
 
 
 def _wait_gone(processes: list[records.Process]) -> None:

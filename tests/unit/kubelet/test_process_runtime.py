@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import signal
 import socket
@@ -23,7 +24,7 @@ from cluster.kubelet.runtimes.base import Container, ContainerSpec, Mount, Runti
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.process import ProcessRuntime
-from cluster.kubelet.runtimes.reap import power_off, reap
+from cluster.kubelet.runtimes.reap import kill_container, power_off, reap, terminate
 
 pytestmark = pytest.mark.needs("containers")
 
@@ -353,6 +354,40 @@ def test_exec_reports_a_missing_program_and_accepts_a_long_command(data_dir: str
         words = ["x" * 100_000] * 5
         result = await runtime.exec(name, ["echo", *words], timeout_s=60, output_bytes_max=1 << 20)
         assert result.output.decode().split() == words
+
+    in_test(test())
+
+
+def test_a_container_that_is_killed_before_its_shim_runs_never_starts(
+    data_dir: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def test() -> None:
+        runtime = await runtime_at(data_dir, "plain")
+        launch = runtime._launcher.launch
+
+        async def launch_late(folder: str) -> str:
+            kill_container(folder)
+            return await launch(folder)
+
+        monkeypatch.setattr(runtime._launcher, "launch", launch_late)
+        with contextlib.suppress(RuntimeFailure):
+            await runtime.run(spec(data_dir, "sleep", "1000"))
+        assert reap(data_dir).processes == 0
+
+    in_test(test())
+
+
+def test_a_shutdown_records_the_exit_of_a_container_that_ignores_sigterm(data_dir: str) -> None:
+    async def test() -> None:
+        runtime = await runtime_at(data_dir, "plain")
+        stubborn = spec(data_dir, "sh", "-c", "trap '' TERM; echo ready; exec sleep 1000")
+        await runtime.run(stubborn)
+        await comes_true(lambda: "ready" in Path(stubborn.log_path).read_text())
+        terminate([data_dir], grace_s=0)
+        assert await runtime.wait(stubborn.container_id, seconds())
+        (container,) = runtime.containers("uid-1")
+        assert (container.exit_code, container.reason) == (137, "Error")
+        assert container.finished_at_s > container.started_at_s
 
     in_test(test())
 

@@ -48,8 +48,9 @@ def run(folder: str, kubelet: socket.socket) -> None:
 
     If the container cannot be started, record the failure as its exit status and raise OSError.
     """
-    container = bundle.load(folder)
+    # In this order, `reap.kill_container` either finds this process or makes the load fail.
     write_json(os.path.join(folder, "process.json"), _identity(os.getpid()))
+    container = bundle.load(folder)
     try:
         shim = _Shim(container)
         shim.start()
