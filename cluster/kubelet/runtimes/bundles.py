@@ -77,6 +77,7 @@ def write(
         "isolation": placement.isolation,
         "first_user": placement.first_user,
         "emulates_ids": placement.emulates_ids,
+        "rejects_chown": placement.has_single_id and not placement.emulates_ids,
         "staged": [each.__dict__ | {"at": f"staged/{at}"} for at, each in staged.items()],
         "stdin": spec.stdin,
         "stdin_once": spec.stdin_once,

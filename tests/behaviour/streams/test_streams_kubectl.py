@@ -22,7 +22,6 @@ import uvloop
 from node_cluster import Cluster, pod
 from patience import eventually, output_with, seconds, timeout
 
-import capabilities
 from cluster.kubelet.streams import remote_command
 
 pytestmark = pytest.mark.needs("kubectl")
@@ -230,9 +229,7 @@ def test_files_are_copied_both_ways_unchanged(streams: Streams, tmp_path: Path) 
     (tmp_path / "there").write_bytes(data)
     folder = f"/tmp/{os.urandom(4).hex()}"
     assert streams.run("exec", "box", "-c", "main", "--", "mkdir", folder).returncode == 0
-    # Without root, the container has one user ID, so tar cannot restore the file's owner.
-    options = ("-c", "main", f"--no-preserve={not capabilities.has('chown')}")
-    copied = streams.run("cp", *options, str(tmp_path / "there"), f"box:{folder}/file")
+    copied = streams.run("cp", "-c", "main", str(tmp_path / "there"), f"box:{folder}/file")
     assert copied.returncode == 0, copied.stderr
     back = streams.run("cp", "-c", "main", f"box:{folder}/file", str(tmp_path / "back"))
     assert back.returncode == 0, back.stderr
@@ -418,6 +415,7 @@ http.server.ThreadingHTTPServer((os.environ["POD_IP"], 8080), H).serve_forever()
         assert ask("GET", "pods/web/proxy/page")[1] == f"<a href='{own}/x'>"
 
 
+@pytest.mark.needs("user-namespaces")
 def test_debug_adds_a_container_that_sees_the_processes_of_another(streams: Streams) -> None:
     name = f"target-{os.urandom(3).hex()}"
     streams.cluster.apply(pod(name, "sleep", "4321"))

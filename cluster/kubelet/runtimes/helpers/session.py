@@ -44,6 +44,9 @@ class Command:
     ) -> None:
         container = bundle.load(folder)
         process = container.config["process"] | {"args": words, "terminal": tty}
+        if words[:1] == ["tar"] and container.record.get("rejects_chown"):
+            # `kubectl cp` runs tar, which fails as root if it cannot restore a file's owner.
+            process["env"] = ["TAR_OPTIONS=--no-same-owner", *process["env"]]
         self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
         linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
         self._lifelines: list[int] = []
