@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import textwrap
 from typing import Any
 
@@ -46,17 +47,21 @@ def _with_field(text: str, key: str, old: Any, new: Any) -> str:
     roots = (node for node in yaml.compose_all(text, Loader) if isinstance(node, yaml.MappingNode))
     if (root := next(roots, None)) is None:
         return "".join(lines) + _encode({key: new})
-    for start, end, replacement in reversed(_field_edits(root, key, old, new)):
+    for start, end, replacement in reversed(_field_edits(lines, root, key, old, new)):
         lines[start:end] = [replacement]
     return "".join(lines)
 
 
-def _field_edits(root: yaml.MappingNode, key: str, old: Any, new: Any) -> list[Edit]:
+def _field_edits(
+    lines: list[str], root: yaml.MappingNode, key: str, old: Any, new: Any
+) -> list[Edit]:
     encoded = _encode({key: new}, root.start_mark.column)
     fields = {name.value: (name, value) for name, value in root.value}
     if key not in fields:
         return [(_end_line(root), _end_line(root), encoded)]
     name, value = fields[key]
+    if comment := re.search(r" +#.*", lines[name.start_mark.line]):
+        encoded = encoded.replace("\n", f"{comment[0]}\n", 1)
     if isinstance(value, yaml.SequenceNode) and not value.flow_style:
         edits = _item_edits(value, old, new)
         return edits if new else [(name.start_mark.line, _end_line(name), encoded), *edits]

@@ -97,6 +97,14 @@ def test_the_file_has_the_same_bytes_after_a_clusters_life(one, path, text):
     assert path.read_bytes() == text.encode()
 
 
+def test_comments_on_changed_lines_stay(one, path):
+    text = "clusters: []  # none yet\nusers: []\ncontexts: []\ncurrent-context: ''  # it's unset\n"
+    path.write_text(text)
+    one.start(path)
+    one.down()
+    assert path.read_text() == text
+
+
 def test_a_layout_that_cannot_be_edited_by_line_keeps_its_values(one, path):
     path.write_text("shared: &list\n- name: work\ncontexts: *list\n")
     one.start(path)
