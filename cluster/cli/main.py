@@ -527,7 +527,7 @@ def _main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     helper_programs.prepare_process()
     try:
-        cli(standalone_mode=False)
+        cli(prog_name="raykube", standalone_mode=False)
     except click.ClickException as error:
         error.show()
         sys.exit(error.exit_code)

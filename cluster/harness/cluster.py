@@ -503,4 +503,7 @@ def read_objects(manifest: str | Path | Mapping[str, Any]) -> list[Object]:
         return [obj for file in files for obj in read_objects(file)]
     if isinstance(manifest, Path):
         return config_files.parse_all(manifest.read_bytes(), str(manifest))
-    return yaml_codec.decode_all(manifest.encode())
+    objects: list[Object] = yaml_codec.decode_all(manifest.encode())
+    if not all(isinstance(obj, Mapping) for obj in objects):
+        raise ValueError(f"expected YAML objects, found {manifest[:80]!r}: pass a file as a Path")
+    return objects

@@ -47,7 +47,7 @@ _SEARCHES_MAX = 3
 """Per change. An object that HAProxy rejects even with 503 responses takes two searches."""
 _COMMANDS_MAX = 2000
 """More runtime commands than this take longer than a reload."""
-_NOT_INSTALLED = "HAProxy is not installed on node {}: apt install haproxy"
+_NOT_INSTALLED = "HAProxy is not installed on node {}: raykube install-helpers"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -90,4 +90,4 @@ os.environ["PYTHONPATH"] = os.getcwd()  # As in a job with a working_dir.
 raykube._shadowing.prefer_own()
 os.execv(sys.executable, [sys.executable, "-P", "-m", "cluster.cli", "--version"])
 """
-    assert "cluster.cli, version" in python(code)
+    assert "raykube, version" in python(code)

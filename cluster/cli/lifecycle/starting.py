@@ -47,6 +47,8 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
     if remedy := startup.cgroup_remedy(cluster):
         progress.say(f"warning: pods have no CPU and memory limits\n  remedy: {remedy}")
     _report_host(cluster, progress)
+    if not target:
+        progress.say(f"Set kubectl's current context to {kubeconfig.context_name(cluster.name)}")
     progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
     option = f" --kubeconfig {shlex.quote(str(target))}" if target else ""
     context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"

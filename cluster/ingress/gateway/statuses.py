@@ -96,7 +96,7 @@ def _programmed(served: bool, reached: Sequence[Object], report: Report | None) 
     if report is not None:
         return Condition("Programmed", False, "Invalid", report.message)
     if not reached:
-        text = "no node serves it yet (apt install haproxy), or there is no load balancer"
+        text = "no node serves it yet (raykube install-helpers), or there is no load balancer"
         return Condition("Programmed", False, "AddressNotAssigned", text)
     return Condition("Programmed", True, "Programmed")
 

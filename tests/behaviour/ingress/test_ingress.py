@@ -131,7 +131,7 @@ def test_without_haproxy_an_event_says_what_to_install(
         changed.setattr(haproxy, "PROGRAM", "no-haproxy")
         cluster.apply(INGRESSES, ingress("early", rule("g.example", {"/": "one"})))
         (message,) = cluster.events("early", "NotServed")
-        assert message == "HAProxy is not installed on node node-0: apt install haproxy"
+        assert message == "HAProxy is not installed on node node-0: raykube install-helpers"
     cluster.apply(INGRESSES, ingress("late", rule("h.example", {"/": "one"})))
     cluster.serves("http://g.example/", "1")
     cluster.delete(INGRESSES, "early", "late")
