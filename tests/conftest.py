@@ -92,7 +92,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Without --all, tests that are marked `more` run only where files or tests are named."""
     option = config.option
-    if not (option.all or option.file_or_dir or option.keyword or option.markexpr):
+    if not (option.help or option.all or option.file_or_dir or option.keyword or option.markexpr):
         option.markexpr = "not more"
     if not option.all:  # A change must not be refused because of an unrelated random case.
         os.environ.setdefault("RAYKUBE_SEED", "1")

@@ -11,6 +11,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import sysconfig
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -27,6 +28,8 @@ _WORKERS = 3
 
 def main(names: str, *arguments: str) -> int:
     os.environ["PATH"] += ":/usr/sbin:/sbin"
+    # Hosts that run tests often reach package mirrors only.
+    os.environ.setdefault("RAYKUBE_CLIENT_SOURCES", "conda-forge,upstream,pypi")
     with tempfile.TemporaryDirectory(prefix="rk-programs-") as scratch:
         if names == "pytest" and "--quick" in arguments:
             return _run_pytest(arguments)
@@ -62,6 +65,10 @@ def _provide(cache: ProgramCache, names: Sequence[str], scratch: Path) -> None:
     else:
         cache.write_launchers(scratch / "bin")
         os.environ["PATH"] += f":{scratch}/bin"
+        # Playwright's own Node.js needs an unpacked library too.
+        node = Path(sysconfig.get_path("platlib"), "playwright/driver/node")
+        cache.write_launcher(scratch / "bin/playwright-node", node)
+        os.environ.setdefault("PLAYWRIGHT_NODEJS_PATH", str(scratch / "bin/playwright-node"))
 
 
 def _run_pytest(arguments: Sequence[str]) -> int:

@@ -10,6 +10,7 @@ import glob
 import importlib.util
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -75,6 +76,15 @@ def _succeeds(script: str) -> Callable[[], bool]:
     return probe
 
 
+def _can_bind_low_port() -> bool:
+    with socket.socket() as server:
+        try:
+            server.bind(("127.0.0.1", 80))
+        except OSError as error:
+            return not isinstance(error, PermissionError)
+    return True
+
+
 def _has_ray_disk_storage() -> bool:
     from actors.hosts import ray_version
 
@@ -91,7 +101,6 @@ exit 1
 
 _COMMANDS = {
     "busybox": "busybox-static",
-    "chromium": "chromium",
     "containerd": "containerd",
     "curl": "curl",
     "dnsmasq": "dnsmasq-base",
@@ -145,6 +154,7 @@ _FEATURES = {
         "allow user namespaces, or use a privileged container",
         _succeeds("unshare --map-root-user --mount mount -t tmpfs none ."),
     ),
+    "low-ports": Feature("run the tests as root", _can_bind_low_port),
     "cgroups": Feature(_AS_ROOT, _succeeds(_CREATE_CGROUP)),
     "priorities": Feature(_AS_ROOT, _succeeds('[ "$(nice -n -1 nice)" -lt "$(nice)" ]')),
     "autogroups": Feature(
@@ -217,7 +227,7 @@ _FEATURES = {
 }
 _GROUPS = {
     "control-plane": (),  # A cluster without real nodes, or a store of several processes.
-    "containers": ("ps",),
+    "containers": ("ps", "proot"),  # proot isolates containers where namespaces are forbidden.
     "helpers": ("proot", "slirp4netns", "nft", "iptables", "haproxy"),
     "cluster": ("containers", "kubectl", "helpers", "ip"),
     "other-user": ("mounts", "chown", "user-namespaces"),
@@ -237,6 +247,7 @@ _GROUPS = {
 PROGRAMS = {
     "kubectl": Program("kubectl"),
     "helm": Program("helm"),
+    "chromium": Program("chromium", ("chromium", "libatomic1")),  # The library is for Playwright.
     **{command: Program(command, (package,)) for command, package in _COMMANDS.items()},
     **_AT_USUAL_PATHS,
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import hashlib
+import html
 import os
 import shlex
 import shutil
@@ -30,9 +31,10 @@ _LAUNCHER = """#!/bin/sh
 root={root}
 for libraries in "$root"/usr/lib/*-linux-*; do :; done
 export LD_LIBRARY_PATH="$libraries:$libraries/pulseaudio" XTABLES_LIBDIR="$libraries/xtables"
-[ -e /etc/fonts/fonts.conf ] || export FONTCONFIG_SYSROOT="$root"
+[ -e /etc/fonts/fonts.conf ] || export FONTCONFIG_FILE="${{0%/*}}/fonts.conf"
 exec {program} "$@"
 """
+_FONTS = '<fontconfig><dir>{}</dir><cachedir prefix="xdg">fontconfig</cachedir></fontconfig>'
 
 
 class ProgramCache:
@@ -91,10 +93,8 @@ class ProgramCache:
                 _move_new_files(new / name, self.root / name)
 
     def _copy_client(self, name: str) -> dict[str, str]:
-        # Hosts that run tests often reach package mirrors only.
-        environment = {"RAYKUBE_CLIENT_SOURCES": "conda-forge,upstream,pypi", **os.environ}
         command = [str(PROJECT / "scripts/client-path"), name]
-        result = subprocess.run(command, env=environment, capture_output=True, text=True)
+        result = subprocess.run(command, capture_output=True, text=True)
         if result.returncode:
             return {name: result.stderr.strip()}
         shutil.copy(Path(result.stdout.strip(), name), self.root / "usr/bin")
@@ -106,13 +106,18 @@ class ProgramCache:
         patterns = ("usr/sbin/*", "usr/bin/*", "usr/lib/chromium/chromium")
         paths = [path for pattern in patterns for path in self.root.glob(pattern)]
         directory.mkdir()
+        fonts = html.escape(str(self.root / "usr/share/fonts"))  # Chromium crashes without any.
+        (directory / "fonts.conf").write_text(_FONTS.format(fonts))
         for name, path in {path.name: path for path in paths if path.is_file()}.items():
             if name in ("kubectl", "helm", "busybox"):  # Tests copy these static programs.
                 (directory / name).symlink_to(path)
-                continue
-            root, program = shlex.quote(str(self.root)), shlex.quote(str(path))
-            (directory / name).write_text(_LAUNCHER.format(root=root, program=program))
-            (directory / name).chmod(0o755)
+            else:
+                self.write_launcher(directory / name, path)
+
+    def write_launcher(self, launcher: Path, program: Path) -> None:
+        root, command = shlex.quote(str(self.root)), shlex.quote(str(program))
+        launcher.write_text(_LAUNCHER.format(root=root, program=command))
+        launcher.chmod(0o755)
 
 
 @contextlib.contextmanager

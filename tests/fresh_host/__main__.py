@@ -11,12 +11,15 @@ import re
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 
 from fresh_host import changes
 from fresh_host.system import ACCOUNTS, System, base_image, booted
 
 _DOCUMENTED = (".kube/config", ".raykube", ".cache/raykube", ".local/share/raykube")
+_EXIT_TIMEOUT_S = 30
+"""The namespaces of a rootless cluster close 10 s after their last use."""
 _FETCH = """import sys, urllib.request
 direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 print(direct.open(sys.argv[1], timeout=60).read())"""
@@ -56,6 +59,9 @@ def _check(system: System, tests: Sequence[str]) -> list[str]:
         _output(system, "scripts/test", "--collect-only", *tests)
     exit_code = subprocess.run(system.command("scripts/test", *tests)).returncode
     problems = [f"scripts/test exited with code {exit_code}"] if exit_code else []
+    deadline_s = time.monotonic() + _EXIT_TIMEOUT_S
+    while system.processes() and time.monotonic() < deadline_s:
+        time.sleep(0.5)
     problems += [f"still running: {command}" for command in system.processes()]
     return problems + changes.differences(before, snapshot(), allowed)
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from actors import user_directories
+from actors import files, user_directories
 from capabilities.catalogue import PROJECT
 
 ROOT, USER, CONTAINER = ACCOUNTS = ("root", "user", "container")
@@ -37,9 +37,9 @@ ip route add default via 10.0.2.2
 def base_image(suite: str) -> Path:
     """Return the root directory of a minimal Debian, which is built once."""
     image = user_directories.cache() / "minimal-debian" / suite
-    if not image.exists():
-        image.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=image.parent) as work:
+    image.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with files.locked(image.parent), tempfile.TemporaryDirectory(dir=image.parent) as work:
+        if not image.exists():
             options = ["--quiet", "--variant=minbase", f"--include={_PACKAGES}"]
             command = ["unshare", "--mount", "mmdebstrap", *options, suite, f"{work}/root"]
             subprocess.run(command, check=True)

@@ -18,6 +18,7 @@ import pytest
 from patience import seconds
 
 from cluster.cli.errors import NOT_READY, OK
+from cluster.compose import translation
 from cluster.rootless import access, namespaces
 
 ROOT = Path(__file__).parents[3]
@@ -69,7 +70,10 @@ class Cluster:
         host, _, port = address.rpartition(":")
         forwarded = access.forward(str(self.folder), host, int(port), "TCP")
         # The store's certificates name localhost, but not its IP address.
-        return f"localhost:{forwarded[1]}" if forwarded else address
+        if forwarded:
+            return f"localhost:{forwarded[1]}"
+        real_host, real_port = translation.real_address(str(self.folder), (host, int(port)))
+        return f"{real_host}:{real_port}"
 
     def fetch(self, url: str, data: bytes | None = None) -> str:
         """Request a page from a pod or Service. Without root, the host has no route to them."""

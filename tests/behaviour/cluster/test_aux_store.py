@@ -16,11 +16,7 @@ from patience import eventually, seconds
 
 from cluster.cli.errors import NOT_READY, USAGE
 
-pytestmark = [
-    pytest.mark.more,
-    pytest.mark.timeout(1500),
-    pytest.mark.needs("etcdctl"),
-]
+pytestmark = [pytest.mark.more, pytest.mark.timeout(1500), pytest.mark.needs("etcdctl", "cluster")]
 WAIT = f"--wait={seconds(180):.0f}s"
 CONFIG = "{apiVersion: raykube.dev/v1alpha1, kind: Cluster, auxStore: [leases, events], etcd: true}"
 SMALL = ("--nodes=0", "--simulated-nodes=1")

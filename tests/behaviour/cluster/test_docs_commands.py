@@ -175,7 +175,7 @@ ELSEWHERE = {
     ],
     "needs a Go project": ["go test ./...", "make test"],
     "needs systemd": ["systemd-run --user --scope raykube up", "loginctl enable-linger"],
-    "installs packages": ["apt install haproxy", "raykube install-extras aws"],
+    "installs packages": ["raykube install-extras aws"],
 }
 RUNS_TESTS = re.compile(r"scripts/(check|fuzz|test|vm)\b|RAYKUBE_CASES=\d+ pytest ")
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -229,8 +229,12 @@ def shell(
     cluster.kubectl("delete", "deployment,service,ingress", "web", "--ignore-not-found")
 
 
-@pytest.mark.needs("haproxy")
-@pytest.mark.parametrize("command", PRINTS)
+def with_needs(command: str) -> object:
+    names = ("curl", "low-ports") if command.startswith("curl") else ()
+    return pytest.param(command, marks=pytest.mark.needs(*names))
+
+
+@pytest.mark.parametrize("command", [*map(with_needs, PRINTS)])
 def test_a_command_prints_the_documented_output(
     shell: Callable[[str], CompletedProcess[str]], command: str
 ) -> None:

@@ -168,6 +168,7 @@ def test_partitioned_pods_are_unreachable_until_the_fault_ends(cluster, tmp_path
 
 
 @pytest.mark.more
+@pytest.mark.needs("cluster")
 def test_an_experiment_detects_its_planted_bug():
     command = [sys.executable, "-m", "campaigns.planted", "--only", "node-killed"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))

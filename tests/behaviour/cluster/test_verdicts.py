@@ -342,6 +342,7 @@ def process_state(pid: int) -> str:
     [signal.SIGKILL, *(pytest.param(n, marks=pytest.mark.more) for n in (signal.SIGINT, 0))],
     ids=["killed", "interrupted", "stopped"],
 )
+@pytest.mark.needs("user-namespaces")
 def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     shop: Cluster, tmp_path: Path, number: int
 ) -> None:
@@ -384,6 +385,7 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
 
 
 @pytest.mark.more
+@pytest.mark.needs("user-namespaces")
 def test_the_tutorial_finds_two_weaknesses_and_passes_once_they_are_fixed(shop: Cluster) -> None:
     example, page = ROOT / "examples/shop", ROOT / "docs/tutorials/first-experiment.md"
 

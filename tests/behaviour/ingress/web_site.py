@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from control.conftest import Plane, make_node
+from loopback import NETWORK
 from patience import comes_true, eventually, seconds
 
 from cluster.ingress.gateway.watches import CLASSES, GATEWAYS
@@ -23,7 +24,7 @@ from cluster.ingress.haproxy import Haproxy
 from cluster.ingress.server import IngressProxy
 from cluster.kubelet.runtimes.reap import reap
 
-NODE, PODS = "127.87.0.1", "127.87.1"
+NODE, PODS = f"127.{NETWORK}.200.1", f"127.{NETWORK}.201"
 HTTP, HTTPS = 20080, 20443
 """The node's ports behind the ingress Service."""
 CONTROLLERS = ["gateway", "ingress", "ingress-front"]
@@ -119,6 +120,7 @@ class Site:
             server.shutdown()
             server.server_close()
         reap(str(self.node_folder))
+        assert asyncio.run(self.haproxy.process()) is None, "HAProxy outlives its node"
 
     def apply(self, resource: str, *objects: Object) -> None:
         """Create or update objects with server-side apply."""

@@ -13,6 +13,7 @@ from typing import Any
 
 import go_clients
 import yaml
+from loopback import NETWORK
 from patience import seconds, timeout
 
 from actors.seams import system_seams
@@ -29,7 +30,7 @@ KUBECTL = shutil.which("kubectl")
 
 _TABLES = ["raykube-tests", "raykube-tests-policies"]
 """The nftables tables of the first node."""
-DNS_IP, SERVICE_IP = "127.89.0.10", "127.89.0.77"
+DNS_IP, SERVICE_IP = f"127.{NETWORK + 1}.0.10", f"127.{NETWORK + 1}.0.77"
 IDLE = "trap 'exit 0' TERM; sleep 1000 & wait"
 """A script that runs until SIGTERM. A plain `sleep` as PID 1 would use up its grace period."""
 
@@ -52,7 +53,9 @@ class Cluster:
         network namespaces and the cluster uses 10.x instead of 127.x addresses.
         """
         self.proxy_mode = proxy_mode
-        self._first = "10" if own_networks else "127"
+        self._own_networks = own_networks
+        self._pods = "10.88" if own_networks else f"127.{NETWORK}"
+        self._services = "10.89" if own_networks else f"127.{NETWORK + 1}"
         self.folder, self._api_config, self._node_config = folder, api_config, node or {}
         self.runtime = str(self._node_config.get("runtime", "process"))
         self._authority = Authority.create("test-ca")
@@ -90,7 +93,7 @@ class Cluster:
             store=[],
             tls=self._files("kube-apiserver", names=["127.0.0.1"]),
             kubelet_tls=self._files("kubelet-client", ("system:masters",)),
-            service_cidr=self._place("89.0.0/16"),
+            service_cidr=f"{self._services}.0.0/16",
             **self._api_config,
         )
         while not (await api.health()).ready:
@@ -103,29 +106,26 @@ class Cluster:
         await self._run(NetworkPolicies(), node_name="node-1", client=proxy, **policies)
         dns = self._client("system:dns")
         self.dns = DnsServer()
-        address = f"{self._place('89.0.10')}:0"
+        address = f"{self._services}.0.10:0"
         await self._run(self.dns, address=address, domain="cluster.local", client=dns, upstreams=[])
 
     def _proxy(self) -> dict[str, Any]:
         if self.proxy_mode == "userspace":
             return {"mode": "userspace"}
         ranges = {
-            "pods_cidr": self._place("88.0.0/16"),
-            "beside": {"node-1": self._place("88.1.0/24")},
+            "pods_cidr": f"{self._pods}.0.0/16",
+            "beside": {"node-1": f"{self._pods}.1.0/24"},
         }
         # This proxy manages the host-wide state.
         first = {"for_machine": self.proxy_mode == "ipvs"}
         return {"mode": self.proxy_mode, "table": _TABLES[0], **ranges, **first}
 
-    def _place(self, rest: str) -> str:
-        return f"{self._first}.{rest}"
-
     def _networks(self) -> dict[str, Any]:
-        if self._first == "127":
+        if not self._own_networks:
             return {}
         ranges = {
-            "service_cidr": self._place("89.0.0/16"),
-            "cluster_cidr": self._place("88.0.0/15"),
+            "service_cidr": f"{self._services}.0.0/16",
+            "cluster_cidr": f"{self._pods}.0.0/15",
             "tables": _TABLES if self.proxy_mode != "userspace" else [],
         }
         return {"pod_network": "own", "network": ranges}
@@ -141,15 +141,15 @@ class Cluster:
         self._call(self._run_kubelet(Kubelet(), number, data_dir))
 
     async def _run_kubelet(self, kubelet: Kubelet, number: int, data_dir: str) -> None:
-        name, ip = f"node-{number}", self._place(f"88.{number}.1")
+        name, ip = f"node-{number}", f"{self._pods}.{number}.1"
         await self._run(
             kubelet,
             node_name=name,
             node_ip=ip,
             client=self._client(f"system:node:{name}", ("system:nodes",)),
             data_dir=data_dir,
-            pod_cidr=self._place(f"88.{number}.0/24"),
-            cluster_dns=self._place("89.0.10"),
+            pod_cidr=f"{self._pods}.{number}.0/24",
+            cluster_dns=f"{self._services}.0.10",
             cluster_domain="cluster.local",
             tls=self._files(f"{name}-server", names=[ip]),
             port=0,

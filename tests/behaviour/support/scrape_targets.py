@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Callable
 
 from patience import eventually
 
 _ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
+_CLIENT = """
+import ssl, sys, urllib.error, urllib.request
+ca, token, *urls = sys.argv[1:]
+for url in urls:
+    request = urllib.request.Request(url, headers={"Authorization": "Bearer " + token})
+    try:
+        response = urllib.request.urlopen(request, context=ssl.create_default_context(cafile=ca))
+    except urllib.error.HTTPError as error:
+        response = error
+    print(response.read().decode())
+"""
 
 
 def check(kubectl: Callable[..., str], namespace: str) -> None:
@@ -23,8 +35,8 @@ def check(kubectl: Callable[..., str], namespace: str) -> None:
         ]
 
     def scrape(token: str, suffix: str = "") -> str:
-        curl = f'curl -sS --cacert {_ACCOUNT}/ca.crt -H "Authorization: Bearer {token}" '
-        script = curl + " ".join(url + suffix for url in urls())
+        client = f"python3 -c {shlex.quote(_CLIENT)} {_ACCOUNT}/ca.crt {token} "
+        script = client + " ".join(url + suffix for url in urls())
         return kubectl("exec", "-n", namespace, "scraper", "--", "sh", "-c", script)
 
     kubectl("run", "-n", namespace, "scraper", "--image=any", "--command", "--", "sleep", "999")

@@ -112,7 +112,7 @@ def run(tmp_path: Path) -> Any:
     async def whole(test: Callable[[Rig], Awaitable[None]]) -> None:
         runtime = ProcessRuntime(str(tmp_path / "node"))
         await runtime.start(lambda _uid: None)
-        runtime.isolation, runtime._own_users = "plain", False
+        runtime.isolation, runtime._own_users, runtime._proot = "plain", False, {}
         log = str(tmp_path / "0.log")
         env = {"PATH": os.environ["PATH"]}
         spec = ContainerSpec("u", "c", 0, uuid.uuid4().hex, ["sleep", "1000"], env, log)

@@ -10,6 +10,7 @@ import uuid
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from patience import seconds
 
 from actors.seams import system_seams
@@ -142,6 +143,7 @@ time.sleep(60)
 """
 
 
+@pytest.mark.needs("containers")
 def test_container_usage_includes_exited_processes(
     tmp_path: Path,
 ) -> None:
@@ -162,7 +164,7 @@ def test_container_usage_includes_exited_processes(
         assert used.cpu_ns >= 250_000_000
         assert used.rss_bytes > 20 << 20
         assert used.working_set_bytes >= used.rss_bytes
-        assert used.processes == 1
+        assert used.processes == (2 if runtime._proot else 1)  # proot is a process too.
         await check_pages(runtime)
         await runtime.kill(wanted.container_id)
         assert await runtime.usage() == {}

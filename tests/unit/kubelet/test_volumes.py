@@ -15,7 +15,7 @@ from patience import eventually
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.pods import tokens
-from cluster.kubelet.runtimes import host_mounts
+from cluster.kubelet.runtimes import host_mounts, pod_directories
 from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.volumes import mounting, ownership, projected_files, sub_paths
 from cluster.kubelet.volumes.local_store import LocalStore, detach_all
@@ -42,6 +42,7 @@ def manager(tmp_path: Path) -> Iterator[VolumeManager]:
     yield made
     for uid in os.listdir(tmp_path / "pods") if (tmp_path / "pods").exists() else ():
         asyncio.run(fresh(tmp_path).tear_down(uid))
+        pod_directories.remove(str(tmp_path / "pods" / uid))  # The runtime does this for a kubelet.
     assert not mounting.below(str(tmp_path))
 
 
@@ -199,6 +200,7 @@ def test_a_memory_empty_dir_uses_the_smallest_limit(manager: VolumeManager, tmp_
             Path(mount(manager, obj).source, "x").write_bytes(b"x" * (size + 1))
 
 
+@pytest.mark.usefixtures("manager")  # for its cleanup
 def test_volumes_of_an_earlier_kubelet_are_found_and_torn_down(tmp_path: Path) -> None:
     """Invariant: A pod's mounts are recorded before they are made, so that the next kubelet can
     undo them.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import pathlib
 import random
 import struct
@@ -76,7 +77,7 @@ def test_bbolts_own_check_finds_nothing_wrong(tmp_path: pathlib.Path) -> None:
         capture_output=True,
         text=True,
         check=False,
-        env={"ETCDCTL_API": "3"},
+        env={"ETCDCTL_API": "3", "PATH": os.environ["PATH"]},
     )
     assert (done.returncode, '"Keys" : 30300' in done.stdout) == (0, True), done
     assert f'"Size" : {(tmp_path / "a.db").stat().st_size}' in done.stdout

@@ -8,6 +8,10 @@ from suite.printed import ROOT, Check, Group
 
 Object = dict[str, Any]
 
+# The host's files may lack `ip`, and busybox lacks Python. 0x89A0 is SIOCBRADDBR.
+_ADD_LINK = """if command -v ip; then ip link add dummy-rk type dummy
+else python3 -c 'import fcntl, socket; fcntl.ioctl(socket.socket(), 0x89A0, b"dummy-rk")'; fi"""
+
 
 def _secure(**context: Any) -> Object:
     return {"securityContext": context}
@@ -29,7 +33,7 @@ CONTAINERS = Group(
         Check(
             "[sig-node] Security Context When creating a pod with privileged should run the"
             " container as unprivileged when false",
-            "ip link add dummy-rk type dummy 2>&1 | grep -ciE 'not permitted|denied'", "1",
+            f"{_ADD_LINK} 2>&1 | grep -ciE 'not permitted|denied'", "1",
             _secure(privileged=False),
         ),
         Check(
