@@ -103,6 +103,6 @@ def test_a_removed_cluster_leaves_nothing_on_any_host(
 ) -> None:
     second.raykube("down")
     for machine, number in ((first, 1), (second, 2)):
-        assert "home" not in machine.run("ls", hosts.disk).split()
+        assert machine.run("ls", "-A", hosts.home) == ""  # The directory itself is the user's.
         # The kernel removes network namespaces asynchronously.
         eventually(lambda n=number: not any(name.startswith("rk") for name in links(first, n)))
