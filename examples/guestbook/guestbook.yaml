@@ -11,7 +11,7 @@ metadata:
 data:
   backend.py: |
     """Keeps the entries; writing takes the token from the Secret."""
-    import http.server, json, os, signal
+    import http.server, json, os, signal, socket
 
     MOUNTS = os.environ.get("RAYKUBE_MOUNTS", "")
     TOKEN = open(MOUNTS + "/etc/guestbook/token").read().strip()
@@ -40,10 +40,11 @@ data:
 
     print("backend listens on", os.environ["POD_IP"], flush=True)
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
+    socket.getfqdn = str  # The server would wait for a reverse DNS lookup before it listens.
     http.server.ThreadingHTTPServer((os.environ["POD_IP"], 8081), Handler).serve_forever()
   frontend.py: |
     """Shows the page; asks the back end through its Service."""
-    import html, http.server, json, os, signal, urllib.parse, urllib.request
+    import html, http.server, json, os, signal, socket, urllib.parse, urllib.request
 
     BACKEND = os.environ["BACKEND_URL"]
     TOKEN = os.environ["GUESTBOOK_TOKEN"]
@@ -94,6 +95,7 @@ data:
 
     print("front end listens on", os.environ["POD_IP"], flush=True)
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
+    socket.getfqdn = str  # The server would wait for a reverse DNS lookup before it listens.
     http.server.ThreadingHTTPServer((os.environ["POD_IP"], 8080), Handler).serve_forever()
 ---
 apiVersion: v1
