@@ -120,7 +120,8 @@ class Site:
             server.shutdown()
             server.server_close()
         reap(str(self.node_folder))
-        assert asyncio.run(self.haproxy.process()) is None, "HAProxy outlives its node"
+        # The last threads of a killed process can keep its sockets open for a moment.
+        eventually(lambda: asyncio.run(self.haproxy.process()) is None, "HAProxy has exited")
 
     def apply(self, resource: str, *objects: Object) -> None:
         """Create or update objects with server-side apply."""
