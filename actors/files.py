@@ -55,11 +55,11 @@ def _sync_folder(folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def locked(folder: str | Path) -> Iterator[None]:
+def locked(folder: str | Path, operation: int = fcntl.LOCK_EX) -> Iterator[None]:
     """Lock a directory against other processes. No lock file is created."""
     lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        fcntl.flock(lock, operation)
         yield
     finally:
         os.close(lock)

@@ -82,6 +82,8 @@ def group_of(test: str) -> str:
 
 
 def place_of(test: str) -> int:
+    if ALONE.match(test):  # With --quick, these are the longest tests.
+        return -1
     return next((n for n, folder in enumerate(ORDER) if test.startswith(folder)), len(ORDER))
 
 

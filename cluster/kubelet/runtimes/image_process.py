@@ -68,7 +68,9 @@ def _on_host(spec: ContainerSpec) -> dict[str, Any]:
             "entry point is unknown: load it with `raykube images load`, or give the container a "
             "`command`",
         )
-    path = f"{os.environ.get('PATH', os.defpath)}:{os.path.join(sys.prefix, 'bin')}"
+    # The node's own PATH may lack the system's directories.
+    directories = [*os.get_exec_path(), os.path.join(sys.prefix, "bin"), *_PATH.split(":")]
+    path = ":".join(dict.fromkeys(directories))
     home = "/" if spec.uid else "/root"
     return {
         "command": [*spec.command, *spec.args],

@@ -100,6 +100,19 @@ def test_exit_code_and_both_streams_are_recorded(data_dir: str, isolation: str) 
     in_test(test())
 
 
+def test_containers_are_isolated_if_the_nodes_path_has_no_system_directory(
+    data_dir: str, isolation: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", data_dir)
+
+    async def test() -> None:
+        runtime = await runtime_at(data_dir, isolation)
+        container = await run_to_end(runtime, spec(data_dir, "sh", "-c", "exit 3", env={}))
+        assert (runtime.isolation, container.exit_code) == (isolation, 3)
+
+    in_test(test())
+
+
 def test_an_unfinished_line_and_a_very_long_one_are_written_in_parts(data_dir: str) -> None:
     async def test() -> None:
         runtime = await runtime_at(data_dir, "plain")
