@@ -42,7 +42,11 @@ class CloudNodeController(Controller):
         return None
 
     async def _initialise(self, key: str, node: Object) -> Result | None:
-        found = await self._ask(node)
+        try:
+            found = await self._ask(node)
+        except CloudError as error:
+            self.events.event(_reference(node), "Warning", "InitializationFailed", str(error))
+            raise
         if found is None:
             return None
         instances.addresses(node, found.addresses)  # Validate before writing anything.

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-from aws_server import REGION
+import asyncio
+
+import pytest
+from aws_server import REGION, Site
 from cloud_plane import balanced, manager
 
 from cluster.cloud.controllers import instances, route
+from cluster.cloud.interface import CloudError
+from cluster.cloud.providers.aws.api import Aws, Settings
+from cluster.cloud.providers.aws.instances import Ec2Instances
 from cluster.cloud.providers.aws.ports import SCHEME
 
 
@@ -66,6 +72,27 @@ def test_nodes_get_instance_data_and_are_deleted_with_their_instance(
         await plane.until(shut_down)
 
     control_plane(test)
+
+
+def test_an_address_that_two_vpcs_use_is_refused_until_the_vpc_is_named(make, site):
+    address, other = site.run("n1")["address"], Site(site.server)
+    [twin] = other.ec2.run_instances(
+        ImageId="ami-12c6146b",
+        MinCount=1,
+        MaxCount=1,
+        SubnetId=other.subnets[0],
+        PrivateIpAddress=address,
+    )["Instances"]
+
+    def find(**config):
+        settings = Settings.parse({"region": REGION, "endpointURL": site.server.url, **config})
+        ec2 = Ec2Instances(Aws(settings, "test"), {"n1": [address]}, settings.vpc_id)
+        return asyncio.run(ec2.of(make.node("n1")))["InstanceId"]
+
+    with pytest.raises(CloudError, match=f"{twin['InstanceId']} in {other.vpc}.*set vpcID"):
+        find()
+    assert find(vpcID=site.vpc) == site.instances["n1"]
+    assert find(vpcID=other.vpc) == twin["InstanceId"]
 
 
 def test_a_load_balancer_follows_its_service_and_leaves_nothing(control_plane, make, site):

@@ -18,7 +18,7 @@ from cluster.cloud.providers.aws.routes import VpcRoutes
 from cluster.controllers.framework import Context
 from cluster.machinery import config_files
 
-_FIELDS = {"region": str, "endpointURL": str, "subnets": [str], "routes": bool}
+_FIELDS = {"region": str, "endpointURL": str, "vpcID": str, "subnets": [str], "routes": bool}
 
 
 def check(config: Mapping[str, Any]) -> None:
@@ -30,7 +30,7 @@ def check(config: Mapping[str, Any]) -> None:
 def provider(context: Context) -> Provider:
     settings = Settings.parse(context.config["cloud_config"])
     aws = Aws(settings, context.config["cluster_name"])
-    instances = Ec2Instances(aws, addresses_of(context.config["machines"]))
+    instances = Ec2Instances(aws, addresses_of(context.config["machines"]), settings.vpc_id)
     balancers = NetworkLoadBalancers(aws, instances, settings.subnets)
     routes = VpcRoutes(aws, instances, context.informers.of("nodes").list)
     return Provider(

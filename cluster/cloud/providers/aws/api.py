@@ -30,6 +30,8 @@ class Settings:
     """The subnets for load balancers. The default is the subnets of the nodes."""
     routes: bool = False
     """Whether VPC route tables route pod traffic, instead of the nodes' overlay network."""
+    vpc_id: str = ""
+    """The VPC of the hosts. Other VPCs of the account may use the same private addresses."""
 
     @classmethod
     def parse(cls, given: Mapping[str, Any]) -> Settings:
@@ -39,6 +41,7 @@ class Settings:
             "endpointURL": "endpoint_url",
             "subnets": "subnets",
             "routes": "routes",
+            "vpcID": "vpc_id",
         }
         if unknown := sorted(set(given) - set(names)):
             raise ValueError(

@@ -33,16 +33,15 @@ def instance_id(provider_id: str) -> str:
 
 
 class Ec2Instances:
-    def __init__(self, aws: Aws, addresses: Mapping[str, Sequence[str]]) -> None:
-        self._aws, self._addresses = aws, addresses
+    def __init__(self, aws: Aws, addresses: Mapping[str, Sequence[str]], vpc_id: str = "") -> None:
+        self._aws, self._addresses, self._vpc_id = aws, addresses, vpc_id
 
     async def of(self, node: Object) -> Object | None:
         """Return a node's instance, or None if it has none or the instance was terminated."""
         if own := instance_id((node.get("spec") or {}).get("providerID") or ""):
             found = await self._by_id(own)
         elif addresses := self._addresses.get(node["metadata"]["name"]):
-            wanted = filters(private_ip_address=addresses, instance_state_name=ALIVE)
-            found = await self._list(Filters=wanted)
+            found = await self._by_address(node["metadata"]["name"], addresses)
         else:
             return None
         return next((each for each in found if each["State"]["Name"] in ALIVE), None)
@@ -82,6 +81,20 @@ class Ec2Instances:
             zone,
             self._aws.region,
         )
+
+    async def _by_address(self, node: str, addresses: Sequence[str]) -> list[Object]:
+        """Return at most one instance. Raises CloudError if several have one of the addresses."""
+        conditions = filters(private_ip_address=addresses, instance_state_name=ALIVE)
+        if self._vpc_id:
+            conditions += filters(vpc_id=[self._vpc_id])
+        instances = await self._list(Filters=conditions)
+        if len(instances) > 1:
+            listed = ", ".join(f"{each['InstanceId']} in {each.get('VpcId')}" for each in instances)
+            raise CloudError(
+                f"several EC2 instances have an address of the host of node {node} ({listed}): "
+                "set vpcID in --cloud-config, or the node's spec.providerID"
+            )
+        return instances
 
     async def _by_id(self, own: str) -> list[Object]:
         try:
