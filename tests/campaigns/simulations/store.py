@@ -1,6 +1,6 @@
 """The commands of `scripts/simulate` that simulate the store.
 
-The commands are `store --seeds A..B` and `planted`. See docs/internals/simulation.md.
+The commands are `store`, `lost-disks` and `planted`. See docs/internals/simulation.md.
 """
 
 from __future__ import annotations
@@ -42,8 +42,7 @@ def main() -> None:
 )
 def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, ...]) -> None:
     """Simulate the store with each seed. Exit with status 1 if there is a violation."""
-    first, _, last = seeds.partition("..")
-    numbers = range(int(first), int(last or first) + 1)
+    numbers = _parse_seeds(seeds)
     with ProcessPoolExecutor(workers, _FORK) as pool:
         reports = pool.map(partial(run_with, bug, members, removed=removed), numbers)
         failed = sum(_tell(report, bug, removed) for report in reports)
@@ -63,6 +62,22 @@ def planted(seeds: int, only: str, members: int, workers: int) -> None:
         found = sum(map(_tell_found, names, pool.map(partial(find, seeds, members), names)))
     click.echo(f"{found} of {len(names)} planted bugs found")
     sys.exit(0 if names and found == len(names) else 1)
+
+
+@main.command("lost-disks")
+@click.option("--seeds", required=True, help="an inclusive range A..B, or one seed")
+def lose_disks(seeds: str) -> None:
+    """Wipe members, including majorities, and stop at the first seed that loses a write."""
+    from campaigns.simulations import lost_disks
+
+    for seed in (numbers := _parse_seeds(seeds)):
+        lost_disks.run_seed(seed)
+    click.echo(f"{len(numbers)} seeds, no write lost")
+
+
+def _parse_seeds(seeds: str) -> range:
+    first, _, last = seeds.partition("..")
+    return range(int(first), int(last or first) + 1)
 
 
 def run_with(bug: str, members: int, seed: int, removed: Sequence[str] = ()) -> Report:
