@@ -12,11 +12,11 @@ import os
 import signal
 import sys
 import tempfile
+import threading
 import time
 import webbrowser
 from dataclasses import asdict, replace
 from functools import partial
-from html import escape
 from pathlib import Path
 
 import click
@@ -27,7 +27,7 @@ from cluster.chaos.verdict import Row
 from cluster.cli.errors import NO_CLUSTER, CommandError
 from cluster.cli.experiments import experiment_files
 from cluster.compose import copies
-from cluster.dashboard import feed
+from cluster.dashboard import browser_redirect, feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
 from cluster.lifecycle import host_check, status
@@ -85,9 +85,12 @@ async def _serve(
     try:
         click.echo(url)
         click.echo("Open this URL in a browser on this host. Ctrl-C stops the dashboard.", err=True)
-        if open_browser:
-            _open(url, directory)
-        await stopped.wait()
+        async with contextlib.AsyncExitStack() as stack:
+            if open_browser:
+                redirect = await stack.enter_async_context(browser_redirect.serving(url))
+                # With $BROWSER, the call returns only when the browser exits.
+                threading.Thread(target=webbrowser.open, args=(redirect,), daemon=True).start()
+            await stopped.wait()
     finally:
         await dashboard.stop()
 
@@ -126,16 +129,6 @@ def _seams(name: str) -> Seams:
         return system_seams()
     network = CrossingNetwork(partial(access.inside_socket, str(clusters.folder(name))))
     return replace(system_seams(), network=network)
-
-
-def _open(url: str, directory: Path) -> None:
-    """Open the URL in a browser through a private redirect file.
-
-    The URL contains a token, and other users can read a browser's command line.
-    """
-    file = directory / "open.html"
-    file.write_text(f'<meta http-equiv="refresh" content="0;url={escape(url)}">', encoding="utf-8")
-    webbrowser.open(file.as_uri())
 
 
 def print_feed(name: str, once: bool, run: str) -> None:
