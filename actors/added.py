@@ -4,13 +4,12 @@ restart.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from actors import files
+from actors import state_files
 from actors.component import ActorSpec, ComponentSpec
 
 FILE_NAME = "added.json"
@@ -39,25 +38,23 @@ def from_dict(given: dict[str, Any]) -> ActorSpec:
 
 
 def read(folder: str) -> tuple[ActorSpec, ...]:
-    try:
-        found = json.loads((Path(folder) / FILE_NAME).read_text())
-    except FileNotFoundError:
-        return ()
-    return tuple(map(from_dict, found))
+    remedy = "put back a copy, or write `[]` to it to drop the components that were added later"
+    path = Path(folder, FILE_NAME)
+    return state_files.read_record(path, lambda rows: tuple(map(from_dict, rows)), remedy) or ()
 
 
 def keep(folder: str, spec: ActorSpec) -> None:
     """Write an actor spec durably to the cluster directory, replacing any spec of the same name."""
     others = [to_dict(known) for known in read(folder) if known.name != spec.name]
-    files.replace_json(Path(folder) / FILE_NAME, [*others, to_dict(spec)])
+    state_files.write_record(Path(folder) / FILE_NAME, [*others, to_dict(spec)])
 
 
 def drop(folder: str, name: str) -> None:
     """Delete the saved spec of this name, if there is one."""
     others = [to_dict(known) for known in read(folder) if known.name != name]
-    files.replace_json(Path(folder) / FILE_NAME, others)
+    state_files.write_record(Path(folder) / FILE_NAME, others)
 
 
 def write(folder: str, specs: Iterable[ActorSpec]) -> None:
     """Replace all saved specs atomically."""
-    files.replace_json(Path(folder) / FILE_NAME, [to_dict(spec) for spec in specs])
+    state_files.write_record(Path(folder) / FILE_NAME, [to_dict(spec) for spec in specs])

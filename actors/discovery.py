@@ -8,26 +8,21 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from actors import files
+from actors import state_files
 
 FILE_NAME = "endpoints.json"
 
 
 def publish(folder: str, picture: dict[str, Any]) -> None:
     """Atomically write `endpoints.json`. `picture` maps each actor's name to its state."""
-    target = Path(folder) / FILE_NAME
-    temporary = target.with_suffix(f".{files.unique_suffix()}")
-    temporary.write_text(json.dumps(picture, sort_keys=True))
-    temporary.replace(target)
+    state_files.write_disposable(
+        Path(folder, FILE_NAME), json.dumps(picture, sort_keys=True).encode()
+    )
 
 
 def read(folder: str) -> dict[str, Any]:
     """Return the last published state of the actors, or an empty dict if there is none."""
-    try:
-        picture: dict[str, Any] = json.loads((Path(folder) / FILE_NAME).read_text())
-    except FileNotFoundError:
-        return {}
-    return picture
+    return state_files.read_disposable_json(Path(folder, FILE_NAME), dict) or {}
 
 
 def age_s(folder: str) -> float | None:

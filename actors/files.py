@@ -1,41 +1,14 @@
-"""Writes the small files of a cluster's directory atomically, durably and with mode 0600."""
+"""Locks files and directories, and detects a full disk."""
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
-import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 FULL_BELOW_BYTES = 1 << 20
-
-
-def unique_suffix() -> str:
-    """Return a suffix for temporary files that is unique among hosts with a shared home."""
-    return f"{os.uname().nodename}.{os.getpid()}"
-
-
-def replace(target: Path, content: bytes) -> None:
-    """Replace a file atomically. The content is on the disk when this returns."""
-    temporary = target.with_name(f".{target.name}.{unique_suffix()}")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(target)
-    _sync_folder(target.parent)
-
-
-def replace_link(link: Path, destination: str) -> None:
-    """Point a symbolic link at `destination`, atomically and durably."""
-    temporary = link.with_name(f".{link.name}.{os.urandom(4).hex()}")
-    temporary.symlink_to(destination)
-    temporary.replace(link)
-    _sync_folder(link.parent)
 
 
 def is_disk_full(folder: str) -> bool:
@@ -44,14 +17,6 @@ def is_disk_full(folder: str) -> bool:
     blocks = found.f_bfree if os.geteuid() == 0 else found.f_bavail
     no_blocks = found.f_blocks > 0 and blocks * found.f_frsize < FULL_BELOW_BYTES
     return no_blocks or (found.f_files > 0 and found.f_favail == 0)
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 @contextlib.contextmanager
@@ -85,7 +50,3 @@ def is_locked(path: Path) -> bool:
     except FileNotFoundError:
         pass
     return False
-
-
-def replace_json(target: Path, value: Any) -> None:
-    replace(target, json.dumps(value, indent=1, sort_keys=True).encode())

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from actors import state_files
 from actors.component import ActorSpec, Component, ComponentSpec, Health, call, create
 from actors.errors import ComponentFailed, reason_of
 from actors.failures import Failures
@@ -111,15 +112,7 @@ def write_files(files: Sequence[tuple[str, bytes]]) -> None:
     A file is not overwritten if an older release has renewed it and left a marker file (KEPT).
     """
     for path, content in files:
-        if os.path.exists(path) and os.path.exists(path + KEPT):
-            continue
-        os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
-        if os.path.exists(path):
-            with open(path, "rb") as existing:
-                if existing.read() == content:
-                    continue
-        temporary = f"{path}.{os.getpid()}"
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as new:
-            new.write(content)
-        os.replace(temporary, path)
+        existing = state_files.read_disposable(path, bytes)
+        if existing != content and not (existing and os.path.exists(path + KEPT)):
+            os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
+            state_files.write_disposable(path, content)

@@ -6,14 +6,12 @@ is stopped.
 
 from __future__ import annotations
 
-import contextlib
-import json
 import os
 import socket
 from collections.abc import Mapping
 from pathlib import Path
 
-from actors import files
+from actors import files, state_files
 from actors.placement import Machine
 
 _STEP = 10
@@ -35,7 +33,7 @@ def reserve(folder: str, address: str, usual: Mapping[str, int]) -> dict[str, in
                 own[name] = _first_free(address, port, taken)
                 taken.add(own[name])
         os.makedirs(folder, mode=0o700, exist_ok=True)
-        files.replace_json(_note(folder, address), own)
+        state_files.write_record(_note(folder, address), own)
     return {name: own[name] for name in usual}
 
 
@@ -45,7 +43,7 @@ def addresses(folder: str) -> set[str]:
 
 
 def release(folder: str, address: str) -> None:
-    _note(folder, address).unlink(missing_ok=True)
+    state_files.remove_record(_note(folder, address))
 
 
 def _note(folder: str, address: str) -> Path:
@@ -57,10 +55,8 @@ def _note(folder: str, address: str) -> Path:
 
 
 def _read(note: Path) -> dict[str, int]:
-    with contextlib.suppress(FileNotFoundError):
-        found: dict[str, int] = json.loads(note.read_text(encoding="utf-8"))
-        return found
-    return {}
+    """Read a cluster's reserved ports. A damaged file must not block the other clusters."""
+    return state_files.salvage_record(note, dict) or {}
 
 
 def _of_other_clusters(folder: str, address: str) -> set[int]:

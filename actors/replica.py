@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import shutil
 import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from actors import files
+from actors import state_files
 from actors.fencing import Term
 
 DIRECTORY = "replica"
 TERM = "term.json"
+REMEDY = f"put back a copy; on a Ray cluster, each host of the store has one in {DIRECTORY}/"
+"""What to do about a replicated file that is lost."""
 
 
 class Version(NamedTuple):
@@ -40,10 +41,10 @@ def read_term(folder: str) -> tuple[Term, str]:
 
     A directory from an older release has term 0 and an empty ID.
     """
-    try:
-        saved = json.loads(Path(folder, TERM).read_text(encoding="utf-8"))
-    except FileNotFoundError:
-        return Term(), ""
+    return state_files.read_record(Path(folder, TERM), _parse_term, REMEDY) or (Term(), "")
+
+
+def _parse_term(saved: Mapping[str, Any]) -> tuple[Term, str]:
     return Term(saved["number"], saved["host"]), saved["cluster"]
 
 
@@ -56,7 +57,7 @@ def begin_term(folder: str, host: str) -> Term:
     last, cluster = read_term(folder)
     term = Term(last.number + 1, host)
     saved = term._asdict() | {"cluster": cluster or os.urandom(8).hex()}
-    files.replace_json(Path(folder, TERM), saved)
+    state_files.write_record(Path(folder, TERM), saved)
     return term
 
 
@@ -70,7 +71,7 @@ def version(folder: str, names: Iterable[str]) -> Version:
 
 
 def read(folder: str, names: Iterable[str]) -> Replica:
-    """Read the named files of a cluster directory into a `Replica`, skipping missing files.
+    """Read the named files of a cluster directory into a `Replica`, skipping lost files.
 
     The directory's version is read before the files, so a concurrent write shows up later as a
     newer version.
@@ -78,9 +79,16 @@ def read(folder: str, names: Iterable[str]) -> Replica:
     names = list(names)
     found, contents = version(folder, names), {}
     for name in names:
-        with contextlib.suppress(FileNotFoundError):
-            contents[name] = Path(folder, name).read_bytes()
+        # The fallback keeps the damage of one file from spreading to all replicas.
+        if content := _read_intact(Path(folder, name)) or _read_intact(Path(path(folder), name)):
+            contents[name] = content
     return Replica(found, contents)
+
+
+def _read_intact(file: Path) -> bytes | None:
+    if file.suffix != ".json":
+        return state_files.read_disposable(file, bytes)
+    return state_files.salvage_record(file, state_files.encode_record)
 
 
 def write(folder: str, replica: Replica) -> None:
@@ -91,7 +99,9 @@ def write(folder: str, replica: Replica) -> None:
     for name, content in replica.contents.items():
         path = Path(folder, name)
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        files.replace(path, content)
+        if os.path.exists(spare := state_files.spare_of(path)):
+            state_files.write_durable(spare, content)
+        state_files.write_durable(path, content)
         os.utime(path, ns=(replica.version.changed_ns, replica.version.changed_ns))
 
 
@@ -109,7 +119,7 @@ def keep(folder: str, replica: Replica) -> None:
     new = Path(tempfile.mkdtemp(prefix=f".{DIRECTORY}-", dir=folder))
     try:
         write(str(new), replica)
-        files.replace_link(link, new.name)
+        state_files.replace_link(link, new.name)
     except OSError:
         if link.resolve() != new.resolve():
             shutil.rmtree(new, ignore_errors=True)

@@ -27,6 +27,10 @@ def memfd_create(name: str) -> int:
     return _checked(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
 
 
+def syncfs(descriptor: int) -> None:
+    _checked(_libc.syncfs(descriptor))
+
+
 def _checked(result: int) -> int:
     if result < 0:
         number = ctypes.get_errno()

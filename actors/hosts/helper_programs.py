@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from actors import files, user_directories, user_files
+from actors import state_files, user_directories, user_files
 
 Bundle = Mapping[str, bytes]
 """The contents of a bundle's files, by relative path."""
@@ -143,7 +143,7 @@ def install(name: str, bundle: Bundle) -> None:
         except OSError:
             if not target.exists():  # Another host with the same home may have been faster.
                 raise
-        files.replace_link(directory() / name, target.name)
+        state_files.replace_link(directory() / name, target.name)
         for command in commands:
             (launchers / command).replace(directory() / "bin" / command)
 
@@ -159,7 +159,7 @@ def _write_launcher(path: Path, name: str, bundle: Path) -> None:
 
 def _write_executable(path: Path, content: bytes) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    files.replace(path, content)
+    state_files.write_durable(path, content)
     path.chmod(0o755)
 
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import json
 import os
 import secrets
+import shlex
 import shutil
 import signal
 import subprocess
@@ -21,12 +21,13 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from actors.errors import HostUnavailable
 from actors.hosts import ray_lean, ray_version, ray_worker
 
 MARKER = "RAYKUBE_CLUSTER_FOLDER"
 TOKEN_FILE = "ray-token"
+_RECORD, _DIRECTORY = "ray.json", "run"
 _GCS = "/core/src/ray/gcs/gcs_server"
 
 # By default, Ray runs workers at nice 15 and as the first victims of the OOM killer, and spends 15
@@ -103,9 +104,7 @@ def disk_storage_environment(directory: str) -> dict[str, str]:
 
 
 def write_token(directory: str) -> None:
-    path = Path(directory, TOKEN_FILE)
-    path.touch(mode=0o600)
-    path.write_text(secrets.token_hex(32), encoding="utf-8")
+    state_files.write_disposable(Path(directory, TOKEN_FILE), secrets.token_hex(32).encode())
 
 
 def start(
@@ -117,8 +116,8 @@ def start(
     protected by a token. `preload` lists the modules that every worker needs.
     """
     # Ray makes its own directory world-writable, so only a private parent keeps other users out.
-    # The path is short because Ray appends up to 65 bytes and a socket path is limited to 107.
-    temp_folder = f"/tmp/raykube-{secrets.token_hex(4)}"
+    temp_folder = _choose_directory(folder)
+    shutil.rmtree(Path(folder, _DIRECTORY), ignore_errors=True)
     os.makedirs(temp_folder, mode=0o700)
     write_token(folder)
     log_path = Path(folder) / "logs" / "ray-head.log"
@@ -145,6 +144,20 @@ def start(
         said = log_path.read_text(errors="replace")[-800:]
         raise HostUnavailable(f"`ray start` {ended}; the last lines of {log_path} are:\n{said}")
     return head
+
+
+def _choose_directory(folder: str) -> str:
+    """Return the directory for Ray's files, preferably one that no cleaner of /tmp visits.
+
+    Ray cannot start an actor without the sockets there.
+    """
+    preferred = os.path.abspath(os.path.join(folder, _DIRECTORY))
+    bytes_max = ray_lean.DIRECTORY_BYTES_MAX if _is_lean() else ray_lean.USUAL_DIRECTORY_BYTES_MAX
+    # Ray passes the path through command lines without quoting it.
+    if len(f"{preferred}/ray") <= bytes_max and shlex.quote(preferred) == preferred:
+        return preferred
+    parent = "/var/tmp" if os.access("/var/tmp", os.W_OK) else "/tmp"
+    return f"{parent}/raykube-{secrets.token_hex(4)}"
 
 
 def _command(address: str, ray_directory: str) -> list[str]:
@@ -175,15 +188,28 @@ def _profile(preload: Sequence[str]) -> dict[str, str]:
 
 
 def save(head: RayHead) -> None:
-    files.replace_json(Path(head.folder) / "ray.json", asdict(head))
+    state_files.write_record(Path(head.folder, _RECORD), asdict(head))
 
 
 def load(folder: str) -> RayHead | None:
     """Return the head that `start` recorded in this directory, whether or not it is running."""
-    try:
-        return RayHead(**json.loads((Path(folder) / "ray.json").read_text()))
-    except FileNotFoundError:
-        return None
+    return state_files.salvage_record(Path(folder, _RECORD), lambda fields: RayHead(**fields))
+
+
+def find(folder: str) -> RayHead | None:
+    """Return the recorded head, or else a running head whose record is lost."""
+    if (head := load(folder)) is not None:
+        return head
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if (
+                _program(pid).endswith(_GCS)
+                and f"{MARKER}={folder}".encode() in _environment(pid)
+                # A cluster in a container on this host may have the same path.
+                and os.path.samefile(f"/proc/{pid}/root/{folder}", folder)
+            ):
+                return RayHead(folder, "", _session(pid), os.path.join(folder, _DIRECTORY))
+    return None
 
 
 def hold_files(folder: str) -> None:
@@ -209,7 +235,7 @@ def end(head: RayHead, *, timeout_s: float = 10.0) -> None:
             raise HostUnavailable(f"failed to kill these processes of the Ray head: {pids}")
         time.sleep(0.02)
     shutil.rmtree(head.temp_folder, ignore_errors=True)
-    (Path(head.folder) / "ray.json").unlink(missing_ok=True)
+    state_files.remove_record(Path(head.folder, _RECORD))
 
 
 def processes(head: RayHead) -> list[int]:
@@ -245,10 +271,14 @@ def installation(head: RayHead) -> str:
     """Return the location of the Ray installation that the head and its workers run from."""
     for pid in processes(head):
         with contextlib.suppress(OSError):
-            program = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[0].decode()
+            program = _program(str(pid))
             if program.endswith(_GCS):
                 return program.removesuffix(_GCS)
     return ""
+
+
+def _program(pid: str) -> str:
+    return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0])
 
 
 def _session(pid: str) -> int:

@@ -30,6 +30,10 @@ AGENT_PORTS = {
     "--runtime_env_agent_command=": ("runtime_env_agent_port=1",),
 }  # fmt: skip
 REGISTRATION_POLLS, REGISTRATION_POLL_S = 100, 0.02
+USUAL_DIRECTORY_BYTES_MAX, DIRECTORY_BYTES_MAX = 42, 83
+"""The longest temporary directory for which socket paths fit in 107 bytes: with Ray's names, and
+with the shorter names of a lean head.
+"""
 UNUSED = ("pyarrow", "pydantic", "starlette")
 """If these are installed, Ray imports them in every worker and driver to serialize their objects.
 pyarrow alone takes 0.1 s and 27 MB. raykube's actors send no such objects.
@@ -56,6 +60,9 @@ def apply(ray_params: Any, _head: bool) -> None:
     from ray._private import node, services
 
     sys.modules["ray.dashboard.optional_deps"] = None  # type: ignore[assignment]  # slow: for agents
+    if len(ray_params.temp_dir or "") > USUAL_DIRECTORY_BYTES_MAX:
+        ray_params.raylet_socket_name = f"{ray_params.temp_dir}/raylet"
+        ray_params.plasma_store_socket_name = f"{ray_params.temp_dir}/plasma"
     ray_params.worker_path = str(WORKER)
     ray_params.ray_client_server_port = None  # The server for `ray://` would be another process.
 

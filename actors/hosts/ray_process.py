@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import select
 import signal
@@ -74,6 +75,23 @@ def end_with_raylet() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
     threading.Thread(target=wait, name="raylet", daemon=True).start()
+
+
+def hold_session_files() -> None:
+    """Keep systemd-tmpfiles from removing old files of Ray's session, such as our code."""
+    with contextlib.suppress(OSError):
+        session = os.open(f"{_option('temp-dir')}/session_latest", os.O_RDONLY | os.O_DIRECTORY)
+        fcntl.flock(session, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+
+def session_facts() -> dict[str, str]:
+    """Report the raylet's socket if it was deleted, because no actor can start without it."""
+    path = _option("raylet-name")
+    return {"lost_ray_socket": path} if path and not os.path.exists(path) else {}
+
+
+def _option(name: str) -> str:
+    return next((each.partition("=")[2] for each in sys.argv if each.startswith(f"--{name}=")), "")
 
 
 def set_title(component: str) -> None:

@@ -36,6 +36,7 @@ class ActorShell:
 
     def __init__(self, spec: ActorSpec) -> None:
         ray_process.end_with_raylet()
+        ray_process.hold_session_files()
         ray_process.set_title(spec.name)
         prepare_process()
         ray_lean.allow_unused_imports()
@@ -82,7 +83,7 @@ class ActorShell:
     async def health(self) -> Health:
         health = await self._group.health() if self._group else Health(False, "starting")
         facts = {**self._usage.sample(), "faults": inject.active(), **health.facts}
-        return replace(health, facts=facts)
+        return replace(health, facts=facts | ray_process.session_facts())
 
     async def stop(self) -> None:
         if self._group:

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from actors import state_files
 from cluster.chaos.history import Call
 from cluster.chaos.runs import Run
 from cluster.chaos.verdict import Observations, Row, timeline
@@ -29,11 +29,7 @@ def request(folder: str) -> None:
 
 
 def read(run: Run) -> Row | None:
-    try:
-        found: Row = json.loads((run.directory / FILE).read_bytes())
-    except FileNotFoundError:
-        return None
-    return found
+    return state_files.read_disposable_json(run.directory / FILE, dict)
 
 
 async def publish(run: Run, observe: Callable[[], Row]) -> None:
@@ -47,8 +43,7 @@ async def publish(run: Run, observe: Callable[[], Row]) -> None:
             with contextlib.suppress(OSError):
                 if time.time() - requested.stat().st_mtime < REQUEST_S:
                     # An fsync would block the loop that measures latencies.
-                    (temporary := target.with_suffix(".new")).write_text(json.dumps(observe()))
-                    temporary.replace(target)
+                    state_files.write_disposable_json(target, observe())
             await asyncio.sleep(PERIOD_S)
     finally:
         target.unlink(missing_ok=True)

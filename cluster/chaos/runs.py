@@ -17,11 +17,13 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from actors import files
+from actors import state_files
+from actors.state_files import DamagedFile
 
 DIRECTORY, RESULT, REPORT = "experiments", "result.json", "report.html"
 STRESS_DIRECTORY = "stress-tests"
 """Has the runs of stress tests, in the same form. They do not count as experiments."""
+_REMEDY = "remove the directory of this run"
 Row = dict[str, Any]
 
 
@@ -39,8 +41,14 @@ class Run:
 
         Its `id` is the label value of the objects that the run creates.
         """
-        found: Row = json.loads((self.directory / "run.json").read_bytes())
-        return found
+        about = state_files.read_record(self.directory / "run.json", dict, _REMEDY)
+        if about is None:
+            raise DamagedFile(f"{self.directory / 'run.json'} is missing: {_REMEDY}")
+        return about
+
+    def result(self) -> Row:
+        """Read the result of a finished run. Raises DamagedFile."""
+        return dict(state_files.read_durable(self.directory / RESULT, json.loads, _REMEDY))
 
     @property
     def end_file(self) -> Path:
@@ -72,8 +80,8 @@ class Run:
         return is_locked(self.directory / "lock")
 
     def finish(self, result: Row, page: str) -> None:
-        files.replace(self.directory / REPORT, page.encode())
-        files.replace(self.directory / RESULT, json.dumps(result).encode())
+        state_files.write_durable(self.directory / REPORT, page.encode())
+        state_files.write_durable(self.directory / RESULT, json.dumps(result).encode())
 
 
 def is_locked(path: Path) -> bool:
@@ -145,7 +153,7 @@ def begin(folder: str, about: Row, source: bytes, kind: str = DIRECTORY) -> Iter
         if source:
             (path / "experiment.yaml").write_bytes(source)
         own = {"id": secrets.token_hex(6), "run": path.name, "started": f"{started:%F %T}"}
-        files.replace_json(path / "run.json", about | own)
+        state_files.write_record(path / "run.json", about | own)
         yield Run(path)
 
 

@@ -274,7 +274,7 @@ def stop(name: str, everything: bool, force: bool, quiet: bool) -> None:
     from cluster.lifecycle.directory import clusters
 
     progress = Progress(quiet=quiet)
-    for cluster in clusters.load_each(clusters.names() if everything else [name]):
+    for cluster in clusters.load_to_end(clusters.names() if everything else [name], progress):
         with progress.step(f"Stopping cluster {cluster.name}"):
             shutdown.stop(cluster, progress, force=force)
     progress.say("All data is kept. Run `raykube start` to resume.")
@@ -321,7 +321,7 @@ def down(name: str, everything: bool, force: bool, quiet: bool) -> None:
     from cluster.lifecycle.directory import clusters
 
     progress = Progress(quiet=quiet)
-    for cluster in clusters.load_each(clusters.names() if everything else [name]):
+    for cluster in clusters.load_to_end(clusters.names() if everything else [name], progress):
         with progress.step(f"Removing cluster {cluster.name}"):
             shutdown.delete(cluster, progress, force=force)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
 import re
@@ -11,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from actors import files
+from actors import state_files
 from actors.component import Config, Health
 from actors.seams import Seams, system_seams
 from actors.tasks import Tasks
@@ -21,7 +22,7 @@ from raftstore import survivors
 from raftstore.backup import retention
 from raftstore.backup.file import Origin
 from raftstore.backup.records import InvalidBackup
-from raftstore.backup.saving import Saved, save, streamed
+from raftstore.backup.saving import PART, Saved, save, streamed
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError, Unavailable
 from raftstore.identity import format_id
@@ -54,15 +55,24 @@ async def take(folder: str, data_root: str, store_id: str, file: str) -> Backup:
     directories. `store_id` is empty if the cluster has not recorded it yet. Raises StoreError,
     InvalidBackup or OSError.
     """
-    addresses = store_access.client_addresses(folder)
+    addresses, keys = store_access.client_addresses(folder), _read_keys(folder)
+    is_new = not any(map(os.path.exists, (file, file + KEYS)))
     client = StoreClient([*addresses.values()], store_access.certificates(folder), QUORUM_S)
     await client.start(system_seams())
     try:
+        if is_new:  # A power cut must not leave a backup without its keys.
+            state_files.write_durable(file + KEYS, keys)
         backup = await save_best(client, addresses, data_root, store_id, file)
+    except BaseException:
+        if is_new:
+            with contextlib.suppress(OSError):
+                os.unlink(file + KEYS)
+        raise
     finally:
         await client.stop()
     os.chmod(file, 0o600)
-    return backup._replace(keys_file=_save_keys(folder, file))
+    state_files.write_durable(file + KEYS, _read_keys(folder))  # A key may have been added.
+    return backup._replace(keys_file=file + KEYS)
 
 
 async def save_best(
@@ -121,15 +131,10 @@ async def _save_survivor(
     return Backup(saved, best, has_quorum=False)
 
 
-def _save_keys(folder: str, file: str) -> str:
-    """Copy the Secret encryption keys next to a backup, because Secrets stay encrypted in
-    backups.
-    """
-    source = Path(folder, *ENCRYPTION)
-    if not source.exists():
-        return ""
-    files.replace(Path(file + KEYS), source.read_bytes())
-    return file + KEYS
+def _read_keys(folder: str) -> bytes:
+    """Read the Secret encryption keys, without which a backup cannot be restored."""
+    remedy = f"put back a copy; each backup has one, named BACKUP{KEYS}"
+    return state_files.read_durable(Path(folder, *ENCRYPTION), bytes, remedy)
 
 
 class Series(NamedTuple):
@@ -181,7 +186,7 @@ class ScheduledBackups:
         self._config, self._clock = config, seams.clock
         self._series = Series(config["cluster"], config["host"])
         self._directory = Path(config["directory"])
-        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        state_files.make_directory(self._directory)
         self._tasks.keep("backups", self._run)
 
     async def stop(self) -> None:
@@ -208,12 +213,20 @@ class ScheduledBackups:
                 log.warning("%s", self._problem)
                 await self._clock.sleep(min(every_s, RETRY_S))
 
+    def _remove_interrupted(self) -> None:
+        """Remove the files of the backups that a crash has interrupted."""
+        for part in self._directory.glob(f"*.db{PART}"):
+            if self._series.times([part.stem]) and not part.with_name(part.stem).exists():
+                part.with_name(part.stem + KEYS).unlink(missing_ok=True)
+                part.unlink()
+
     def _back_up(self) -> None:
         """Save one backup.
 
         This runs in a thread, so that verification does not block health probes.
         """
-        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        state_files.make_directory(self._directory)
+        self._remove_interrupted()
         now_s = self._clock.wall()
         file = self._directory / self._series.name(now_s)
         folder, store_id = self._config["folder"], self._config.get("store_id", "")

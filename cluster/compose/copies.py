@@ -11,8 +11,9 @@ import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
-from actors import added, discovery, files, overrides, replica
+from actors import added, discovery, files, overrides, replica, state_files
 from actors.fencing import Term
 from actors.replica import Replica, Version
 from cluster.compose.actor_spec_builder import HOME
@@ -38,7 +39,13 @@ def is_primary(folder: str) -> bool:
 
     The result can be stale if another host has taken over since.
     """
-    return Path(folder, SPEC).exists()
+    return state_files.has_record(Path(folder, SPEC))
+
+
+def read_spec(directory: str) -> dict[str, Any] | None:
+    """Return the content of a directory's `cluster.json`, if it has one. Raises DamagedFile."""
+    remedy = f"{replica.REMEDY}. Otherwise, run `raykube up --name OTHER --restore BACKUP`"
+    return state_files.read_record(Path(directory, SPEC), lambda spec: {**spec}, remedy)
 
 
 def has_replica(folder: str) -> bool:
@@ -67,10 +74,7 @@ def offer(folder: str) -> tuple[Version, bool] | None:
     A cluster with a private Ray head is ignored, even if it has the same name.
     """
     directory = best(folder)
-    try:
-        spec = json.loads(Path(directory, SPEC).read_text(encoding="utf-8"))
-    except FileNotFoundError:
-        return None
+    spec = read_spec(directory) or {}
     return (version(directory), directory == folder) if spec.get("home") else None
 
 
@@ -90,7 +94,7 @@ def promote(folder: str, copy: Replica, pin: str, address: str) -> None:
     ]
     changed = {SPEC: json.dumps(spec).encode(), MACHINES: json.dumps(rows).encode()}
     for name in set(FILES) - set(copy.contents):
-        Path(folder, name).unlink(missing_ok=True)
+        state_files.remove_record(Path(folder, name))
     replica.write(folder, Replica(copy.version, {**copy.contents, **changed}))
 
 
@@ -101,14 +105,13 @@ def demote(folder: str, term: Term, cluster: str) -> None:
     `term` is the other supervisor's generation number, and `cluster` is the ID of its cluster.
     """
     own, own_cluster = replica.read_term(folder)
-    if not is_primary(folder) or own_cluster != cluster or own >= term:
+    if own_cluster != cluster or own >= term or (spec := read_spec(folder)) is None:
         return
-    spec = json.loads(Path(folder, SPEC).read_text(encoding="utf-8"))
     if spec["home"] == term.host:
         return  # The later term is this host's own, or the hosts share the directory.
-    files.replace_json(Path(folder, HOME), {"home": term.host, "network": spec["network"]})
-    for name in (SPEC, PLAN, "kubeconfig", discovery.FILE_NAME):
-        Path(folder, name).unlink(missing_ok=True)
+    state_files.write_record(Path(folder, HOME), {"home": term.host, "network": spec["network"]})
+    for name in ("kubeconfig", SPEC, PLAN, discovery.FILE_NAME):
+        state_files.remove_record(Path(folder, name))
 
 
 @contextlib.contextmanager

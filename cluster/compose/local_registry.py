@@ -9,7 +9,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from actors.component import Config, Health
 from actors.errors import ActorError
 from actors.seams import Seams
@@ -44,7 +44,7 @@ class LocalRegistry:
             "storage": storage,
             "http": {"addr": self.address},
         }
-        files.replace_json(directory / "config.json", settings)
+        state_files.write_disposable_json(directory / "config.json", settings)
         with open(config["log"], "ab") as log:  # noqa: ASYNC230
             self._process = subprocess.Popen(  # noqa: ASYNC220
                 [path, "serve", str(directory / "config.json")],

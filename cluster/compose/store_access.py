@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import NamedTuple
+
+from actors import state_files
 
 
 class StoreGroup(NamedTuple):
@@ -40,11 +41,11 @@ class MemberAddresses(NamedTuple):
 
 def places(folder: str, group: StoreGroup = MAIN) -> dict[str, MemberAddresses]:
     """Return each member's addresses by name. The result is empty for a missing auxiliary store."""
-    path = Path(folder, group.members_file)
-    if group is AUX and not path.exists():
-        return {}
-    saved = json.loads(path.read_text(encoding="utf-8"))
-    return {name: MemberAddresses(*addresses) for name, addresses in saved.items()}
+    path, remedy = Path(folder, group.members_file), "`raykube stop` and `raykube start` rewrite it"
+    saved = state_files.read_record(path, dict, remedy)
+    if saved is None and group is MAIN:
+        raise FileNotFoundError(f"{path} is missing: {remedy}")
+    return {name: MemberAddresses(*addresses) for name, addresses in (saved or {}).items()}
 
 
 def all_places(folder: str) -> dict[str, MemberAddresses]:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from actors.component import ActorSpec, ComponentSpec
+from cluster.compose import copies
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
 from cluster.translation import peers
 from cluster.translation.addresses import Address, Kind, kind_of
@@ -60,9 +60,7 @@ def real_address(directory: str, destination: Address) -> Address:
 
     `directory` is the cluster's directory. This blocks.
     """
-    try:
-        cluster = json.loads(Path(directory, "cluster.json").read_bytes())
-    except FileNotFoundError:
+    if (cluster := copies.read_spec(directory)) is None:
         return destination
     is_relayed = cluster.get("translated_network") or Path(directory, *_KEY_FILE).exists()
     if not is_relayed or kind_of(destination[0], cluster["network"]) not in (

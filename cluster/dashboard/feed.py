@@ -16,7 +16,8 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 from typing import Any, cast
 
-from actors import files
+from actors import state_files
+from actors.state_files import DamagedFile
 from cluster.chaos import progress, runs
 from cluster.chaos.verdict import Row
 from cluster.compose import store_access
@@ -60,7 +61,10 @@ class Producer:
             progress.request(self._folder)
         paths = (path for kind in RUN_KINDS for path in Path(self._folder, kind).glob("*/run.json"))
         newest = sorted((path.parent for path in paths), key=lambda path: path.name)[-RUNS_MAX:]
-        rows = [self._finished.get(path) or self._describe(path) for path in reversed(newest)]
+        rows = []
+        for path in reversed(newest):
+            with contextlib.suppress(DamagedFile):
+                rows.append(self._finished.get(path) or self._describe(path))
         live = (row["id"] for row in rows if row["verdict"] == "Running")
         parts = report | {
             "access": access(self._folder),
@@ -77,8 +81,8 @@ class Producer:
         row["id"] = f"{path.parent.name}/{path.name}"
         is_alive = run.is_alive()  # A run writes its result before it releases the lock.
         try:
-            verdict = json.loads((path / runs.RESULT).read_bytes())["verdict"]
-        except (FileNotFoundError, ValueError):
+            verdict = run.result()["verdict"]
+        except DamagedFile:
             return row | {"verdict": "Running" if is_alive else "Abandoned"}
         self._finished[path] = row | {"verdict": verdict}
         return self._finished[path]
@@ -91,7 +95,7 @@ def apply(state: State, parts: Row, directory: Path) -> None:
     """
     for name, text in parts.get("access", {}).items():
         (directory / name).parent.mkdir(exist_ok=True)
-        files.replace(directory / name, text.encode())
+        state_files.write_durable(directory / name, text.encode())
     if "access" in parts:
         places = store_access.places(str(directory))
         state.peer_addresses = {name: place.peer for name, place in places.items()}

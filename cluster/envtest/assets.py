@@ -8,7 +8,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from actors import files, user_directories, user_files
+from actors import files, state_files, user_directories, user_files
 from cluster.lifecycle.clients import programs
 
 VARIABLES = {
@@ -50,7 +50,7 @@ def install(directory: Path) -> dict[str, Path]:
         for name, script in scripts.items():
             path, content = directory / name, os.fsencode(script)
             if not os.access(path, os.X_OK) or path.read_bytes() != content:
-                files.replace(path, content)
+                state_files.write_durable(path, content)
                 path.chmod(0o755)
     return {name: directory / name for name in VARIABLES if (directory / name).exists()}
 

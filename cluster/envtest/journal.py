@@ -10,7 +10,7 @@ from typing import Any
 
 import msgpack
 
-from actors import files
+from actors import state_files
 from raftstore import wire
 from raftstore.mvcc.state_machine import NO_CLIENT, Request
 from raftstore.testing import MemoryStore
@@ -78,7 +78,7 @@ class JournaledStore(MemoryStore):
     def _rewrite(self) -> None:
         machine = self._machine
         snapshot = wire.pack({"head": machine.dump(), "records": list(machine.store.cut())})
-        files.replace(self._path, snapshot)
+        state_files.write_durable(self._path, snapshot)
         os.close(self._file)
         self._file = os.open(self._path, os.O_RDWR | os.O_APPEND)
         self._size = len(snapshot)

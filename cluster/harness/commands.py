@@ -12,7 +12,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from actors import control, discovery
+from actors import control, discovery, state_files
 from actors.injection import Evidence, Injection
 from cluster.lifecycle import child, requests
 from cluster.lifecycle.clients import programs
@@ -49,7 +49,7 @@ class Commands:
 
     @property
     def _is_here(self) -> bool:
-        return (self.directory / "cluster.json").exists()
+        return state_files.has_record(self.directory / "cluster.json")
 
     def perform(self, request: requests.Request) -> str:
         """Return a request's result. Raises CommandFailed, caused by the LifecycleError."""

@@ -245,7 +245,9 @@ class Kubelet:
             seams=seams,
             runtime=self._runtime,
             sandboxes=sandboxes,
-            volumes=self._make_volumes(client, data_dir, capacity, volume_images, config["mounts"]),
+            volumes=self._make_volumes(
+                client, data_dir, capacity, volume_images, config["mounts"], events
+            ),
             devices=self._devices,
             references=References(client, self._references_changed),
             tokens=Tokens(client, seams),
@@ -290,6 +292,7 @@ class Kubelet:
         allocatable: Mapping[str, str],
         images: ImageVolume,
         mounts: Mapping[str, Any] | None,
+        events: EventRecorder,
     ) -> VolumeManager:
         store = LocalStore(data_dir)
         self._local_volumes = LocalVolumeReporter(client, self._name, store)
@@ -303,7 +306,7 @@ class Kubelet:
         paths = NodePaths(data_dir, mounts)
         handlers = {"CSIPlugin": self._drivers, **self._devices.handlers}
         self._registry = PluginRegistry(self._seams.clock, paths, handlers)
-        local = LocalDriver(store, self._local_volumes.announce)
+        local = LocalDriver(store, self._local_volumes.announce, events.event)
         csi = Csi(data_dir, client, self._drivers, facts, self._node_now)
         plugins: list[Plugin] = [HostPath(paths), EmptyDir(allocatable), Local(paths), Nfs()]
         plugins += [local, csi, images]

@@ -45,7 +45,8 @@ def perform(name: str, request: Request, ray_address: str, progress: Progress) -
         case requests.Start():
             start.start(name, WAIT_S, progress, ray_address=ray_address)
         case requests.Delete():
-            shutdown.delete(clusters.load(name), progress)
+            [cluster] = clusters.load_to_end([name], progress)
+            shutdown.delete(cluster, progress)
         case requests.Kill(component, hold_s):
             killing.kill(name, component, hold_s)
         case requests.Release(component):

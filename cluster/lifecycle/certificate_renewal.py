@@ -14,7 +14,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from actors import added, certificates, control, files
+from actors import added, certificates, control, state_files
 from actors.component import ActorSpec
 from cluster import pki
 from cluster.compose import ClusterSpec, per_host
@@ -134,8 +134,8 @@ def authority_of(cluster: ClusterSpec, name: str = "ca") -> Authority:
 def _renew_file(cluster: ClusterSpec, name: str, reissue: Reissue) -> None:
     path = Path(cluster.path("pki", f"{name}.crt"))
     pair = reissue(path.read_bytes())
-    files.replace(path.with_suffix(".key"), pair.key)
-    files.replace(path, pair.certificate)
+    state_files.write_durable(path.with_suffix(".key"), pair.key)
+    state_files.write_durable(path, pair.certificate)
 
 
 def _renew_admin(cluster: ClusterSpec, reissue: Reissue, progress: Progress) -> None:

@@ -45,6 +45,14 @@ class UnusableBackup(LifecycleError):
     """A backup is damaged, or cannot be decrypted."""
 
 
+class SpecLost(LifecycleError):
+    """A cluster's `cluster.json` is missing or damaged."""
+
+
+class KeyLost(LifecycleError):
+    """One of a cluster's permanent keys is missing or damaged."""
+
+
 class StoreLost(LifecycleError):
     """Too few members of a store have its data."""
 

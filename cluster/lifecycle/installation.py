@@ -6,7 +6,7 @@ import importlib.util
 import os
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from actors.hosts import package, ray_head
 from cluster.compose import ClusterSpec, copies
 from cluster.lifecycle.errors import LifecycleError
@@ -14,12 +14,12 @@ from cluster.lifecycle.errors import LifecycleError
 
 def record(cluster: ClusterSpec) -> None:
     """Record that all of the cluster's processes run the installed code."""
-    files.replace(Path(cluster.path(copies.CODE)), package.code_digest().encode())
+    state_files.write_durable(Path(cluster.path(copies.CODE)), package.code_digest().encode())
 
 
 def needs_upgrade(cluster: ClusterSpec) -> bool:
-    path = Path(cluster.path(copies.CODE))
-    return not path.exists() or path.read_text(encoding="utf-8") != package.code_digest()
+    recorded = state_files.read_disposable(cluster.path(copies.CODE), bytes.decode)
+    return recorded != package.code_digest()
 
 
 def check_same_environment(cluster: ClusterSpec) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import json
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, field
@@ -16,7 +15,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from actors import files
+from actors import files, state_files
 from cluster.compose.copies import OPERATIONS
 from cluster.lifecycle.errors import UnfinishedOperation
 from cluster.lifecycle.progress import Progress
@@ -58,10 +57,12 @@ class Intent:
 
 
 def unfinished(directory: str) -> list[Intent]:
-    try:
-        return [Intent(**each) for each in json.loads(Path(directory, OPERATIONS).read_bytes())]
-    except FileNotFoundError:
-        return []
+    remedy = "put back a copy, or write `[]` to it if no command was interrupted"
+    return state_files.read_record(Path(directory, OPERATIONS), _parse, remedy) or []
+
+
+def _parse(rows: list[dict[str, Any]]) -> list[Intent]:
+    return [Intent(**row) for row in rows]
 
 
 def find(directory: str, operation: Operation, subject: str = "") -> Intent | None:
@@ -93,7 +94,7 @@ def _update(directory: str, removed: set[tuple[str, str]], added: list[Intent]) 
         before = unfinished(directory)
         after = [each for each in before if (each.operation, each.subject) not in removed] + added
         if after != before:
-            files.replace_json(Path(directory, OPERATIONS), [asdict(each) for each in after])
+            state_files.write_record(Path(directory, OPERATIONS), [asdict(each) for each in after])
 
 
 @contextlib.contextmanager

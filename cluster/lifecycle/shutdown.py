@@ -6,12 +6,14 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from actors import control, placement, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
+from actors.state_files import DamagedFile
 from cluster.compose import ClusterSpec, copies
 from cluster.lifecycle import intents, startup, timeouts
 from cluster.lifecycle.directory import (
@@ -49,7 +51,9 @@ def delete(cluster: ClusterSpec, progress: Progress, *, force: bool = False) -> 
 
     Raises LifecycleError if a process may still be running. The directory is then kept for a retry.
     """
-    intent = intents.find(cluster.folder, Operation.DELETE) or _deletion(has_removed_data=False)
+    intent = _deletion(has_removed_data=False)
+    with contextlib.suppress(DamagedFile):
+        intent = intents.find(cluster.folder, Operation.DELETE) or intent
     with _ending(cluster, intent, force=force):
         _end(cluster, host_cleanup.end_pods, host_cleanup.remove_cluster, progress, force=force)
         kubeconfig_exports.remove(cluster, progress)
@@ -74,7 +78,7 @@ def _ending(cluster: ClusterSpec, intent: Intent, *, force: bool) -> Iterator[No
             f"{text}, which Ray does not reach from here", hint="run the command there"
         )
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError):  # A full disk must not prevent a stop or a deletion.
+        with contextlib.suppress(OSError):  # A full disk or a damaged file must not prevent this.
             stack.enter_context(intents.active(cluster.folder, intent.operation))
             intents.record(cluster.folder, intent)
         yield
@@ -89,8 +93,8 @@ def _end(
     """
     with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
         control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
-    known = host_records.recall(cluster.folder)
-    if (head := ray_head.load(cluster.folder)) is not None:
+    known = _hosts(cluster, progress)
+    if (head := ray_head.find(cluster.folder)) is not None:
         ray_head.end(head)
     elif address := startup.ray_address_of(cluster):
         work = partial(_end_elsewhere, cluster, address, known, elsewhere, force)
@@ -98,9 +102,10 @@ def _end(
             missing = timeouts.within(FORCED_ELSEWHERE_S if force else ELSEWHERE_S, "Ray", work)
         except HostUnavailable:
             missing = [each for each in known if not each.here]
-        if missing and shared_home.is_idle(cluster):
-            known = [each for each in known if each.here]
-            known, missing = known + [replace(each, here=True) for each in missing], []
+        with contextlib.suppress(DamagedFile):
+            if missing and shared_home.is_idle(cluster):
+                known = [each for each in known if each.here]
+                known, missing = known + [replace(each, here=True) for each in missing], []
         if missing and not force:
             raise _unreachable(cluster, missing)
         if missing:
@@ -114,6 +119,20 @@ def _end(
         raise LifecycleError(str(error), hint="then try again") from error
     reexec.disconnect_from_host(cluster)
     _release_reservations(cluster)
+
+
+def _hosts(cluster: ClusterSpec, progress: Progress) -> list[HostRecord]:
+    """Return the recorded hosts, or else this host with all nodes that have a directory on it."""
+    for directory in (cluster.folder, replica.path(cluster.folder)):
+        try:
+            if hosts := host_records.recall(directory):
+                return hosts
+        except DamagedFile as error:
+            progress.warn(str(error))
+    nodes = tuple(path.name for path in Path(cluster.path("nodes")).glob("*"))
+    if nodes and startup.ray_address_of(cluster):
+        progress.warn("the cluster's other hosts are unknown: its pods may keep running there")
+    return [HostRecord(Machine.pinned(""), nodes, here=True)]
 
 
 def _release_reservations(cluster: ClusterSpec) -> None:
@@ -140,7 +159,10 @@ def _end_elsewhere(
     """Stop the cluster on the other hosts, and return the hosts that were unreachable."""
     from actors.hosts import ray as ray_host
 
-    came, others = host_records.of_added(cluster.folder), [each for each in known if not each.here]
+    came: list[HostRecord] = []
+    with contextlib.suppress(DamagedFile):
+        came = host_records.of_added(cluster.folder)
+    others = [each for each in known if not each.here]
     # These hosts belong to the cluster. Otherwise Ray may have terminated them.
     if cluster.each_machine:
         came, others = [], others + came
@@ -174,10 +196,12 @@ def _end_on(
     if machine is None:
         return False
     try:
-        term, cluster_id = replica.read_term(cluster.folder)
-        if cluster_id:  # A former supervisor's host may not know that it was replaced.
-            later = Term(term.number + 1, cluster.home)
-            ray_host.ask(machine, f"{copies.__name__}:demote", cluster.folder, later, cluster_id)
+        with contextlib.suppress(DamagedFile):
+            term, cluster_id = replica.read_term(cluster.folder)
+            # A former supervisor's host may not know that it was replaced.
+            if cluster_id and cluster.home:
+                later, demote = Term(term.number + 1, cluster.home), f"{copies.__name__}:demote"
+                ray_host.ask(machine, demote, cluster.folder, later, cluster_id)
         ray_host.ask(
             machine, f"{end_pods.__module__}:{end_pods.__name__}", cluster.folder, known.nodes
         )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
@@ -11,9 +10,10 @@ from pathlib import Path
 from typing import Any
 from urllib.request import getproxies_environment
 
-from actors import control, files
+from actors import control, overrides, state_files
 from actors.errors import ActorError
 from actors.hosts import ray_head
+from actors.state_files import DamagedFile
 from cluster.compose import ClusterSpec
 from cluster.lifecycle import component_settings, intents, shutdown, startup, upgrade
 from cluster.lifecycle.deadline import Deadline
@@ -21,11 +21,12 @@ from cluster.lifecycle.directory import (
     added_actors,
     clusters,
     kubeconfig_exports,
+    lost_data,
     spec_file,
     state,
     user_kubeconfig,
 )
-from cluster.lifecycle.errors import InvalidRequest, LifecycleError, NotReady, StoreLost
+from cluster.lifecycle.errors import InvalidRequest, KeyLost, LifecycleError, NotReady, StoreLost
 from cluster.lifecycle.hosts import host_ports, pod_networks, reexec
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
@@ -158,8 +159,8 @@ def _start(
             if not is_launched:
                 cluster = _launch(cluster, ray_address, fallbacks, deadline, progress)
             return finish(cluster, setup, deadline, progress)
-    except StoreLost:
-        if (head := ray_head.load(directory)) is not None:
+    except (StoreLost, KeyLost, DamagedFile):
+        if not control.is_served(directory) and (head := ray_head.load(directory)) is not None:
             ray_head.end(head)  # No component has started, so the cluster stays stopped.
         raise
     except ActorError as error:
@@ -181,7 +182,7 @@ def _finish_stop(cluster: ClusterSpec, progress: Progress) -> None:
 
 def _prepare_host(cluster: ClusterSpec) -> None:
     """Check the cluster's addresses and ports. Raises LifecycleError or NamespacesRequired."""
-    if (head := ray_head.load(cluster.folder)) is not None:
+    if (head := ray_head.find(cluster.folder)) is not None:
         ray_head.end(head)  # Stop its remaining processes.
     clusters.check_addresses(cluster)
     host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
@@ -198,6 +199,10 @@ def _launch(
     deadline: Deadline,
     progress: Progress,
 ) -> ClusterSpec:
+    clusters.make_subdirectories(cluster)
+    overrides.read(cluster.folder)  # The supervisor could not report that this file is damaged.
+    for loss in lost_data.on_this_host(cluster):
+        progress.warn(loss)
     relocate_pod_records(cluster)
     is_inside = namespaces.INSIDE in os.environ
     cluster = clusters.save(replace(added_actors.with_fleets(cluster), in_namespaces=is_inside))
@@ -246,8 +251,8 @@ def relocate_pod_records(cluster: ClusterSpec) -> None:
         return
     for pattern in _POD_RECORDS:
         for path in Path(cluster.folder).glob(pattern):
-            record = json.loads(path.read_text())
-            files.replace_json(path, _moved(record, former, cluster.folder))
+            if record := state_files.read_disposable_json(path, dict):
+                state_files.write_disposable_json(path, _moved(record, former, cluster.folder))
 
 
 def _moved(value: object, former: str, now: str) -> object:

@@ -11,14 +11,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from actors import control, files
+from actors import control, state_files
 from actors.errors import ActorError
 from actors.group import KEPT
 from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.compose.store_access import MAIN
+from cluster.compose.store_access import KINDS, MAIN
 from cluster.kubelet.cgroups import detection
 from cluster.lifecycle import component_settings, installation, intents, supervisors
 from cluster.lifecycle.deadline import Deadline
@@ -35,6 +35,7 @@ from cluster.lifecycle.hosts import localhost_port, pod_networks, shared_home, s
 from cluster.lifecycle.intents import Operation
 from cluster.lifecycle.progress import Progress
 from cluster.rootless import namespaces
+from raftstore.failures import Reason
 
 
 def start(
@@ -219,24 +220,30 @@ def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> 
         renewed.unlink()  # The plan has newer certificates.
     key_files.write(cluster, plan.keys)
     client_files.save(cluster, plan)
-    files.replace(Path(cluster.path("ray-address")), ray_address.encode())
+    state_files.write_durable(Path(cluster.path("ray-address")), ray_address.encode())
     names = "\n".join(actor.name for actor in plan.actors)
-    files.replace(Path(cluster.path("actors")), names.encode())
+    state_files.write_durable(Path(cluster.path("actors")), names.encode())
 
 
 def ray_address_of(cluster: compose.ClusterSpec) -> str:
     """Return the address of the external Ray cluster last used, or "" for a private one."""
-    path = Path(cluster.path("ray-address"))
-    address = path.read_text(encoding="utf-8") if path.exists() else ""
+    address = state.recorded_ray_address(cluster.folder)
+    if not address and cluster.home:  # Such a cluster must never get a private head.
+        return state.head_address(cluster) or "auto"
     return "" if address == cluster.ray_address else address
+
+
+def actor_names(cluster: compose.ClusterSpec) -> list[str]:
+    remedy = "`raykube stop` and `raykube start` rewrite it"
+    return state_files.read_durable(cluster.path("actors"), bytes.decode, remedy).split("\n")
 
 
 def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
     """Wait until all components are ready. Raises LifecycleError naming those that are not."""
-    expected = Path(cluster.path("actors")).read_text(encoding="utf-8").split("\n")
-    expected += supervisors.standby_names(cluster)
+    expected = actor_names(cluster) + supervisors.standby_names(cluster)
     with progress.step(f"Waiting until {len(expected)} components are ready"):
-        while missing := unready(components(cluster.folder), expected):
+        while missing := unready(states := components(cluster.folder), expected):
+            _check_stores(cluster, states)
             if deadline.left_s() == 0:
                 raise NotReady(
                     f"not ready after {deadline.wait_s:.0f} s:\n" + "\n".join(missing),
@@ -245,6 +252,21 @@ def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progr
                 )
             progress.detail(f"{len(expected) - len(missing)} of {len(expected)}")
             time.sleep(0.05)
+
+
+def _check_stores(cluster: compose.ClusterSpec, states: Mapping[str, Any]) -> None:
+    """Raise NotReady if most members of a store have damaged files, since no wait would help."""
+    for kind in KINDS:
+        members = [name for name, entry in states.items() if entry.get("kind") == kind]
+        damaged = [name for name in members if states[name].get("reason") == Reason.DATA_DAMAGED]
+        if 2 * len(damaged) > len(members):
+            command = f"store recover --name {cluster.name}"
+            if damaged == members:
+                command = "up --name OTHER --restore BACKUP"
+            raise NotReady(
+                "\n".join([f"the {kind} has damaged files:", *unready(states, damaged)]),
+                hint=f"put them back. If they are lost for good, run `raykube {command}`",
+            )
 
 
 def components(directory: str) -> dict[str, Any]:

@@ -82,6 +82,12 @@ def problems(
         hint = "it is restarting, or its host is lost and a standby will take over: try again"
         yield "the supervisor does not respond, so the state is unknown", hint
         return
+    facts_by_host = ((entry.get("host", ""), entry.get("facts", {})) for entry in picture.values())
+    lost = {host: path for host, facts in facts_by_host if (path := facts.get("lost_ray_socket"))}
+    for host, path in lost.items():
+        text = f"Ray's socket {path} was deleted on {host.partition('=')[2] or 'this host'}"
+        hint = "`raykube stop`, then `raykube start`; on your own Ray cluster, restart Ray there"
+        yield f"{text}, so components cannot restart there", hint
     if expired := with_certificates_until(picture, time.time()):
         hint = "the supervisor renews them; if this lasts, run `raykube certificates renew`"
         yield f"the certificates of {len(expired)} components have expired", hint

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from actors import added, control, fencing, files, replica
+from actors import added, control, fencing, replica, state_files
 from actors.component import ActorSpec
 from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine, find
@@ -18,7 +18,7 @@ from cluster import compose
 from cluster.compose import ClusterSpec, copies, per_host
 from cluster.compose.layout import Layout
 from cluster.lifecycle import intents, repairs, timeouts
-from cluster.lifecycle.directory import added_actors, clusters, host_records
+from cluster.lifecycle.directory import added_actors, clusters, host_records, state
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.intents import Operation
 from cluster.lifecycle.progress import Progress
@@ -52,7 +52,7 @@ def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
     added.write(cluster.folder, [*others, *per_host.actors(cluster, plan.layout)])
     if cluster.home:
         saved = {"actors": [added.to_dict(actor) for actor in plan.actors]}
-        files.replace_json(Path(cluster.path(copies.PLAN)), saved)
+        state_files.write_record(Path(cluster.path(copies.PLAN)), saved)
     return _next_term(cluster, plan.actors)
 
 
@@ -167,7 +167,7 @@ def take_over(name: str, progress: Progress) -> None:
 def _take_over(name: str, folder: str) -> fencing.Term:
     from actors.hosts import ray as ray_host
 
-    ray_host.connect(Path(copies.best(folder), "ray-address").read_text(encoding="utf-8"), name)
+    ray_host.connect(state.recorded_ray_address(copies.best(folder)) or "auto", name)
     with _exclusive(name):
         live = ray_host.machines()
         own = ray_host.own_machine(live)

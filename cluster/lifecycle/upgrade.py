@@ -100,7 +100,7 @@ class Hosts:
 @contextlib.contextmanager
 def connected(cluster: compose.ClusterSpec) -> Iterator[Hosts]:
     """Connect to a running cluster's Ray. Raises LifecycleError."""
-    address = Path(cluster.path("ray-address")).read_text(encoding="utf-8")
+    address = startup.ray_address_of(cluster) or cluster.ray_address
     private = not startup.ray_address_of(cluster)
     if private:  # Ray reads its environment once, when it is imported.
         os.environ.update(ray_head.client_environment(cluster.folder))

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from actors import files
+from actors import state_files
 from cluster.lifecycle.progress import Progress
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
@@ -98,7 +98,7 @@ class Results:
         if first != head:
             raise ValueError("the test or the operator has changed: start again without --resume")
         self.trials = {trial.name: trial for trial in trials if trial.verdict != UNDECIDED}
-        files.replace(journal, b"".join(line + b"\n" for line in lines))
+        state_files.write_durable(journal, b"".join(line + b"\n" for line in lines))
 
     def _append(self, entry: Row) -> None:
         if self._directory is not None:

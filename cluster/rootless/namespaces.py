@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.records import Process
 
@@ -101,7 +101,7 @@ class Namespaces:
         return {**os.environ, INSIDE: json.dumps(asdict(self))}
 
     def save(self, directory: str) -> None:
-        files.replace_json(Path(directory, RECORD), asdict(self))
+        state_files.write_record(Path(directory, RECORD), asdict(self))
 
 
 def unshare_commands() -> list[list[str]]:
@@ -135,10 +135,7 @@ def make() -> Namespaces:
 
 def read(directory: Path) -> Namespaces | None:
     """Return the namespaces that a directory records, even if they are gone."""
-    try:
-        return Namespaces(**json.loads((directory / RECORD).read_text()))
-    except (FileNotFoundError, NotADirectoryError):
-        return None
+    return state_files.salvage_record(directory / RECORD, lambda fields: Namespaces(**fields))
 
 
 def recorded(directory: Path) -> Namespaces | None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import json
 import os
 import socket
 
+from actors import state_files
 from cluster.translation import sockets
 from cluster.translation.addresses import Address
 
@@ -30,8 +30,8 @@ class ClosedPorts:
         """Raise ClosedPort if a real TCP address belongs to Ray."""
         with contextlib.suppress(FileNotFoundError):
             if (modified_ns := os.stat(self.path).st_mtime_ns) != self._modified_ns:
-                with open(self.path, "rb") as file:
-                    self._hosts, self._ranges, self._exempt = json.load(file)
+                if saved := state_files.read_record(self.path, list, "restart the node"):
+                    self._hosts, self._ranges, self._exempt = saved
                 self._modified_ns = modified_ns
         host, port = destination
         if port in self._exempt or not any(first <= port <= last for first, last in self._ranges):

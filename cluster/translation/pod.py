@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import errno
 import fcntl
-import json
 import os
 import socket
 
+from actors import state_files
 from cluster.translation import sockets
 from cluster.translation.addresses import ANY, DNS_PORT, LOCALHOST, Address, Kind, NodeMap, Scope
 from cluster.translation.closed_ports import ClosedPorts
@@ -22,11 +22,8 @@ _PORT_ATTEMPTS = 100
 
 
 def load_map(data_dir: str) -> NodeMap | None:
-    try:
-        with open(os.path.join(data_dir, MAP_FILE), "rb") as file:
-            return NodeMap(**json.load(file))
-    except FileNotFoundError:
-        return None
+    path = os.path.join(data_dir, MAP_FILE)
+    return state_files.salvage_record(path, lambda fields: NodeMap(**fields))
 
 
 class Pod:

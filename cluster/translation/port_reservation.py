@@ -9,7 +9,7 @@ import random
 import socket
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from cluster.translation.addresses import NodeMap, Scope
 from cluster.translation.pod import LOCK_FILE, MAP_FILE, load_map
 
@@ -42,7 +42,7 @@ def reserve(data_dir: str, node: NodeMap) -> tuple[NodeMap, contextlib.ExitStack
                 continue
             node = node._replace(first_port=first_port)
             Path(data_dir).mkdir(parents=True, exist_ok=True)
-            files.replace_json(Path(data_dir, MAP_FILE), node._asdict())
+            state_files.write_record(Path(data_dir, MAP_FILE), node._asdict())
             return node, held.pop_all()
     raise OSError(errno.EADDRINUSE, f"no free ports from {_FIRST_PORTS.start} to 65535")
 

@@ -11,7 +11,7 @@ from actors.seams import Disk
 from actors.seams.disk import File
 from raftstore.backup.file import Backup, Origin, seal, write
 
-_PART = ".part"
+PART = ".part"
 
 
 class Saved(NamedTuple):
@@ -30,7 +30,7 @@ async def save(
     Raises InvalidBackup if the file cannot be read back, and OSError if it cannot be written.
     Errors raised by `pieces` propagate.
     """
-    part = path + _PART
+    part = path + PART
     with _new(disk, part) as file:
         seal(file, await write(file, pieces, origin))
         file.sync()

@@ -22,6 +22,7 @@ import click
 
 from actors import control
 from actors.errors import ActorError
+from actors.state_files import DamagedFile
 from cluster.chaos import comparison, controller, evidence, execution, runs, summaries, verdict
 from cluster.chaos import experiment as experiments
 from cluster.chaos import report as reports
@@ -244,13 +245,18 @@ def stop(name: str) -> None:
         time.sleep(POLL_S)
     asyncio.run(execution.recover(cluster.folder))
     for each in unfinished:
-        result = json.loads((each.directory / RESULT).read_bytes())
+        result = each.result()
         click.echo("\nwarning: ".join([f"{each.name}: {result['verdict']}", *result["warnings"]]))
 
 
 def list_runs(name: str, output: str) -> None:
     paths = sorted(Path(clusters.load(name).path(runs.DIRECTORY)).glob(f"*/{RESULT}"))
-    found = {path: json.loads(path.read_text(encoding="utf-8")) for path in paths}
+    found = {}
+    for path in paths:
+        try:
+            found[path] = runs.Run(path.parent).result()
+        except DamagedFile as error:
+            click.echo(f"warning: {error}", err=True)
     if output == "json":
         click.echo(json.dumps([*found.values()], indent=2))
         return

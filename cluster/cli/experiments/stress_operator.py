@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from cluster.cli.errors import USAGE, CommandError
 from cluster.compose import ClusterSpec
 from cluster.lifecycle.certificate_renewal import authority_of
@@ -29,7 +29,7 @@ def running(cluster: ClusterSpec, profile: Profile) -> Iterator[OperatorProcess 
     environment = {**profile.operator["environment"], "KUBECONFIG": str(kubeconfig)}
     process = OperatorProcess(command, environment, str(profile.directory), log)
     log.unlink(missing_ok=True)
-    files.replace(kubeconfig, _kubeconfig(cluster))
+    state_files.write_durable(kubeconfig, _kubeconfig(cluster))
     with contextlib.ExitStack() as stack:
         stack.callback(kubeconfig.unlink)
         stack.callback(process.kill)

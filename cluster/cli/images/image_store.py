@@ -54,7 +54,10 @@ def _load(store: ImageStore, path: str, source: str, tag: str) -> None:
 
 
 def list_(name: str, output: str) -> None:
-    images = sorted(_store(name).images(), key=_name)
+    store = _store(name)
+    for problem in store.lost().values():
+        click.echo(f"warning: {problem}", err=True)
+    images = sorted(store.images(), key=_name)
     if output == "json":
         click.echo(json.dumps([_described(image) for image in images], indent=2))
         return
@@ -69,6 +72,10 @@ def list_(name: str, output: str) -> None:
 def remove(name: str, image: str) -> None:
     store = _store(name)
     found = _find(store, image)
+    if found is None and (lost := str(_parse(image))) in store.lost():
+        store.forget_name(lost)
+        click.echo(f"removed {lost}")
+        return
     if found is None:
         hint = "see `raykube images list`"
         raise CommandError(f"no image {image!r} is here", hint=hint)

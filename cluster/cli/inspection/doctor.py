@@ -16,6 +16,7 @@ import click
 from actors import control
 from actors.errors import ActorError
 from actors.hosts import python_environment, ray_version
+from actors.state_files import DamagedFile
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.lifecycle import host_check, startup, status
@@ -23,7 +24,9 @@ from cluster.lifecycle.clients import programs
 from cluster.lifecycle.directory import (
     certificate_files,
     clusters,
+    key_files,
     kubeconfig,
+    lost_data,
     state,
     user_kubeconfig,
 )
@@ -124,7 +127,9 @@ def _cluster(name: str) -> list[Finding]:
         observed = state.of(cluster)
         reminders = status.reminders(cluster, is_running=observed is state.State.RUNNING)
         findings = [Finding("warning", subject, text, remedy) for text, remedy in reminders]
+        findings += [Finding("error", subject, text) for text in lost_data.on_this_host(cluster)]
         if observed is state.State.STOPPED:
+            _check_stopped(cluster)
             return findings or [
                 Finding("ok", subject, f"stopped; `raykube start --name {name}` starts it")
             ]
@@ -135,9 +140,22 @@ def _cluster(name: str) -> list[Finding]:
     except ActorError as error:
         remedy = f"see `raykube logs supervisor --name {name}`; `raykube stop`, then `start`"
         return [Finding("error", subject, f"the supervisor does not respond: {error}", remedy)]
+    except DamagedFile as error:
+        return [Finding("error", subject, str(error))]
     except (OSError, ValueError) as error:
         text = f"failed to read {clusters.folder(name)}: {error}"
         return [Finding("error", subject, text, "repair that file, or `raykube up --restore FILE`")]
+
+
+def _check_stopped(cluster: ClusterSpec) -> None:
+    """Raise the error with which a start would refuse a single host's damaged directory."""
+    if not cluster.store_ids or startup.ray_address_of(cluster):
+        return
+    from cluster.lifecycle.store import store_directories, store_relocation
+
+    key_files.read(cluster, [])
+    with store_relocation.reaching(cluster) as directories:
+        store_directories.check_quorum(cluster, directories, reads_logs=True)
 
 
 def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:

@@ -29,7 +29,7 @@ def _row(name: str) -> tuple[str, ...]:
     context, folder = kubeconfig.context_name(name), str(clusters.folder(name))
     try:
         cluster = clusters.load_copy(name)
-    except LifecycleError:
+        found = str(state.of(cluster)) if cluster.folder == folder else "replica"
+    except (LifecycleError, OSError):
         return name, "unreadable", "", context, folder
-    found = str(state.of(cluster)) if cluster.folder == folder else "replica"
     return name, found, str(cluster.nodes), context, folder

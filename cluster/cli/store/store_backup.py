@@ -16,8 +16,7 @@ def snapshot(name: str, file: str) -> None:
     backup = store_backup.snapshot(cluster, file)
     saved = backup.saved
     click.echo(f"{file}: revision {saved.revision}, {saved.records} records, verified")
-    if backup.keys_file:
-        click.echo(f"{backup.keys_file}: the keys of its Secrets; protect it like a password")
+    click.echo(f"{backup.keys_file}: the keys of its Secrets; protect it like a password")
     if cluster.aux_store:
         click.echo(f"the auxiliary store ({', '.join(cluster.aux_store)}) is not in the backup")
     if not backup.has_quorum:

@@ -19,13 +19,13 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from dataclasses import asdict, dataclass, replace
 from typing import Protocol
 
+from actors import state_files
 from actors.errors import HostUnavailable
 from actors.seams import Clock
 from actors.tasks import Tasks
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU, Amounts, excess, together
 from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 log = logging.getLogger(__name__)
 
@@ -76,16 +76,7 @@ _NOTHING = Claim({}, {})
 
 
 def _saved_claims(data_dir: str) -> dict[str, Claim]:
-    """Read the saved resource claims from disk, ignoring a damaged file.
-
-    The file is written without fsync, which would delay every pod start. Only a host crash can
-    damage it, and no pod survives such a crash.
-    """
-    try:
-        saved = records.read_json(data_dir, _FILE) or {}
-    except ValueError as error:
-        log.warning("ignoring the damaged file %s in %s: %s", _FILE, data_dir, error)
-        return {}
+    saved = records.read_json(data_dir, _FILE) or {}
     return {uid: Claim(**claim) for uid, claim in saved.items()}
 
 
@@ -179,7 +170,9 @@ class Reservations:
                 log.warning("failed to save the release of pod %s: %s", uid, error)
 
     def _save(self, claims: dict[str, Claim]) -> None:
-        write_json(self._path, {uid: asdict(claim) for uid, claim in claims.items()})
+        state_files.write_disposable_json(
+            self._path, {uid: asdict(claim) for uid, claim in claims.items()}
+        )
         self._claims = claims
 
     @contextlib.asynccontextmanager

@@ -6,12 +6,12 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 
+from actors import state_files
 from cluster.kubelet.allocation import resizing
 from cluster.kubelet.allocation.resizing import AllocatedResources
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Container, Resizable, Resources, Runtime
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery.meta import Object
 
 Refusal = Callable[[Object], tuple[str, str] | None]
@@ -130,7 +130,7 @@ class Resizer:
     def _keep(self, allocated: AllocatedResources) -> None:
         if self.allocated is None or allocated.record() != self.allocated.record():
             os.makedirs(self._folder, exist_ok=True)
-            write_json(os.path.join(self._folder, _FILE), allocated.record())
+            state_files.write_disposable_json(os.path.join(self._folder, _FILE), allocated.record())
         old, self.allocated = self.allocated, allocated
         if old is not None and old.unenforced() and not allocated.unenforced():
             self._tell("ResizeCompleted", "")

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import json
 import logging
 import os
 from collections.abc import Iterable, Iterator
 
+from actors import state_files
 from cluster.kubelet.cgroups.tree import CONTROLLERS, Tree
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 log = logging.getLogger(__name__)
 
@@ -39,7 +38,7 @@ def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
     name = "raykube-" + hashlib.sha256(os.path.abspath(data_dir).encode()).hexdigest()[:12]
     tree = _everywhere(detect(name, own=os.devnull), name) if at_top else detect(name)
     if tree is not None:
-        write_json(os.path.join(data_dir, RECORD), tree.record())
+        state_files.write_record(os.path.join(data_dir, RECORD), tree.record())
     return tree
 
 
@@ -53,7 +52,7 @@ def with_cpusets(tree: Tree, data_dir: str) -> Tree | None:
         log.warning("failed to enable the cpuset controller: %s", error)
         return None
     if found is not None:
-        write_json(os.path.join(data_dir, RECORD), found.record())
+        state_files.write_record(os.path.join(data_dir, RECORD), found.record())
     return found
 
 
@@ -95,11 +94,7 @@ def _everywhere(tree: Tree | None, name: str) -> Tree | None:
 
 
 def recorded(data_dir: str) -> Tree | None:
-    try:
-        with open(os.path.join(data_dir, RECORD), encoding="utf-8") as file:
-            return Tree.of_record(json.load(file))
-    except (FileNotFoundError, ValueError, KeyError):
-        return None
+    return state_files.salvage_record(os.path.join(data_dir, RECORD), Tree.of_record)
 
 
 def detect(

@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+from actors import state_files
 from cluster.kubelet.cpus import allocation
 from cluster.kubelet.cpus.allocation import Topology
 from cluster.kubelet.cpus.settings import STRICT, WHOLE_CORES, CpuSettings
 from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Resources
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import qos, quantity
 from cluster.machinery.meta import Object
 
@@ -130,7 +130,7 @@ class CpuManager:
             uid: {name: sorted(each) for name, each in found.items()}
             for uid, found in self._given.items()
         }
-        write_json(os.path.join(self._folder, FILE), told)
+        state_files.write_disposable_json(os.path.join(self._folder, FILE), told)
 
     def given(self, uid: str, name: str, wanted: Resources) -> Resources:
         """Return a container's resources with its cpuset added."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 
-from cluster.kubelet.devices import state_file
+from actors import state_files
 from cluster.kubelet.devices.allocations import Allocation, Given
 
 
@@ -14,7 +14,8 @@ class AllocationRecords:
 
     def __init__(self, data_dir: str) -> None:
         self._path = os.path.join(data_dir, "device_manager_state")
-        found = state_file.load(self._path, {"pods": {}, "resources": []})
+        remedy = "delete this node's pods that use devices, then remove the file and its spare"
+        found = state_files.read_record(self._path, dict, remedy) or {"pods": {}, "resources": []}
         self.resources: list[str] = found["resources"]
         """The resources that plugins have registered on this node."""
         self._pods: dict[str, dict[str, list[Allocation]]] = {
@@ -59,7 +60,7 @@ class AllocationRecords:
             uid: {name: [each.to_dict() for each in listed] for name, listed in given.items()}
             for uid, given in self._pods.items()
         }
-        state_file.save(self._path, {"pods": pods, "resources": self.resources})
+        state_files.write_record(self._path, {"pods": pods, "resources": self.resources})
 
 
 def _all(given: Given) -> Iterable[Allocation]:

@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterable
 from dataclasses import replace
 
-from cluster.kubelet.devices import state_file
+from actors import state_files
 from cluster.kubelet.devices.claims import Claim
 
 
@@ -18,7 +18,8 @@ class ClaimRecords:
 
     def __init__(self, data_dir: str) -> None:
         self._path = os.path.join(data_dir, "dra_manager_state")
-        found = [Claim.from_dict(each) for each in state_file.load(self._path, [])]
+        remedy = "delete this node's pods that use claims, then remove the file and its spare"
+        found = map(Claim.from_dict, state_files.read_record(self._path, list, remedy) or ())
         self._known = {claim.key: claim for claim in found}
 
     def get(self, key: str) -> Claim | None:
@@ -45,4 +46,4 @@ class ClaimRecords:
         self._save()
 
     def _save(self) -> None:
-        state_file.save(self._path, [claim.to_dict() for claim in self._known.values()])
+        state_files.write_record(self._path, [claim.to_dict() for claim in self._known.values()])

@@ -17,6 +17,7 @@ import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from actors import state_files
 from actors.injection import Evidence
 from actors.tasks import Tasks, wait_for
 from cluster.kubelet.faults import helpers
@@ -141,7 +142,7 @@ class HelperPool:
                 await self._repair(path)
                 with contextlib.suppress(FileExistsError):
                     os.mkdir(os.path.dirname(path), 0o700)
-                bundle.write_json(path, record)
+                state_files.write_disposable_json(path, record)
                 helper = self._helpers[path] = _Helper(path)
                 self._tasks.run("fault helper", self._supervise(helper), path)
             helper.rules[rule.key] = rule

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from actors.seams import Seams
+from actors.state_files import DamagedFile
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import settings
 from cluster.kubelet.images.documents import BadImage, ImageConfig
@@ -93,7 +94,16 @@ class LocalImages:
         return self.host_files != "always" or self._registries.knows(name.registry)
 
     def _find(self, reference: str, name: Reference) -> StoredImage | None:
-        return self.store.by_id(reference) or self.store.find(name)
+        """Return a stored image. Raises PullFailed, so that nothing replaces a lost image."""
+        if stored := self.store.by_id(reference) or self.store.find(name):
+            return stored
+        try:
+            problem = self.store.lost().get(str(name)) if name.name != HOST_NAME else None
+        except DamagedFile as error:
+            problem = str(error)
+        if problem:
+            raise PullFailed(problem)
+        return self.store.find(name)  # `lost` may have found that the image is complete again.
 
     async def pull(self, reference: str, credentials: Credentials | None) -> Image:
         name = _parse(reference)

@@ -151,7 +151,7 @@ def _copy_manifest(
         document = _document(opened, _blob(entry.digest), entry)
     manifest = documents.manifest(document)
     for blob in (manifest.config, *manifest.layers, entry):
-        if not store.has(blob.digest):
+        if not store.verify(blob.digest):
             with opened(_blob(blob.digest)) as file:
                 store.add_stream(read_chunks(file), blob)
     return entry

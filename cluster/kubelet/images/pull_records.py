@@ -15,6 +15,7 @@ import os
 from collections import Counter
 from collections.abc import Collection, Mapping
 
+from actors import state_files
 from actors.seams import Clock
 from cluster.kubelet.images.verification import Access, PullAccount, PullSecret
 from cluster.machinery import meta
@@ -89,12 +90,9 @@ class PullRecords:
         return os.path.join(self._pulling, f"{_file_name(image)}.{node}")
 
     def _write(self, path: str, value: Object) -> None:
-        """Write a file atomically."""
-        os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
-        new = os.path.join(os.path.dirname(path), f"new-{os.path.basename(path)}-{self._node}")
-        with open(new, "w", encoding="utf-8") as file:
-            file.write(json.dumps(value))
-        os.replace(new, path)
+        """Write a file durably, because an image without a record needs no credentials."""
+        state_files.make_directory(os.path.dirname(path))
+        state_files.write_durable(path, json.dumps(value).encode())
 
 
 def _file_name(text: str) -> str:

@@ -89,7 +89,7 @@ class Puller:
             raise BadImage(f"the image has more than {IMAGE_SIZE_BYTES_MAX} bytes")
         self._store.create()
         await self._fetch(client, name, blobs)
-        self._store.add(body)
+        await asyncio.to_thread(self._store.add, body)
         named = name.with_digest(name.digest or top.digest)
         return await asyncio.to_thread(self._store.name, found, [named])
 

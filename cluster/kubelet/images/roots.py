@@ -6,18 +6,25 @@ lock when a process exits, so it cannot leak. Removing an image requires an excl
 
 The owners of the files depend on the user namespace of the process that unpacks them. Processes
 other than the host's root therefore use `fs-SUFFIX`, with one directory for each ID mapping.
+
+A root directory is synced before it is published. The disposable file `fs.seal` has a hash of its
+files' metadata. Each process compares that once, and unpacks the image again if a file has changed.
 """
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
+import glob
 import hashlib
 import os
 import time
 import uuid
 from collections.abc import Iterator
 
+from actors import state_files
+from actors.state_files import DamagedFile
+from cluster.kubelet.images.documents import BadImage
 from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 from cluster.kubelet.images.store import ImageStore, StoredImage
 from cluster.kubelet.runtimes import records
@@ -44,11 +51,26 @@ def _delete(path: str) -> None:
         records.remove_tree(path)
 
 
+def _seal_of(root: str) -> bytes:
+    """Hash the name, size and change time of every file. Reading the contents would be too slow."""
+    hasher, directories = hashlib.sha256(), [root]
+    while directories:
+        # An image can have directories that are unreadable, or too deep for a path.
+        with contextlib.suppress(OSError):
+            for entry in sorted(os.scandir(directories.pop()), key=lambda each: each.name):
+                status = entry.stat(follow_symlinks=False)
+                hasher.update(os.fsencode(f"{entry.name}/{status.st_size}/{status.st_ctime_ns}/"))
+                if entry.is_dir(follow_symlinks=False):
+                    directories.append(entry.path)
+    return hasher.hexdigest().encode()
+
+
 class Roots:
     def __init__(self, store: ImageStore, bounds: Bounds | None = None) -> None:
         self._store, self._bounds = store, bounds or Bounds()
         self._folder = os.path.join(store.folder, "roots")
         self._root_name = _root_name(id_maps.available())
+        self._verified: set[str] = set()
 
     def path(self, image_id: str) -> str:
         return os.path.join(self._folder, image_id.removeprefix("sha256:"))
@@ -67,11 +89,27 @@ class Roots:
         while True:
             lock = self._lock(image.image_id)
             fcntl.flock(lock, fcntl.LOCK_SH)
-            if self.is_unpacked(image.image_id) and self._is_current(image.image_id, lock):
+            is_ready = image.image_id in self._verified and self.is_unpacked(image.image_id)
+            if is_ready and self._is_current(image.image_id, lock):
                 os.utime(self.path(image.image_id))
                 return lock
             os.close(lock)
-            self._unpack(image)
+            with self._only_one(image.image_id):
+                if not self._is_intact(image.image_id):
+                    self._unpack(image)
+                self._delete_replaced(image.image_id)
+                self._verified.add(image.image_id)
+
+    def _is_intact(self, image_id: str) -> bool:
+        root = self.root(image_id)
+        seal = state_files.read_disposable(f"{root}.seal", bytes)
+        return self.is_unpacked(image_id) and (image_id in self._verified or seal == _seal_of(root))
+
+    def _delete_replaced(self, image_id: str) -> None:
+        replaced = glob.glob(f"{glob.escape(self.root(image_id))}.replaced-*")
+        if replaced and not self.is_used(image_id):
+            for path in replaced:
+                _delete(path)
 
     def _lock(self, image_id: str) -> int:
         os.makedirs(self.path(image_id), mode=0o700, exist_ok=True)
@@ -87,21 +125,34 @@ class Roots:
 
     def _unpack(self, image: StoredImage) -> None:
         """Unpack an image atomically, by filling a temporary directory and then renaming it."""
-        with self._only_one(image.image_id):
-            if self.is_unpacked(image.image_id):
-                return
-            new = os.path.join(self._folder, f"new-{uuid.uuid4().hex}")
-            os.makedirs(new, mode=0o700)
-            os.chmod(new, 0o755)
+        root, name = self.root(image.image_id), image.image_id.removeprefix("sha256:")
+        new = os.path.join(self._folder, f"new-{name}-{self._root_name}")
+        records.remove_tree(new)  # A crash may have interrupted an earlier attempt.
+        os.makedirs(new, mode=0o700)
+        os.chmod(new, 0o755)
+        try:
+            self._apply_layers(image, new)
+            os.makedirs(self.path(image.image_id), mode=0o700, exist_ok=True)
+            with contextlib.suppress(FileNotFoundError):  # Containers may still use these files.
+                os.rename(root, f"{root}.replaced-{uuid.uuid4().hex}")
+            state_files.publish(new, root)
+            state_files.write_disposable(f"{root}.seal", _seal_of(root))
+        finally:
+            records.remove_tree(new)
+
+    def _apply_layers(self, image: StoredImage, root: str) -> None:
+        totals = UnpackTotals()
+        for layer, diff_id in zip(image.layers, image.config.diff_ids, strict=True):
+            path = self._store.path(layer.digest)
             try:
-                so_far = UnpackTotals()
-                for layer, diff_id in zip(image.layers, image.config.diff_ids, strict=True):
-                    with open(self._store.path(layer.digest), "rb") as file:
-                        unpack(file, new, self._bounds, so_far, diff_id)
-                os.makedirs(self.path(image.image_id), mode=0o700, exist_ok=True)
-                os.rename(new, self.root(image.image_id))
-            finally:
-                records.remove_tree(new)
+                with open(path, "rb") as file:
+                    unpack(file, root, self._bounds, totals, diff_id)
+            except (BadImage, OSError):
+                # All damaged layers go at once, so that one more pull is enough.
+                lost = [each for each in image.layers if not self._store.verify(each.digest)]
+                if layer not in lost:
+                    raise
+                raise DamagedFile(f"{path} is damaged: pull or load the image again") from None
 
     @contextlib.contextmanager
     def _only_one(self, image_id: str) -> Iterator[None]:
@@ -132,6 +183,7 @@ class Roots:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             gone = os.path.join(self._folder, f"gone-{uuid.uuid4().hex}")
             os.rename(self.path(image_id), gone)
+            self._verified.discard(image_id)
         except BlockingIOError:
             raise InUse(f"image {image_id} is in use") from None
         finally:

@@ -2,7 +2,9 @@
 
 The directory is an OCI image layout (`oci-layout`, `index.json`, `blobs/sha256/HEX`), so other
 tools can read it. The host's nodes and the `raykube` command share it. Writers lock the file
-`lock`. Readers need no lock, because files are replaced atomically. All calls block.
+`lock`. Readers need no lock, because files are replaced atomically. Blobs and names are durable.
+A blob that turns out to be damaged is deleted, so that the next pull or load replaces it. All calls
+block.
 """
 
 from __future__ import annotations
@@ -10,7 +12,6 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import hashlib
-import json
 import os
 import time
 import uuid
@@ -18,6 +19,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import IO
 
+from actors import state_files
 from cluster.kubelet.images import documents
 from cluster.kubelet.images.documents import BadImage, Descriptor, ImageConfig, Manifest
 from cluster.kubelet.images.names import Reference
@@ -62,9 +64,11 @@ class ImageStore:
 
     def create(self) -> None:
         """Create the store with owner-only access, since layers may contain setuid programs."""
-        os.makedirs(self._blobs, mode=0o700, exist_ok=True)
+        state_files.make_directory(self._blobs)
         os.chmod(self.folder, 0o700)
-        _write(os.path.join(self.folder, "oci-layout"), b'{"imageLayoutVersion": "1.0.0"}')
+        state_files.write_disposable(
+            os.path.join(self.folder, "oci-layout"), b'{"imageLayoutVersion": "1.0.0"}'
+        )
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -88,16 +92,26 @@ class ImageStore:
             with open(self.path(digest), "rb") as file:
                 data = file.read(documents.DOCUMENT_SIZE_BYTES_MAX + 1)
         except FileNotFoundError:
-            raise BadImage(f"blob {digest} is missing") from None
+            raise BadImage(f"blob {self.path(digest)} is missing") from None
         if documents.digest_of(data) != digest:
-            raise BadImage(f"blob {digest} is damaged, or too large for a document")
+            cause = "too large for a document" if self.verify(digest) else "damaged"
+            raise BadImage(f"blob {self.path(digest)} is {cause}")
         return data
+
+    def verify(self, digest: str) -> bool:
+        """Return whether a blob is present and intact, and delete it if it is damaged."""
+        with contextlib.suppress(FileNotFoundError):
+            if _describe_file(self.path(digest)).digest == digest:
+                return True
+            os.unlink(self.path(digest))
+        self._read = None
+        return False
 
     def add(self, data: bytes) -> str:
         """Store a small blob and return its digest."""
         digest = documents.digest_of(data)
-        if not self.has(digest):
-            _write(self.path(digest), data)
+        if not self.verify(digest):
+            state_files.write_durable(self.path(digest), data)
         return digest
 
     def add_stream(self, chunks: Iterable[bytes], wanted: Descriptor | None = None) -> Descriptor:
@@ -116,7 +130,7 @@ class ImageStore:
             found = Descriptor("sha256:" + hasher.hexdigest(), size)
             if wanted is not None and (found.digest, size) != (wanted.digest, wanted.size_bytes):
                 raise BadImage(f"blob {wanted.digest}: got {size} bytes with digest {found.digest}")
-            os.replace(path, self.path(found.digest))
+            state_files.publish(path, self.path(found.digest))
             return found
         finally:
             with contextlib.suppress(FileNotFoundError):
@@ -129,16 +143,12 @@ class ImageStore:
     def finish_part(self, wanted: Descriptor) -> None:
         """Verify and commit a download. Raises BadImage and discards it on a mismatch."""
         part = self.part_path(wanted.digest)
-        hasher = hashlib.sha256()
-        with open(part, "rb") as file:
-            while chunk := file.read(_CHUNK_BYTES):
-                hasher.update(chunk)
-            size = file.tell()
-        found = "sha256:" + hasher.hexdigest()
-        if (found, size) != (wanted.digest, wanted.size_bytes):
+        actual = _describe_file(part)
+        if (actual.digest, actual.size_bytes) != (wanted.digest, wanted.size_bytes):
             os.unlink(part)
-            raise BadImage(f"blob {wanted.digest}: got {size} bytes with digest {found}")
-        os.replace(part, self.path(wanted.digest))
+            text = f"got {actual.size_bytes} bytes with digest {actual.digest}"
+            raise BadImage(f"blob {wanted.digest}: {text}")
+        state_files.publish(part, self.path(wanted.digest))
 
     def manifest(self, digest: str) -> Manifest:
         return documents.manifest(documents.decode(self.read(digest)))
@@ -147,14 +157,34 @@ class ImageStore:
 
     def images(self) -> list[StoredImage]:
         """Return all stored images, skipping those with corrupt files."""
-        try:
-            found = os.stat(self._index)
-        except FileNotFoundError:
-            return []
-        state = (found.st_ino, found.st_mtime_ns)
-        if self._read is None or self._read[0] != state:
-            self._read = (state, _load(self, self._entries()))
-        return list(self._read[1])
+        state = (0, 0)
+        with contextlib.suppress(FileNotFoundError):
+            status = os.stat(self._index)
+            state = (status.st_ino, status.st_mtime_ns)
+        if (cached := self._read) is None or cached[0] != state:
+            entries = state_files.salvage_record(self._index, _parse_index) or []
+            cached = self._read = (state, _load(self, entries))
+        return list(cached[1])
+
+    def lost(self) -> dict[str, str]:
+        """Describe, by name, the loaded images whose blobs are lost. Raises DamagedFile."""
+        intact = {name for image in self.images() for name in (*image.tags, *image.digests)}
+        problems = {}
+        for entry in self._entries():
+            name = _name_of(entry)
+            if name not in intact and _LOADED in (entry.get("annotations") or {}):
+                try:
+                    _stored(self, documents.index({"manifests": [entry]})[0], [entry])
+                except BadImage as error:
+                    remedy = "load it again, or remove it with `raykube images remove`"
+                    problems[name] = f"the loaded image {name} is damaged ({error}): {remedy}"
+                else:  # The user has put the blob back.
+                    self._read = None
+        return problems
+
+    def forget_name(self, name: str) -> None:
+        with self.locked():
+            self._write_entries([each for each in self._entries() if _name_of(each) != name])
 
     def find(self, name: Reference) -> StoredImage | None:
         return next((image for image in self.images() if image.is_named(name)), None)
@@ -205,21 +235,31 @@ class ImageStore:
         Recent blobs are kept, because a pull writes its blobs before its names.
         """
         with self.locked():
-            used = _needed(self.images())
+            used = _needed(_load(self, self._entries()))
             return sum(_remove_old(entry, used) for entry in list(os.scandir(self._blobs)))
 
     def _entries(self) -> list[Object]:
-        try:
-            with open(self._index, "rb") as file:
-                entries = json.load(file)["manifests"]
-            return [entry for entry in entries if isinstance(entry, dict)]
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
-            return []
+        remedy = """write `{"manifests": []}` to it, and load your images again"""
+        return state_files.read_record(self._index, _parse_index, remedy) or []
 
     def _write_entries(self, entries: list[Object]) -> None:
         value = {"schemaVersion": 2, "mediaType": documents.OCI_INDEX, "manifests": entries}
-        _write(self._index, json.dumps(value, indent=1).encode())
+        state_files.write_record(self._index, value)
         self._read = None
+
+
+def _parse_index(index: Object) -> list[Object]:
+    return [entry for entry in index["manifests"] if isinstance(entry, dict)]
+
+
+def _name_of(entry: Object) -> str:
+    annotations = entry.get("annotations") or {}
+    return str(annotations.get(_NAME) or annotations.get(_DIGEST))
+
+
+def _describe_file(path: str) -> Descriptor:
+    with open(path, "rb") as file:
+        return Descriptor("sha256:" + hashlib.file_digest(file, "sha256").hexdigest(), file.tell())
 
 
 def _needed(images: Iterable[StoredImage]) -> set[str]:
@@ -271,7 +311,7 @@ def _stored(store: ImageStore, descriptor: Descriptor, entries: list[Object]) ->
         raise BadImage("the config and the manifest name different numbers of layers")
     for layer in manifest.layers:
         if not store.has(layer.digest):
-            raise BadImage(f"blob {layer.digest} is missing")
+            raise BadImage(f"blob {store.path(layer.digest)} is missing")
     notes = [entry.get("annotations") or {} for entry in entries]
     return StoredImage(
         manifest=replace(descriptor, annotations={}),
@@ -306,14 +346,6 @@ def _is_replaced(entry: Object, name: Reference, digest: str) -> bool:
         return bool(notes.get(_NAME) == name.tagged)
     same = entry.get("digest") == digest and _NAME not in notes
     return bool(same and notes.get(_DIGEST) == f"{name.name}@{name.digest}")
-
-
-def _write(path: str, data: bytes) -> None:
-    """Write a file atomically."""
-    new = f"{path}.{uuid.uuid4().hex}.new"
-    with open(new, "wb") as file:
-        file.write(data)
-    os.replace(new, path)
 
 
 def read_chunks(file: IO[bytes]) -> Iterator[bytes]:

@@ -8,7 +8,6 @@ forwarding and masquerading rules.
 from __future__ import annotations
 
 import ipaddress
-import json
 import logging
 import os
 from collections.abc import Sequence
@@ -16,9 +15,9 @@ from dataclasses import asdict, dataclass
 from importlib import import_module
 from itertools import product
 
+from actors import state_files
 from cluster.kubelet.network import firewall, overlay
 from cluster.kubelet.network.pod_networks import gateways
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4
 from cluster.netfilter import (
@@ -123,7 +122,7 @@ def set_up(data_dir: str, wanted: NodeNetwork) -> None:
     """
     if previous := recorded(data_dir):
         forget_faults(previous)  # A killed kubelet leaves the inactive rules of its faults.
-    write_json(os.path.join(data_dir, RECORD), asdict(wanted))
+    state_files.write_record(os.path.join(data_dir, RECORD), asdict(wanted))
     with Netlink() as node:
         for address in filter(None, (*gateways(wanted.pod_cidr), wanted.name_server)):
             node.add_address(address, LOOPBACK)
@@ -163,11 +162,8 @@ def _write(path: str, value: str) -> None:
 
 def recorded(data_dir: str) -> NodeNetwork | None:
     """Return a node's recorded settings, or None if its pods use the host network."""
-    try:
-        with open(os.path.join(data_dir, RECORD), encoding="utf-8") as file:
-            return NodeNetwork(**json.load(file))
-    except FileNotFoundError:
-        return None
+    path = os.path.join(data_dir, RECORD)
+    return state_files.salvage_record(path, lambda fields: NodeNetwork(**fields))
 
 
 def clear(data_dir: str) -> None:
@@ -190,7 +186,7 @@ def clear(data_dir: str) -> None:
         command.delete_table(known.table, families.of(pods))
         command.delete_table(known.ray_table, families.of(pods))
         firewall.close_for(pods)
-    os.unlink(os.path.join(data_dir, RECORD))
+    state_files.remove_record(os.path.join(data_dir, RECORD))
 
 
 def forget_tables(data_dir: str) -> None:

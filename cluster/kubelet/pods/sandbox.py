@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
-import json
 import os
 from collections.abc import Sequence
 
+from actors import state_files
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.pods import user_ranges
 from cluster.kubelet.runtimes.base import Mount
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
 
@@ -59,10 +58,8 @@ class Sandboxes:
     def load(self) -> None:
         os.makedirs(self._folder, exist_ok=True)
         for uid in os.listdir(self._folder):
-            record = os.path.join(self._folder, uid, "pod.json")
-            if os.path.exists(record):
-                with open(record, encoding="utf-8") as file:
-                    known = json.load(file)
+            path = os.path.join(self._folder, uid, "pod.json")
+            if known := state_files.read_disposable_json(path, dict):
                 self._by_uid[uid] = tuple(known.get("ips") or [known["ip"]])
                 if known.get("over"):
                     self._over.add(uid)
@@ -97,8 +94,10 @@ class Sandboxes:
             record: Object = {"ip": ips[0], "ips": ips} if len(ips) > 1 else {"ip": ips[0]}
             record["namespace"] = pod["metadata"].get("namespace", "default")
             record["name"] = pod["metadata"]["name"]
-            write_json(os.path.join(self._folder, uid, "pod.json"), record)
+            state_files.write_disposable_json(os.path.join(self._folder, uid, "pod.json"), record)
             self._by_uid[uid] = ips
+            self._write_files(pod, ips, folder)
+        elif not all(state_files.read_disposable(each.source, bytes) for each in self.mounts(pod)):
             self._write_files(pod, ips, folder)
         return ips
 
@@ -127,9 +126,8 @@ class Sandboxes:
         """Free a finished pod's address, while the pod continues to report it."""
         path = os.path.join(self._folder, uid, "pod.json")
         if uid in self._by_uid and uid not in self._over:
-            with open(path, encoding="utf-8") as file:
-                record = json.load(file)
-            write_json(path, record | {"over": True})
+            if record := state_files.read_disposable_json(path, dict):
+                state_files.write_disposable_json(path, record | {"over": True})
             self._over.add(uid)
 
     def release(self, uid: str) -> None:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import os
 
+from actors import state_files
 from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 LENGTH = 65_536
 _PODS_MAX = 250
@@ -37,7 +37,7 @@ def first_of(data_dir: str, pod_uid: str, node: int) -> int:
             raise UsersExhausted(f"{_PODS_MAX} pods of this node have user namespaces already")
         folder = os.path.join(data_dir, "pods", pod_uid)
         os.makedirs(folder, exist_ok=True)
-        write_json(os.path.join(folder, _FILE), {"slot": slot})
+        state_files.write_disposable_json(os.path.join(folder, _FILE), {"slot": slot})
     return (1 + node * _PODS_MAX + slot) * LENGTH
 
 

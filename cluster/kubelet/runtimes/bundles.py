@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 
+from actors import state_files
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.images.local import UnpackedImage
 from cluster.kubelet.runtimes import (
@@ -88,7 +89,7 @@ def write(
     directories.create(os.path.dirname(spec.log_path))
     user = {"uid": program.uid, "gid": program.gid, "groups": program.groups}
     for name, content in (("config.json", config), ("user.json", user), ("spec.json", record)):
-        bundle.write_json(os.path.join(folder, name), content)
+        state_files.write_disposable_json(os.path.join(folder, name), content)
 
 
 def remove(folder: str) -> None:

@@ -14,7 +14,7 @@ from cluster.kubelet.runtimes.descriptors import readable
 TIMEOUT_S = 30.0
 RESPONSE_BYTES_MAX = 8192
 IMPORT_ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
-_BOOT = (
+BOOT = (
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "
     "from cluster.kubelet.runtimes.helpers.launcher import main; main()"
 )
@@ -75,7 +75,7 @@ class Launcher:
                 ours.setblocking(False)
                 with theirs:
                     self._process = await asyncio.create_subprocess_exec(
-                        *(sys.executable, "-I", "-S", "-c", _BOOT, IMPORT_ROOT, self._label),
+                        *(sys.executable, "-I", "-S", "-c", BOOT, IMPORT_ROOT, self._label),
                         stdin=theirs.fileno(),
                         stdout=asyncio.subprocess.DEVNULL,
                         stderr=asyncio.subprocess.DEVNULL,

@@ -195,7 +195,9 @@ class ProcessRuntime:
             await self._set_up_proot()
         for folder in records.folders(self.data_dir):
             container = records.load(folder)
-            if container is not None:
+            if container is None:  # It must not keep running next to its replacement.
+                await asyncio.to_thread(reap.kill_container, folder)
+            else:
                 if container.running:
                     self._migrate(folder)
                 elif container.reason == records.UNKNOWN:

@@ -6,18 +6,18 @@ It uses only the records on disk, so it needs no kubelet and is idempotent.
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import signal
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Protocol
 
+from actors import state_files
 from cluster.kubelet.cgroups import detection
 from cluster.kubelet.network import node_network, pod_networks
-from cluster.kubelet.runtimes import pod_directories, records, root_copies
+from cluster.kubelet.runtimes import launcher, pod_directories, records, root_copies
 from cluster.kubelet.runtimes.helpers import external, linux
 from cluster.kubelet.runtimes.helpers.shim import KILL_NOW
 from cluster.kubelet.runtimes.host_mounts import mounts
@@ -125,7 +125,7 @@ def _alive(folder: str) -> records.Process | None:
 def _remove_groups(data_dir: str) -> None:
     if (tree := detection.recorded(data_dir)) is not None:
         tree.remove("")
-        os.unlink(os.path.join(data_dir, detection.RECORD))
+        state_files.remove_record(os.path.join(data_dir, detection.RECORD))
 
 
 def power_off(data_dir: str) -> int:
@@ -152,17 +152,15 @@ def _thaw(data_dir: str) -> None:
 def _managed(data_dir: str, *, remove: bool) -> int:
     """Stop the node's containers in its container runtime, if it has one."""
     path = os.path.join(data_dir, CONTAINER_MANAGER)
-    if not os.path.exists(path):
+    if (found := state_files.salvage_record(path, dict)) is None:
         return 0
-    with open(path, encoding="utf-8") as file:
-        found = json.load(file)
     reaper = _reaper(found["runtime"], data_dir, found["endpoint"])
     try:
         ended = reaper.remove_all() if remove else reaper.stop_all()
     finally:
         reaper.close()
     if remove:
-        os.unlink(path)
+        state_files.remove_record(path)
     return ended
 
 
@@ -178,8 +176,8 @@ def _reaper(runtime: str, data_dir: str, endpoint: str) -> Reaper:
 
 def record(data_dir: str, runtime: str, endpoint: str) -> None:
     """Record the node's container runtime before the first pod is created."""
-    with open(os.path.join(data_dir, CONTAINER_MANAGER), "w", encoding="utf-8") as file:
-        json.dump({"runtime": runtime, "endpoint": endpoint}, file)
+    path = os.path.join(data_dir, CONTAINER_MANAGER)
+    state_files.write_record(path, {"runtime": runtime, "endpoint": endpoint})
 
 
 def kill_container(folder: str) -> int:
@@ -209,7 +207,10 @@ def _kill_all(data_dir: str) -> int:
     folders = list(records.folders(data_dir))
     with ThreadPoolExecutor(_KILLERS) as pool:
         killed = sum(pool.map(kill_container, folders))
-    strays = _marked_processes(data_dir)
+    strays = _find_processes(_is_marked, data_dir)
+    if not all(map(records.process_of, folders)):
+        for helper in _find_processes(_is_helper, data_dir):
+            strays += [helper, *_stop_family(helper.pid)]
     _kill(strays)
     _wait_gone(strays)
     groups = detection.recorded(data_dir)
@@ -231,17 +232,27 @@ def _stop_family(pid: int) -> list[records.Process]:
     return found
 
 
-def _marked_processes(data_dir: str) -> list[records.Process]:
-    """Find unisolated container processes by their environment, even if their shim is gone."""
+def _find_processes(matches: Callable[[str, bytes], bool], data_dir: str) -> list[records.Process]:
     found = []
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
-            if _is_marked(name, os.fsencode(data_dir) + b"/"):
+            if matches(name, os.fsencode(data_dir) + b"/"):
                 found.append(records.Process(int(name), linux.start_ticks(int(name))))
     return found
 
 
+def _is_helper(pid: str, directory: bytes) -> bool:
+    """Recognize the node's shims by their arguments, even if their records are lost."""
+    with open(f"/proc/{pid}/cmdline", "rb") as file:
+        arguments = file.read().split(b"\0")
+    if launcher.BOOT.encode() not in arguments or directory + b"pods" not in arguments:
+        return False
+    # A cluster in a container on this host may have the same path.
+    return os.path.samefile(f"/proc/{pid}/root".encode() + directory, directory)
+
+
 def _is_marked(pid: str, directory: bytes) -> bool:
+    """Recognize unisolated containers by their environment, even if their shim is gone."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             return b"\0RAYKUBE_MOUNTS=" + directory in b"\0" + file.read()

@@ -2,12 +2,11 @@
 
 `DATA/pods/UID/containers/NAME/ATTEMPT/` is a bundle (`helpers.bundle`). The kubelet also writes
 `user.json` there. The shim writes `process.json` for itself, `init.json` for the container's first
-process, and `exit.json`.
+process, and `exit.json`. All are disposable, because no container survives a power cut.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import stat
@@ -16,6 +15,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from actors import state_files
 from cluster.kubelet.runtimes.base import Container, User
 from cluster.kubelet.runtimes.helpers import linux
 
@@ -65,12 +65,7 @@ def _names(path: str) -> list[str]:
 
 
 def read_json(folder: str, name: str) -> dict[str, Any] | None:
-    try:
-        with open(os.path.join(folder, name), encoding="utf-8") as file:
-            value: dict[str, Any] = json.load(file)
-            return value
-    except FileNotFoundError:
-        return None
+    return state_files.read_disposable_json(os.path.join(folder, name), dict)
 
 
 def process_of(folder: str, name: str = "process.json") -> Process | None:
@@ -90,7 +85,7 @@ def group_of(record: Mapping[str, Any]) -> str:
 
 
 def load(folder: str) -> Container | None:
-    """Load the container in a directory, or return None if it was never started."""
+    """Load the container in a directory, or return None if it has no record of a start."""
     spec, process = read_json(folder, "spec.json"), read_json(folder, "process.json")
     if spec is None or process is None:
         return None
@@ -117,10 +112,7 @@ def _user_of(folder: str) -> User | None:
     Return None if the container has not started yet, or was started by a release that did not write
     the file.
     """
-    try:
-        found = read_json(folder, "user.json")
-    except ValueError:  # The file is still empty.
-        return None
+    found = read_json(folder, "user.json")
     return User(found["uid"], found["gid"], tuple(found["groups"])) if found else None
 
 

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
+from actors import state_files
+
 
 @dataclass(frozen=True)
 class Pair:
@@ -64,11 +66,5 @@ class CertificateFile:
         """
         x509.load_pem_x509_certificate(cert)
         os.makedirs(self._folder, mode=0o700, exist_ok=True)
-        new = f"{self._path}.new"
-        descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(cert + key)
-            file.flush()
-            os.fsync(file.fileno())
-        os.rename(new, self._path)
+        state_files.write_durable(self._path, cert + key)
         return read(self._path, self._path)

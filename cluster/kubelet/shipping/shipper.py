@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from actors import state_files
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.kubelet.shipping import records
 from cluster.kubelet.shipping.posting import Sender, Target, repeat
 from cluster.kubelet.shipping.records import Record, Source
@@ -106,17 +105,16 @@ class Positions:
 
     @classmethod
     def load(cls, path: str) -> Positions:
-        try:
-            with open(path, encoding="utf-8") as file:
-                return cls(path, {int(inode): int(at) for inode, at in json.load(file).items()})
-        except (FileNotFoundError, ValueError):
-            return cls(path)
+        saved = state_files.read_disposable_json(path, dict) or {}
+        return cls(path, {int(inode): int(offset) for inode, offset in saved.items()})
 
     def keep(self, sent: dict[int, int], here: Iterable[int]) -> None:
         """Save new positions, and forget the files that no longer exist."""
         inodes = set(here)
         self.sent = {i: at for i, at in {**self.sent, **sent}.items() if i in inodes}
-        write_json(self.path, {str(inode): at for inode, at in self.sent.items()})
+        state_files.write_disposable_json(
+            self.path, {str(inode): at for inode, at in self.sent.items()}
+        )
 
 
 def log_files(folder: str) -> list[str]:

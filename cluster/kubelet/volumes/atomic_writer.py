@@ -35,7 +35,9 @@ def write(folder: str, files: Mapping[str, File]) -> bool:
         parts = path.split("/")
         if path.startswith(("/", "..")) or ".." in parts or not all(parts):
             raise ValueError(f"invalid path in a volume: {path!r}")
-    if read(folder) == dict(files):
+    names = {path.partition("/")[0] for path in files}
+    # A crash may have interrupted the last write before it had linked all names.
+    if read(folder) == dict(files) and names.issubset(os.listdir(folder)):
         return False
     old = _current(folder)
     new = tempfile.mkdtemp(prefix="..", dir=folder)
@@ -47,8 +49,8 @@ def write(folder: str, files: Mapping[str, File]) -> bool:
         os.unlink(link)
     os.symlink(os.path.basename(new), link)
     os.replace(link, os.path.join(folder, _DATA))
-    _link_names(folder, {path.partition("/")[0] for path in files})
-    if old is not None:
+    _link_names(folder, names)
+    if old is not None and os.path.isdir(old):
         shutil.rmtree(old)
     return True
 

@@ -2,12 +2,16 @@
 
 `DATA/local-volumes/HANDLE/` holds either the directory `data` or the file `image` (a file system or
 raw block device of the volume's size), and the mount point or link that pods use.
+The empty file `DATA/created-volumes/HANDLE` keeps a lost volume from being created again, empty.
 """
 
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
+from actors import state_files
+from actors.state_files import DamagedFile
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.volumes import mounting
@@ -20,6 +24,7 @@ _LEAST_BYTES = 4 << 20
 class LocalStore:
     def __init__(self, data_dir: str) -> None:
         self._root = os.path.join(data_dir, "local-volumes")
+        self._markers = Path(data_dir, "created-volumes")
 
     def held(self) -> set[str]:
         return set(os.listdir(self._root)) if os.path.isdir(self._root) else set()
@@ -38,7 +43,36 @@ class LocalStore:
 
     def make(self, handle: str, size_bytes: int, *, block: bool, limited: bool) -> None:
         """Create a volume if needed, and make it available at its mount point."""
-        os.makedirs(self.path(handle), mode=0o755, exist_ok=True)
+        if loss := self._loss(handle, block=block):
+            raise DamagedFile(loss)
+        state_files.make_directory(self.path(handle), 0o755)
+        self._provide(handle, size_bytes, block=block, limited=limited)
+        if not (self._markers / handle).exists():
+            state_files.sync(self.path(handle))
+            state_files.make_directory(self._markers)
+            state_files.write_durable(self._markers / handle, b"")
+
+    def lost(self) -> list[str]:
+        """Describe the volumes whose data is lost."""
+        markers = (each for each in self._markers.glob("*") if local_volumes.is_handle(each.name))
+        # Only a volume with a file system has a mount point.
+        is_block = {
+            each.name: not os.path.lexists(self.path(each.name, "mount")) for each in markers
+        }
+        return [text for name in is_block if (text := self._loss(name, block=is_block[name]))]
+
+    def _loss(self, handle: str, *, block: bool) -> str:
+        image, marker = self.path(handle, "image"), self._markers / handle
+        if os.path.exists(image):
+            if not (os.path.getsize(image) if block else mounting.formatted_bytes(image)):
+                remedy = f"put back a copy, or remove it and {marker} to get an empty volume"
+                return f"{image} is damaged: {remedy}"
+        elif marker.exists() and not os.path.isdir(self.path(handle, "data")):
+            remedy = f"put back a copy, or remove {marker} to get an empty volume"
+            return f"{self.path(handle)} has lost its `image` or `data`: {remedy}"
+        return ""
+
+    def _provide(self, handle: str, size_bytes: int, *, block: bool, limited: bool) -> None:
         image, data = self.path(handle, "image"), self.path(handle, "data")
         if block:
             self._make_device(handle, image, size_bytes)
@@ -103,6 +137,7 @@ class LocalStore:
         self.leave(handle)
         if left := mounting.below(self.path(handle)):
             raise OSError(f"{left[0]} is still mounted")
+        (self._markers / handle).unlink(missing_ok=True)
         records.remove_tree(self.path(handle))
 
 

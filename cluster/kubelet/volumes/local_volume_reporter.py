@@ -21,16 +21,22 @@ class LocalVolumeReporter:
     def __init__(self, client: Client, node: str, store: LocalStore) -> None:
         self._client, self._node, self._store = client, node, store
         self._told: set[str] | None = None
+        self._inherited: set[str] | None = None
         self._lock = asyncio.Lock()
 
-    async def announce(self, handle: str) -> None:
-        """Add a volume to the Node's annotation.
+    async def announce(self, handle: str) -> bool:
+        """Add a volume to the Node's annotation, and return whether an earlier kubelet had done so.
 
         This is done before the volume is created, so that no volume is ever untracked.
         """
         async with self._lock:
+            if self._inherited is None:
+                node = await self._client.get("nodes", self._node)
+                self._inherited = set(local_volumes.names_in(node, local_volumes.HELD))
             if self._told is None or handle not in self._told:
-                await self._tell(self._store.held() | (self._told or set()) | {handle})
+                listed = self._inherited if self._told is None else self._told
+                await self._tell(self._store.held() | listed | {handle})
+            return handle in self._inherited
 
     async def _tell(self, held: set[str]) -> None:
         annotations = {local_volumes.HELD: local_volumes.listed(held) or None}

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
 
+from actors import state_files
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.runtimes.helpers import capabilities, linux
 
@@ -113,7 +114,7 @@ def make_image(image: str, size_bytes: int, *, formatted: bool) -> None:
         file.truncate(size_bytes)
     if formatted:
         run("mkfs.ext4", "-q", "-F", "-m", "0", new)
-    os.replace(new, image)
+    state_files.publish(new, image)
 
 
 def mount_device(device: str, target: str, kind: str = "", options: Iterable[str] = ()) -> None:

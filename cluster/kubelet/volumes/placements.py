@@ -1,16 +1,17 @@
 """Records mounted volumes on disk, so that the records survive a kubelet restart.
 
 `DATA/pods/UID/mounted/NAME.json` is written before setup and removed after teardown. After a crash,
-the next kubelet therefore knows every mount that may exist.
+the next kubelet therefore knows every mount that may exist. The records are disposable, because no
+mount survives a power cut.
 """
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Iterator
 from dataclasses import replace
 
+from actors import state_files
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.volumes.plugin import MountedVolume
 
@@ -28,9 +29,9 @@ class Placements:
     def _load(self, uid: str) -> None:
         folder = self._folder(uid)
         for name in sorted(os.listdir(folder)) if os.path.isdir(folder) else ():
-            if not name.endswith(".json"):
+            found = records.read_json(folder, name) if name.endswith(".json") else None
+            if found is None:
                 continue
-            found = records.read_json(folder, name) or {}
             ready = found.pop(_READY, False)
             placed = MountedVolume(**found)
             self._known.setdefault(uid, {})[placed.name] = placed
@@ -64,9 +65,7 @@ class Placements:
         folder = self._folder(placed.pod_uid)
         os.makedirs(folder, mode=0o750, exist_ok=True)
         path = os.path.join(folder, f"{placed.name}.json")
-        with open(path + ".new", "w", encoding="utf-8") as file:
-            json.dump(placed.to_dict() | {_READY: ready}, file)
-        os.replace(path + ".new", path)
+        state_files.write_disposable_json(path, placed.to_dict() | {_READY: ready})
         self._known.setdefault(placed.pod_uid, {})[placed.name] = replace(placed)
         if ready:
             self._ready.add((placed.pod_uid, placed.name))

@@ -15,7 +15,7 @@ import zipfile
 from fnmatch import fnmatch
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from actors.hosts import child, python_environment
 from cluster.lifecycle.clients import downloads
 from cluster.lifecycle.errors import InvalidRequest, LifecycleError
@@ -43,7 +43,7 @@ def download(name: str, work: Path, progress: Progress) -> Path:
     for source in _configured_sources():
         try:
             with progress.step(f"Downloading {name} from {source}"):
-                files.replace(program, _SOURCES[source](name, work))
+                state_files.write_durable(program, _SOURCES[source](name, work))
                 program.chmod(0o755)
                 version = _read_version(program)
         except (OSError, tarfile.TarError, zipfile.BadZipFile) as error:

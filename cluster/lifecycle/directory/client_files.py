@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from actors import files
+from actors import state_files
 from cluster import compose
 from cluster.compose.store_access import AUX, GROUPS
 from cluster.lifecycle.directory import kubeconfig
@@ -24,7 +24,7 @@ def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
 def _save_store_client(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
     """Write the credentials and addresses that `raykube store` and etcdctl use."""
     for ending, content in (("crt", plan.store_client.certificate), ("key", plan.store_client.key)):
-        files.replace(Path(cluster.path("pki", f"store-client.{ending}")), content)
+        state_files.write_durable(Path(cluster.path("pki", f"store-client.{ending}")), content)
     save_members(cluster, plan)
 
 
@@ -34,7 +34,7 @@ def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
         peers = plan.layout.addresses_of(group, group.peer_port)
         clients = plan.layout.addresses_of(group, group.client_port)
         if places := {name: [peers[name], clients[name]] for name in peers}:
-            files.replace_json(Path(cluster.path(group.members_file)), places)
+            state_files.write_record(Path(cluster.path(group.members_file)), places)
 
 
 def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
@@ -48,4 +48,4 @@ def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> 
     lines += [f"export {name}={cluster.path('pki', file)}" for name, file in paths.items()]
     if gateways := plan.layout.addresses_of(AUX, AUX.etcd_port).values():
         lines.append(f"export AUX_STORE_ENDPOINTS={','.join(f'https://{g}' for g in gateways)}")
-    Path(cluster.path("etcd.env")).write_text("\n".join(lines) + "\n", encoding="utf-8")
+    state_files.write_disposable(cluster.path("etcd.env"), "\n".join([*lines, ""]).encode())

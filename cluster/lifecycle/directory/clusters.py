@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
-import json
 import os
 import re
 import shutil
@@ -15,13 +14,20 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from actors import files, ports, replica
+from actors import files, ports, replica, state_files
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
 from cluster.compose.layout import LOCALHOST_API
 from cluster.lifecycle import intents
-from cluster.lifecycle.directory import spec_file
-from cluster.lifecycle.errors import AlreadyExists, InvalidRequest, LifecycleError, NoCluster
+from cluster.lifecycle.directory import spec_file, state
+from cluster.lifecycle.errors import (
+    AlreadyExists,
+    InvalidRequest,
+    LifecycleError,
+    NoCluster,
+    SpecLost,
+)
 from cluster.lifecycle.hosts import ranges
+from cluster.lifecycle.progress import Progress
 from cluster.netfilter import host_routes
 from cluster.rootless import namespaces
 
@@ -50,7 +56,8 @@ def folder(name: str) -> Path:
 
 def names() -> list[str]:
     """Return the names of the clusters whose primary directory is on this host."""
-    return sorted(path.parent.name for path in home().glob("*/cluster.json"))
+    directories = sorted(home().glob("*"))
+    return [d.name for d in directories if copies.is_primary(str(d)) or spec_file.is_missing(d)]
 
 
 def replicated_names() -> list[str]:
@@ -76,7 +83,7 @@ def create(
             f"{name!r} is not a valid name: lower-case letters, digits and dashes, at most 32",
         )
     with _locked():
-        if not all(map(_is_leftover, folder(name).glob("*"))):
+        if name in names() or not all(map(_is_leftover, folder(name).glob("*"))):
             raise exists_error(name)
         below_10 = counts.get("pod_networks", False) and not counts.get("cluster_cidr")
         try:
@@ -90,12 +97,16 @@ def create(
             cluster = replace(cluster, ports={LOCALHOST_API: api_port})
         ranges.check_free(cluster)
         shutil.rmtree(folder(name), ignore_errors=True)
-        folder(name).mkdir(mode=0o700)
+        state_files.make_directory(folder(name))
         on_created(cluster.folder)
-        for part in _SUBDIRECTORIES:
-            (folder(name) / part).mkdir(mode=0o700)
+        make_subdirectories(cluster)
         save(cluster)
     return cluster
+
+
+def make_subdirectories(cluster: ClusterSpec) -> None:
+    for name in _SUBDIRECTORIES:
+        Path(cluster.path(name)).mkdir(mode=0o700, exist_ok=True)
 
 
 def _is_leftover(path: Path) -> bool:
@@ -159,16 +170,26 @@ def load(name: str) -> ClusterSpec:
         raise NoCluster(f"no cluster named {name} in {home()}", hint=hint) from None
 
 
-def load_each(selected: Iterable[str]) -> Iterator[ClusterSpec]:
-    """Yield the readable clusters, and then raise the error of the first unreadable one."""
+def load_to_end(selected: Iterable[str], progress: Progress) -> Iterator[ClusterSpec]:
+    """Yield the clusters to stop or delete, and then raise the error of the first unknown one."""
     errors = []
     for name in selected:
         try:
             yield load(name)
+        except SpecLost as error:
+            progress.warn(str(error))
+            yield _substitute_spec(name)
         except LifecycleError as error:
             errors.append(error)
     if errors:
         raise errors[0]
+
+
+def _substitute_spec(name: str) -> ClusterSpec:
+    """Return a spec that makes a stop look for everything that the cluster may have started."""
+    recorded = state.recorded_ray_address(str(folder(name)))
+    network = next((each for each in NETWORKS if ray_address(each) == recorded), NETWORKS[0])
+    return ClusterSpec(name, str(folder(name)), network, share_resources=True, in_namespaces=True)
 
 
 def load_copy(name: str) -> ClusterSpec:
@@ -223,9 +244,11 @@ def networks_of(directories: Iterable[Path]) -> set[int]:
     networks = set()
     for directory in directories:
         for name in (copies.SPEC, HOME, f"{replica.DIRECTORY}/{copies.SPEC}"):
-            with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
-                networks.add(int(json.loads((directory / name).read_text())["network"]))
-    return networks
+            with contextlib.suppress(OSError):
+                networks.add(
+                    state_files.salvage_record(directory / name, lambda r: int(r["network"]))
+                )
+    return set(filter(None, networks))
 
 
 def _free_network(*, below_10: bool) -> int:

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from actors import added, files
+from actors import added, replica, state_files
 from actors.placement import Machine, find
 from cluster.compose import Plan
 from cluster.compose.layout import Layout
 from cluster.lifecycle.errors import LifecycleError
 
 _FILE, _FORMER_FILE = "machines.json", "node-machines"
+_REMEDY = f"{replica.REMEDY}. For a cluster on a single host, write `[]` to it"
 
 
 @dataclass(frozen=True)
@@ -48,16 +48,15 @@ def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) ->
         }
         for machine in [*found, *later]
     ]
-    files.replace_json(Path(folder, _FILE), rows)
+    state_files.write_record(Path(folder, _FILE), rows)
 
 
 def recall(folder: str) -> list[HostRecord]:
     """Return the recorded hosts. The list is empty if the cluster never recorded any."""
-    try:
-        rows = json.loads(Path(folder, _FILE).read_text(encoding="utf-8"))
-    except FileNotFoundError:
-        return _recall_former(folder)
-    return [_remembered(**row) for row in rows]
+    hosts = state_files.read_record(
+        Path(folder, _FILE), lambda rows: [_remembered(**row) for row in rows], _REMEDY
+    )
+    return _recall_former(folder) if hosts is None else hosts
 
 
 def _remembered(
@@ -78,10 +77,7 @@ def _recall_former(folder: str) -> list[HostRecord]:
 
     That format lists nodes by their host's label, with "" for the local host.
     """
-    try:
-        found = json.loads(Path(folder, _FORMER_FILE).read_text(encoding="utf-8"))
-    except FileNotFoundError:
-        return []
+    found = state_files.read_record(Path(folder, _FORMER_FILE), dict, "put back a copy") or {}
     return [
         HostRecord(Machine.pinned(label), tuple(nodes), here=not label)
         for label, nodes in found.items()

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
+from itertools import product
 from pathlib import Path
 
-from actors import files
+from actors import replica, state_files
 from actors.placement import Machine
 from cluster import compose
-from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.errors import KeyLost
 from cluster.pki import KeyPair
 
 AUTHORITY, ACCOUNTS, ENCRYPTION = ("ca.crt", "ca.key"), "service-account.key", "encryption.yaml"
@@ -26,13 +27,17 @@ def write(cluster: compose.ClusterSpec, keys: compose.Keys) -> None:
 
 
 def _write(cluster: compose.ClusterSpec, name: str, content: bytes) -> None:
-    files.replace(Path(cluster.path("pki", name)), content)
+    state_files.write_durable(Path(cluster.path("pki", name)), content)
 
 
 def contents(folder: str) -> dict[str, bytes]:
-    """Return the contents of the key files that exist in `folder`, by file name."""
-    paths = [Path(folder, "pki", name) for name in (*NEEDED, *FRONT_PROXY)]
-    return {path.name: path.read_bytes() for path in paths if path.exists()}
+    """Return the contents of the intact key files in `folder` or its replica, by file name."""
+    intact = {}
+    for directory, name in product((replica.path(folder), folder), (*NEEDED, *FRONT_PROXY)):
+        content = state_files.read_disposable(Path(directory, "pki", name), bytes)
+        if content and (name == ENCRYPTION or b"-----END " in content):
+            intact[name] = content
+    return intact
 
 
 def parse(cluster: str, found: Mapping[str, bytes]) -> compose.Keys:
@@ -48,21 +53,21 @@ def parse(cluster: str, found: Mapping[str, bytes]) -> compose.Keys:
     return compose.Keys(authority, accounts, encryption, front_proxy)
 
 
-def read(cluster: compose.ClusterSpec, machines: Iterable[Machine]) -> compose.Keys:
+def read(cluster: compose.ClusterSpec, machines: Sequence[Machine]) -> compose.Keys:
     """Read the keys from the local cluster directory or else from other hosts. Raises
     LifecycleError.
     """
     found = contents(cluster.folder)
-    if not set(NEEDED) <= set(found):
+    if machines and not set(NEEDED) <= set(found):
         from actors.hosts import ray as ray_host
 
         for machine in machines:
-            found |= ray_host.ask(machine, f"{__name__}:contents", cluster.folder)
+            found = ray_host.ask(machine, f"{__name__}:contents", cluster.folder) | found
     try:
         return parse(cluster.name, found)
     except KeyError as error:
-        raise LifecycleError(
-            f"{error.args[0]} of cluster {cluster.name} is on none of its hosts: "
+        raise KeyLost(
+            f"{error.args[0]} of cluster {cluster.name} is missing or damaged on all its hosts: "
             "data that was signed or encrypted with this key is unusable without it",
             hint=f"put it back into {cluster.path('pki')}, or start from a backup: "
             "`raykube up --restore FILE` under another --name",

@@ -6,7 +6,7 @@ import base64
 from pathlib import Path
 from typing import Any
 
-from actors import files
+from actors import state_files
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
 from cluster.pki import KeyPair
@@ -80,7 +80,7 @@ def embed(data: bytes) -> str:
 
 def write(path: Path, config: dict[str, Any]) -> None:
     """Write the kubeconfig in a cluster's directory."""
-    files.replace(path, encode(config))
+    state_files.write_durable(path, encode(config))
 
 
 def encode(config: dict[str, Any]) -> bytes:

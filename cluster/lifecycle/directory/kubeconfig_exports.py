@@ -7,10 +7,11 @@ a start, a repair or a deletion.
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from actors import files, user_files
+from actors import state_files, user_files
 from cluster.compose import ClusterSpec
 from cluster.lifecycle.directory import kubeconfig, user_kubeconfig
 from cluster.lifecycle.errors import LifecycleError
@@ -42,7 +43,7 @@ def export_at_start(cluster: ClusterSpec, requested: str, progress: Progress) ->
     if not _paths(cluster):  # For a new cluster, a failure is an error.
         export(cluster, path, progress)
     _record(cluster, _paths(cluster))  # Earlier releases recorded only the main file.
-    files.replace(Path(cluster.path(_MAIN)), bytes(path))
+    state_files.write_durable(Path(cluster.path(_MAIN)), bytes(path))
     is_exported = refresh(cluster, progress, select=True)
     return path if is_exported and path.is_file() else Path(cluster.path("kubeconfig"))
 
@@ -82,7 +83,7 @@ def _own(cluster: ClusterSpec) -> Object:
 
 
 def _main_path(cluster: ClusterSpec) -> Path:
-    return next(iter(_read(cluster, _MAIN)), user_kubeconfig.default_path())
+    return next(iter(_paths(cluster)), user_kubeconfig.default_path())
 
 
 def _paths(cluster: ClusterSpec) -> list[Path]:
@@ -90,10 +91,8 @@ def _paths(cluster: ClusterSpec) -> list[Path]:
 
 
 def _read(cluster: ClusterSpec, record: str) -> list[Path]:
-    try:
-        return [*map(Path, Path(cluster.path(record)).read_text(encoding="utf-8").splitlines())]
-    except FileNotFoundError:
-        return []
+    text = state_files.read_disposable(cluster.path(record), os.fsdecode) or ""
+    return [*map(Path, text.splitlines())]
 
 
 def _record(cluster: ClusterSpec, paths: list[Path]) -> None:

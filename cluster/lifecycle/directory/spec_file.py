@@ -6,27 +6,28 @@ without a version has format 1.
 
 from __future__ import annotations
 
-import json
+import os
 from pathlib import Path
+from typing import Any
 
-from actors import files
+from actors import state_files
+from actors.state_files import DamagedFile
 from actors.version import VERSION
-from cluster.compose import ClusterSpec
-from cluster.lifecycle.errors import LifecycleError
+from cluster.compose import ClusterSpec, copies
+from cluster.lifecycle.errors import LifecycleError, SpecLost
 
 FORMAT = 2
 """The format that this version writes, and the newest that it reads."""
-_NAME = "cluster.json"
 
 
 def write(cluster: ClusterSpec) -> None:
     about = {"format": FORMAT, "written_by": VERSION}
-    files.replace_json(Path(cluster.folder, _NAME), about | cluster.to_dict())
+    state_files.write_record(Path(cluster.folder, copies.SPEC), about | cluster.to_dict())
 
 
 def saved_folder(folder: Path) -> str:
     """Return the path that the directory had when its cluster last started."""
-    return str(json.loads((folder / _NAME).read_text())["folder"])
+    return str(_read_fields(folder)["folder"])
 
 
 def read(folder: Path) -> ClusterSpec:
@@ -34,11 +35,7 @@ def read(folder: Path) -> ClusterSpec:
 
     Raises FileNotFoundError, or LifecycleError if the file is damaged or needs a newer raykube.
     """
-    try:
-        saved = {**json.loads((folder / _NAME).read_text())}
-    except (ValueError, TypeError) as error:
-        hint = "put back a copy of the file; the directory was not changed"
-        raise LifecycleError(f"{folder / _NAME} is damaged: {error}", hint=hint) from None
+    saved = _read_fields(folder)
     found, writer = saved.pop("format", 1), saved.pop("written_by", "0.1.0")
     try:
         if found > FORMAT:
@@ -50,3 +47,23 @@ def read(folder: Path) -> ClusterSpec:
             f"raykube {VERSION} (format {FORMAT}): {error}",
             hint=f"install raykube {writer} or newer; the directory was not changed",
         ) from None
+
+
+def _read_fields(folder: Path) -> dict[str, Any]:
+    try:
+        fields = copies.read_spec(str(folder))
+    except DamagedFile as error:
+        raise SpecLost(str(error), hint="the directory was not changed") from None
+    if fields is not None:
+        return fields
+    if is_missing(folder):
+        hint = "put back a copy of the file, or run `raykube up --name OTHER --restore BACKUP`"
+        raise SpecLost(f"{folder / copies.SPEC} is missing", hint=hint)
+    raise FileNotFoundError(folder / copies.SPEC)
+
+
+def is_missing(folder: Path) -> bool:
+    """Return whether a directory lacks its spec, but has files that only accompany a spec."""
+    if copies.is_primary(str(folder)) or copies.has_replica(str(folder)):
+        return False
+    return all(os.path.exists(folder / name) for name in ("kubeconfig", "store-members", "pki"))

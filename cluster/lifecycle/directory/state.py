@@ -6,8 +6,9 @@ import socket
 from enum import StrEnum
 from pathlib import Path
 
-from actors import control, files, ports, replica
+from actors import control, files, ports, replica, state_files
 from actors.hosts import ray_head
+from actors.state_files import DamagedFile
 from cluster.compose import ClusterSpec
 from cluster.lifecycle import intents
 from cluster.lifecycle.errors import ClusterStopped
@@ -34,8 +35,12 @@ def of(cluster: ClusterSpec) -> State:
 
 def runs_elsewhere(folder: str) -> bool:
     """Return whether a supervisor on another host uses this directory, through a shared home."""
-    host = replica.read_term(folder)[0].host
-    return not ports.is_this_host(host) and files.is_locked(Path(folder, control.LOCK))
+    if not files.is_locked(Path(folder, control.LOCK)):
+        return False
+    try:
+        return not ports.is_this_host(replica.read_term(folder)[0].host)
+    except DamagedFile:
+        return not control.is_served(folder)
 
 
 def lost_its_supervisor(cluster: ClusterSpec) -> bool:
@@ -52,13 +57,17 @@ def require_running(cluster: ClusterSpec, hint: str) -> None:
 
 
 def record_head(cluster: ClusterSpec, address: str) -> None:
-    files.replace(Path(cluster.path(_HEAD_FILE)), address.encode())
+    state_files.write_durable(Path(cluster.path(_HEAD_FILE)), address.encode())
 
 
 def head_address(cluster: ClusterSpec) -> str:
     """Return the address of an external Ray cluster's head, or "" for a private head."""
-    path = Path(cluster.path(_HEAD_FILE))
-    return path.read_text(encoding="utf-8") if path.exists() else ""
+    return state_files.read_disposable(cluster.path(_HEAD_FILE), bytes.decode) or ""
+
+
+def recorded_ray_address(folder: str) -> str:
+    """Return the Ray address of the cluster's last start, or "" if that is unknown."""
+    return state_files.read_disposable(Path(folder, "ray-address"), bytes.decode) or ""
 
 
 def accepts(address: str) -> bool:

@@ -14,7 +14,7 @@ from typing import Any
 
 from actors.placement import Machine
 from actors.process_metrics import open_files
-from cluster.compose import HOME
+from cluster.compose import HOME, copies
 from cluster.kubelet.runtimes import reap
 from cluster.lifecycle.directory import clusters
 from cluster.rootless import namespaces, node
@@ -90,7 +90,7 @@ def remove_cluster(folder: str, nodes: Iterable[str] | None = None) -> None:
             raise FileExistsError(f"{folder} is not a cluster's directory: move it elsewhere")
         nodes = [path.name for path in Path(folder, "nodes").glob("*")]
     end_pods(folder, nodes)
-    if not Path(folder, "cluster.json").exists():  # The hosts do not share home directories.
+    if not copies.is_primary(folder):  # The hosts do not share home directories.
         namespaces.remove_container_files(folder)
         shutil.rmtree(folder, ignore_errors=True)
         clusters.remove_home_if_unused(Path(folder).parent)

@@ -13,6 +13,7 @@ from actors import control, ports, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.placement import Machine
+from actors.state_files import DamagedFile
 from cluster.compose import HOME, copies
 from cluster.lifecycle import supervisors, timeouts
 from cluster.lifecycle.directory import clusters, host_records, state
@@ -53,6 +54,17 @@ def route(
 
     For `paths` and `program`, see `forwarding.forward`. Raises LifecycleError.
     """
+    try:
+        return _route(name, ray_address, need, paths, program)
+    except DamagedFile:
+        if need is not HostRequirement.END:
+            raise
+        return None
+
+
+def _route(
+    name: str, ray_address: str, need: HostRequirement, paths: Mapping[str, bool], program: str
+) -> int | None:
     folder = str(clusters.folder(name))
     is_forwarded = os.environ.pop(forwarding.FORWARDED, None) is not None
     is_directed = bool(ray_address) and need is not HostRequirement.START
@@ -153,8 +165,8 @@ def _connect(name: str, ray_address: str) -> None:
     """Connect to Ray, trying the recorded address first and then the Ray cluster on this host."""
     from actors.hosts import ray as ray_host
 
-    recorded = Path(copies.best(str(clusters.folder(name))), "ray-address")
-    if not ray_address and recorded.exists() and (known := recorded.read_text("utf-8")) != "auto":
+    known = state.recorded_ray_address(copies.best(str(clusters.folder(name))))
+    if not ray_address and known not in ("", "auto"):
         with contextlib.suppress(HostUnavailable):
             return ray_host.connect(known, name)
     return ray_host.connect(ray_address or "auto", name)

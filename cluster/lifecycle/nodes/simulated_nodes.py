@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from actors import added, control, discovery, files
+from actors import added, control, discovery, state_files
 from actors.errors import ActorError
 from cluster import compose
 from cluster.client import Client, Informer
 from cluster.kubelet.simulated import fleet, parsing, registration
 from cluster.kubelet.simulated.nodes import FLEET, Model
+from cluster.lifecycle import startup
 from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.certificate_renewal import authority_of
 from cluster.lifecycle.directory import clusters
@@ -94,9 +95,9 @@ def _add_fleet(cluster: compose.ClusterSpec) -> str:
         hint = f"see `raykube status --name {cluster.name}`"
         raise LifecycleError(f"failed to start a node simulator: {error}", hint=hint) from error
     actors = Path(cluster.path("actors"))
-    names = actors.read_text(encoding="utf-8").split("\n")
+    names = startup.actor_names(cluster)
     if spec.name not in names:
-        files.replace(actors, "\n".join([*names, spec.name]).encode())
+        state_files.write_durable(actors, "\n".join([*names, spec.name]).encode())
     return spec.name
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
+from actors import state_files
 from actors.placement import Machine, find
 from actors.seams.disk import SystemDisk
 from cluster import compose
@@ -128,21 +129,13 @@ def receive(
     Raises OSError if this is the first chunk and the file already exists.
     """
     directory += suffix
-    _make_private(disk, directory)
+    state_files.make_directory(directory)
     flags = os.O_APPEND if offset else os.O_CREAT | os.O_EXCL
     with os.fdopen(os.open(f"{directory}/{name}", os.O_WRONLY | flags, 0o600), "wb") as file:
         file.write(chunk)
         file.flush()
         os.fsync(file.fileno())
     disk.sync_folder(directory)
-
-
-def _make_private(disk: SystemDisk, directory: str) -> None:
-    """Durably create a directory and its missing parents, accessible only to their owner."""
-    if not disk.exists(directory):
-        _make_private(disk, os.path.dirname(directory))
-        disk.make_folder(directory)
-        disk.sync_folder(os.path.dirname(directory))
 
 
 def groups_of(cluster: ClusterSpec) -> list[StoreGroup]:
@@ -165,7 +158,7 @@ def found_empty(directories: Directories, layout: Layout, group: StoreGroup) -> 
 
 
 def initialize(disk: SystemDisk, directory: str, bootstrap: folder.BootstrapConfig) -> str:
-    _make_private(disk, directory)
+    state_files.make_directory(directory)
     head, _ = ReplicatedState().cut()
     identity = folder.begin(disk, directory, bootstrap, head, 1 + secrets.randbits(62))
     assert identity is not None, "a founder has an identity"
@@ -185,11 +178,16 @@ def adopt_ids(cluster: ClusterSpec, directories: Directories) -> ClusterSpec:
     return cluster
 
 
-def check_quorum(cluster: ClusterSpec, directories: Directories) -> None:
-    """Raise StoreLost if too few members have their directory to elect a leader."""
+def check_quorum(
+    cluster: ClusterSpec, directories: Directories, *, reads_logs: bool = False
+) -> None:
+    """Raise StoreLost if too few members have their directory to elect a leader.
+
+    Unless `reads_logs` is set, logs are read only if a directory is missing or of another store.
+    """
     for group in groups_of(cluster):
         store_id = cluster.store_id(group)
-        if survivors.problems(directories.identify(group), store_id):
+        if reads_logs or survivors.problems(directories.identify(group), store_id):
             copies = directories.inspect(group)
             if not survivors.can_elect(copies, store_id):
                 raise loss_error(cluster, group, copies)

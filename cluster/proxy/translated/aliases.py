@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-import json
 import resource
 from pathlib import Path
 
+from actors import state_files
 from cluster.proxy.rules import Frontend
 from cluster.translation.addresses import NodeMap
 
@@ -19,11 +18,9 @@ class Aliases:
 
     def __init__(self, data_dir: str, node: NodeMap) -> None:
         self._path, self._node = Path(data_dir, "aliases.json"), node
-        self._numbers: dict[Frontend, int] = {}
         # The file is not synced, because no client of an alias survives a crash of the host.
-        with contextlib.suppress(FileNotFoundError, ValueError):
-            saved = json.loads(self._path.read_bytes())
-            self._numbers = {Frontend(*target): number for target, number in saved}
+        saved = state_files.read_disposable_json(self._path, list) or []
+        self._numbers: dict[Frontend, int] = {Frontend(*target): number for target, number in saved}
 
     def items(self) -> list[tuple[Frontend, Frontend]]:
         return [(target, self._alias(target)) for target in self._numbers]
@@ -40,9 +37,7 @@ class Aliases:
         of_protocol = [each for each in numbers if each.protocol == target.protocol]
         if len(of_protocol) > min(ALIASES_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 8):
             del numbers[of_protocol[0]]
-        temporary = self._path.with_suffix(".new")
-        temporary.write_text(json.dumps([*numbers.items()]), encoding="utf-8")
-        temporary.replace(self._path)
+        state_files.write_disposable_json(self._path, [*numbers.items()])
         self._numbers = numbers
         return self._alias(target)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from actors import files
+from actors import state_files
 from actors.component import Config, Health
 from actors.errors import HostUnavailable
 from actors.hosts.child import in_actor
@@ -137,7 +137,7 @@ class Router:
         if (hosts, ranges) != self._closed_ports:
             path = Path(self._network.closed_ports.path)
             api_ports = [urlsplit(url).port for url in self._settings.client["servers"]]
-            await asyncio.to_thread(files.replace_json, path, (hosts, ranges, api_ports))
+            await asyncio.to_thread(state_files.write_record, path, (hosts, ranges, api_ports))
             self._closed_ports = hosts, ranges
 
     async def stop(self) -> None:

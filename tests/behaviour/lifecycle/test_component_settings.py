@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from stateful_cluster import SMALL, StatefulCluster, temporary
 
 import raykube
-from actors import files
+from actors import state_files
 from cluster.lifecycle.directory import kubeconfig
 from cluster.lifecycle.errors import ClusterStopped
 from cluster.pki import Authority
@@ -70,8 +70,8 @@ def issuer(directory: Path) -> Iterator[tuple[str, Callable[[str], str]]]:
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         url = f"https://127.0.0.1:{server.server_port}"
         public = jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key(), as_dict=True)
-        files.replace_json(documents / "keys", {"keys": [public]})
-        files.replace_json(
+        state_files.write_disposable_json(documents / "keys", {"keys": [public]})
+        state_files.write_disposable_json(
             documents / "openid-configuration",
             {"issuer": url, "jwks_uri": f"{url}/.well-known/keys"},
         )

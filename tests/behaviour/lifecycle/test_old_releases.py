@@ -16,7 +16,7 @@ from patience import eventually
 from ray_machines import Machine
 from stateful_cluster import StatefulCluster, temporary
 
-from actors import files
+from actors import state_files
 from cluster.client import ClientError
 from cluster.harness.hosts import quick
 from cluster.lifecycle.directory import spec_file
@@ -42,7 +42,7 @@ def install(cluster: StatefulCluster, commit: str = "") -> None:
         source.mkdir()
         subprocess.run(["tar", "-xC", source], input=archive.stdout, check=True)
         subprocess.run(["chown", "-R", str(cluster.user or 0), source], check=True)
-    files.replace_link(cluster.home / "installed", str(source))
+    state_files.replace_link(cluster.home / "installed", str(source))
     cluster.environment["PYTHONPATH"] = str(cluster.home / "installed")
 
 

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from actors import control, files
+from actors import control, state_files
 from actors.hosts import ray_head
 from cluster.cli.main import main
 from cluster.compose import copies
@@ -48,7 +48,7 @@ def interrupt_at(signal_name: str, step: int) -> None:
     def intents_change(path: Path, value: Any) -> str:
         return (
             f"intents {[str(each['operation']) for each in value]}"
-            if path.name == copies.OPERATIONS
+            if Path(path).name == copies.OPERATIONS
             else ""
         )
 
@@ -60,7 +60,7 @@ def interrupt_at(signal_name: str, step: int) -> None:
         return ""
 
     before(Progress, "step", lambda _self, title: title)
-    before(files, "replace_json", intents_change)
+    before(state_files, "write_record", intents_change)
     before(startup, "save", watch_launch)
     before(control, "call", lambda _, request: "a move" * (request["verb"] == "replace"))
     before(ray_head, "end", lambda *_: "the stop of Ray")

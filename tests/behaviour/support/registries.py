@@ -182,9 +182,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def own_registry(layout: Path) -> Iterator[OwnRegistry]:
+def own_registry(layout: Path, port: int = 0) -> Iterator[OwnRegistry]:
     own = OwnRegistry(layout)
-    server = ThreadingHTTPServer(("127.0.0.1", 0), type("Bound", (_Handler,), {"registry": own}))
+    server = ThreadingHTTPServer(("127.0.0.1", port), type("Bound", (_Handler,), {"registry": own}))
     server.daemon_threads = True
     own.address = f"127.0.0.1:{server.server_address[1]}"
     thread = threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True)

@@ -46,7 +46,8 @@ def test_the_doctor_gives_a_remedy_for_each_finding(
     kubeconfig: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clusters.create("stopped")
-    Path(clusters.create("damaged").path("cluster.json")).write_text("{")
+    for copy in Path(clusters.create("damaged").folder).glob("*cluster.json*"):
+        copy.write_text("{")
     kubeconfig.write_text("clusters: [")
     monkeypatch.setenv("PATH", "")
     done = raykube("doctor", "-o", "json")

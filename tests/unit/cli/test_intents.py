@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import errno
-from pathlib import Path
 
 import pytest
 
-from actors import files
+from actors import state_files
 from cluster.lifecycle import child, create, intents, requests, shutdown, start, status
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists, NoCluster, UnfinishedOperation
@@ -56,7 +55,7 @@ def test_incomplete_data_does_not_start(intent: Intent) -> None:
 
 def test_a_directory_without_a_spec_is_reused_only_if_it_has_no_data() -> None:
     for name in ("one", "two"):
-        Path(clusters.create(name).path("cluster.json")).unlink()
+        state_files.remove_record(clusters.create(name).path("cluster.json"))
     (clusters.folder("two") / "store/store-0").mkdir()
     clusters.create("one")
     with pytest.raises(AlreadyExists):
@@ -68,7 +67,7 @@ def test_a_full_disk_does_not_prevent_a_deletion(monkeypatch: pytest.MonkeyPatch
         raise OSError(errno.ENOSPC, "No space left on device")
 
     cluster = clusters.create("one")
-    monkeypatch.setattr(files, "replace", fail)
+    monkeypatch.setattr(state_files, "write_durable", fail)
     shutdown.stop(cluster, Progress())
     shutdown.delete(cluster, Progress())
     assert clusters.names() == []

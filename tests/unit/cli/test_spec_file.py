@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from actors import state_files
 from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from cluster.compose import ClusterSpec, copies, user_settings
@@ -17,6 +18,7 @@ from cluster.lifecycle.directory import clusters, spec_file
 from cluster.lifecycle.directory.host_records import HostRecord
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.intents import Intent, Operation
+from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.setup import Setup
 from raftstore.raft import snapshot
 from raftstore.raft.folder import Identity
@@ -77,7 +79,22 @@ def test_an_unreadable_directory_does_not_block_other_clusters(content: str) -> 
     path.write_text(content)
     assert clusters.networks_of([path.parent]) == ({16} if "network" in content else set())
     other = clusters.create("other")
-    loaded = clusters.load_each(clusters.names())
-    assert next(loaded) == other
+    assert other in clusters.load_to_end(clusters.names(), Progress(print))
     with pytest.raises(LifecycleError, match=str(path.parent)):
-        next(loaded)
+        clusters.load("broken")
+
+
+def test_a_directory_of_a_newer_format_is_not_deleted() -> None:
+    state_files.write_record(clusters.create("newer").path("cluster.json"), {"format": 99})
+    with pytest.raises(LifecycleError, match="format 99"):
+        next(clusters.load_to_end(["newer"], Progress(print)))
+
+
+def test_a_cluster_that_has_lost_both_copies_of_its_spec_still_exists() -> None:
+    cluster = clusters.create("lost")
+    for name in ("kubeconfig", "store-members"):
+        Path(cluster.path(name)).touch()
+    state_files.remove_record(cluster.path("cluster.json"))
+    assert clusters.names() == ["lost"]
+    with pytest.raises(LifecycleError, match=r"cluster\.json is missing"):
+        clusters.load("lost")

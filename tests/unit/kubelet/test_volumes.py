@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import stat
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 from patience import eventually
 
+from actors.state_files import DamagedFile
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.pods import tokens
@@ -307,6 +310,20 @@ def test_a_volume_of_an_unknown_kind_says_so(manager: VolumeManager) -> None:
 def test_volume_handles_cannot_name_other_directories(tmp_path: Path, handle: str) -> None:
     with pytest.raises(ConfigError, match="is not one of"):
         LocalStore(str(tmp_path)).remove(handle)
+
+
+@pytest.mark.parametrize("lost", ["local-volumes/pvc-1/data", "local-volumes"])
+def test_a_lost_local_volume_is_empty_again_only_on_request(tmp_path: Path, lost: str) -> None:
+    store, marker = LocalStore(str(tmp_path)), tmp_path / "created-volumes/pvc-1"
+    make = partial(store.make, "pvc-1", 1 << 20, block=False, limited=False)
+    make()
+    shutil.rmtree(tmp_path / lost)
+    with pytest.raises(DamagedFile, match=f"remove {marker}") as refusal:
+        make()
+    assert store.lost() == [str(refusal.value)]
+    marker.unlink()
+    make()
+    assert store.lost() == []
 
 
 def test_a_local_volume_without_loop_devices_is_a_directory(tmp_path: Path) -> None:

@@ -10,9 +10,9 @@ import json
 import os
 from dataclasses import replace
 
+from actors import state_files
 from cluster.kubelet.runtimes.docker import messages
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
-from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 
@@ -83,10 +83,7 @@ class _PullRecords:
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._known: dict[str, list[str]] = {}
-        if os.path.exists(path):
-            with open(path, encoding="utf-8") as file:
-                self._known = json.load(file)
+        self._known: dict[str, list[str]] = state_files.read_disposable_json(path, dict) or {}
 
     def __contains__(self, image_id: str) -> bool:
         return image_id in self._known
@@ -96,11 +93,11 @@ class _PullRecords:
 
     def add(self, image_id: str, names: list[str]) -> None:
         self._known[image_id] = sorted({*names, *self.names(image_id)})
-        write_json(self._path, self._known)
+        state_files.write_disposable_json(self._path, self._known)
 
     def forget(self, image_id: str) -> None:
         if self._known.pop(image_id, None) is not None:
-            write_json(self._path, self._known)
+            state_files.write_disposable_json(self._path, self._known)
 
 
 def tagged(reference: str) -> str:

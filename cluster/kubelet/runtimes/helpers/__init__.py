@@ -2,8 +2,8 @@
 
 The `launcher` forks a `shim` for each container and a `session` for each exec. Both stay outside
 the container. They pass the OCI bundle to an executor: `builtin`, or `external` for runc and other
-OCI runtimes. The helpers outlive the kubelet, and import only the standard library and
-`actors.syscalls`.
+OCI runtimes. The helpers outlive the kubelet, and import only the standard library,
+`actors.syscalls` and `actors.state_files`.
 
 - The shim neither occupies PID 1 nor appears in `/proc`. If it dies, the container is killed.
 - A process that enters a container is non-dumpable, cannot import modules, and closes the host's

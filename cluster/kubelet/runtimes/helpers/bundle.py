@@ -7,10 +7,10 @@ executor.
 
 from __future__ import annotations
 
-import json
 import os
 from typing import Any, NamedTuple
 
+from actors import state_files
 from cluster.kubelet.runtimes.helpers import linux
 
 Json = dict[str, Any]
@@ -69,17 +69,11 @@ def load(folder: str) -> Bundle:
 
 
 def read(folder: str, name: str) -> Json:
-    with open(os.path.join(folder, name), encoding="utf-8") as file:
-        found: Json = json.load(file)
-        return found
-
-
-def write_json(path: str, value: Any) -> None:
-    """Write a small JSON file atomically. Several processes may write it concurrently."""
-    temporary = f"{path}.{os.getpid()}"
-    with open(temporary, "w", encoding="utf-8") as file:
-        file.write(json.dumps(value))  # Unlike `dump`, this uses the encoder in C.
-    os.replace(temporary, path)
+    """Read a file of a bundle. Raises FileNotFoundError if it is missing or damaged."""
+    path = os.path.join(folder, name)
+    if (record := state_files.read_disposable_json(path, dict)) is None:
+        raise FileNotFoundError(f"{path} is missing or damaged: restart the container")
+    return record
 
 
 def init_pid(folder: str) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 
+from actors import state_files
 from cluster.kubelet.runtimes.helpers import bundle, capabilities, linux, paths, seccomp, users
 from cluster.kubelet.runtimes.helpers.bundle import Json
 
@@ -34,8 +35,10 @@ def migrate(folder: str) -> None:
         annotations[bundle.SECCOMP_PROGRAM] = program.hex()
     config = {"process": _process(folder, old, user), "linux": namespaces}
     init = {"pid": children[0], "start_ticks": linux.start_ticks(children[0])}
-    bundle.write_json(os.path.join(folder, "config.json"), config | {"annotations": annotations})
-    bundle.write_json(os.path.join(folder, "init.json"), init)
+    state_files.write_disposable_json(
+        os.path.join(folder, "config.json"), config | {"annotations": annotations}
+    )
+    state_files.write_disposable_json(os.path.join(folder, "init.json"), init)
 
 
 def _user(folder: str, old: Json) -> Json:
@@ -46,7 +49,7 @@ def _user(folder: str, old: Json) -> Json:
     try:
         found = bundle.read(folder, "user.json")
         uid, gid, groups = found["uid"], found["gid"], found["groups"]
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError:
         uid, gid, groups = old["uid"] or 0, old["gid"] or 0, []
         if old.get("root"):
             with paths.directory(old["root"]) as root:

@@ -20,6 +20,7 @@ import time
 from functools import partial
 from typing import Any, NamedTuple
 
+from actors import state_files
 from cluster.kubelet.runtimes.helpers import (
     attachments,
     bundle,
@@ -30,7 +31,7 @@ from cluster.kubelet.runtimes.helpers import (
     streams,
     terminal,
 )
-from cluster.kubelet.runtimes.helpers.bundle import Bundle, StartedProcess, write_json
+from cluster.kubelet.runtimes.helpers.bundle import Bundle, StartedProcess
 from cluster.kubelet.runtimes.helpers.creator import Creator
 from cluster.kubelet.runtimes.helpers.polling import Poller
 
@@ -49,7 +50,7 @@ def run(folder: str, kubelet: socket.socket) -> None:
     If the container cannot be started, record the failure as its exit status and raise OSError.
     """
     # In this order, `reap.kill_container` either finds this process or makes the load fail.
-    write_json(os.path.join(folder, "process.json"), _identity(os.getpid()))
+    state_files.write_disposable_json(os.path.join(folder, "process.json"), _identity(os.getpid()))
     container = bundle.load(folder)
     try:
         shim = _Shim(container)
@@ -59,7 +60,7 @@ def run(folder: str, kubelet: socket.socket) -> None:
         external.delete(folder, container.record)
         record = {"exit_code": _START_ERROR_CODE, "signal": 0, "finished_at": time.time()}
         cause = {"reason": "StartError", "message": str(failure)}
-        write_json(os.path.join(folder, "exit.json"), {**record, **cause})
+        state_files.write_disposable_json(os.path.join(folder, "exit.json"), {**record, **cause})
         raise
     kubelet.close()
     shim.supervise()
@@ -97,7 +98,7 @@ class _Shim:
         pipes = streams.Pipes(() if self._container.config["process"]["terminal"] else names)
         self._init, self._master, self._mounts, self._tracer = self._wait_for_creator(pipes)
         init = _identity(self._init) | {"tracer": self._tracer}
-        write_json(os.path.join(self._container.folder, "init.json"), init)
+        state_files.write_disposable_json(os.path.join(self._container.folder, "init.json"), init)
         self._take_streams(pipes.ours)
 
     def supervise(self) -> None:
@@ -288,7 +289,7 @@ class _Shim:
         }
         if code != 0 and out_of_memory:
             record["reason"] = "OOMKilled"
-        write_json(os.path.join(self._container.folder, "exit.json"), record)
+        state_files.write_disposable_json(os.path.join(self._container.folder, "exit.json"), record)
 
     def _memory_ran_out(self) -> bool:
         """Check whether the kernel has killed a process of the container for lack of memory."""

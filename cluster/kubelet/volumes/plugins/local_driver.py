@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.local_store import LocalStore
-from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
+from cluster.kubelet.volumes.plugin import MountedVolume, Object, VolumeSpec
 from cluster.machinery import local_volumes, quantity
+
+log = logging.getLogger(__name__)
 
 
 class LocalDriver:
     name = local_volumes.DRIVER
 
-    def __init__(self, store: LocalStore, announce: Callable[[str], Awaitable[None]]) -> None:
-        """Create the plugin.
-
-        `announce` adds a volume to the Node object and waits for the write.
-        """
-        self._store = store
-        self._announce = announce
+    def __init__(
+        self,
+        store: LocalStore,
+        announce: Callable[[str], Awaitable[bool]],
+        record_event: Callable[[Object, str, str, str], None],
+    ) -> None:
+        """Create the plugin. For `announce`, see `LocalVolumeReporter.announce`."""
+        self._store, self._announce, self._record_event = store, announce, record_event
 
     def owns(self, wanted: VolumeSpec) -> bool:
         return True
@@ -41,10 +45,16 @@ class LocalDriver:
         attributes = wanted.source["csi"].get("volumeAttributes") or {}
         limited = attributes.get(local_volumes.SIZE_LIMIT) != "off" and mounting.can_loop()
         handle = placed.details["handle"]
-        await self._announce(handle)
+        was_listed = await self._announce(handle)
+        is_new = handle not in self._store.held()
         await asyncio.to_thread(
             self._store.make, handle, _size_bytes(wanted), block=wanted.block, limited=limited
         )
+        if was_listed and is_new:  # The cluster was restored, or the node's directory was lost.
+            text = f"{self._store.path(handle)} was missing, so volume {wanted.name} is empty"
+            log.warning("%s", text)
+            for subject in filter(None, (wanted.pod, wanted.claim)):
+                self._record_event(subject, "Warning", "VolumeDataMissing", text)
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
         if last:

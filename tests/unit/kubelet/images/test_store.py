@@ -24,6 +24,7 @@ from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.names import InvalidName, parse
 from cluster.kubelet.images.roots import InUse, Roots
 from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.kubelet.runtimes.images import PullFailed
 
 
 def test_names_are_completed_as_docker_does() -> None:
@@ -229,3 +230,39 @@ def test_a_start_cancelled_during_unpacking_releases_the_image(
 
     monkeypatch.setattr(Roots, "use", slow)
     asyncio.run(run())
+
+
+def test_an_image_is_unpacked_again_only_if_a_file_has_changed(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1"), ("b", b"2")))
+    (image,) = packing.load(store, str(folder), "amd64")
+    root, container = Path(Roots(store).root(image.image_id)), Roots(store).use(image)
+    os.close(Roots(store).use(image))
+    assert not [*root.parent.glob("*.replaced-*")]
+    (root / "a").write_bytes(b"")
+    os.close(Roots(store).use(image))
+    assert (root / "a").read_bytes() == b"1"
+    assert [*root.parent.glob("*.replaced-*/b")], "a running container keeps its files"
+    os.close(container)
+    os.close(Roots(store).use(image))
+    assert not [*root.parent.glob("*.replaced-*")]
+
+
+@pytest.mark.parametrize("blob", ["manifest", "config", "layer"])
+def test_the_hosts_files_never_replace_a_damaged_loaded_image(
+    made: Any, store: ImageStore, tmp_path: Path, blob: str
+) -> None:
+    folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1")))
+    (image,) = packing.load(store, str(folder), "amd64")
+    digests = {"manifest": image.manifest.digest, "layer": image.layers[0].digest}
+    path = Path(store.path(digests.get(blob, image.image_id)))
+    path.write_bytes(bytes(path.stat().st_size))
+    images = LocalImages(ImageStore(store.folder), settings.parse({}), host_files="always")
+    for attempt in (images.prepare, images.find):
+        with pytest.raises(PullFailed, match=f"{path} is (damaged|missing).*load"):
+            asyncio.run(attempt("app:1"))
+    packing.load(store, str(folder), "amd64")
+    unpacked = asyncio.run(images.prepare("app:1"))
+    os.close(unpacked.lock)
+    assert Path(unpacked.root, "a").read_bytes() == b"1"
