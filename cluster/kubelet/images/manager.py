@@ -86,8 +86,8 @@ class Request:
         return cls(uid, name, attempt, image, *rest, pod)
 
     @property
-    def key(self) -> tuple[str, str, int]:
-        return self.pod_uid, self.container, self.attempt
+    def key(self) -> tuple[str, str, int, str]:
+        return self.pod_uid, self.container, self.attempt, self.image
 
 
 @dataclass(frozen=True)
@@ -118,7 +118,7 @@ class ImageManager:
     def __init__(self, access: ImageAccess, clock: Clock, limits: Limits) -> None:
         self._access, self._clock, self._limits = access, clock, limits
         self._tasks = Tasks(clock)
-        self._pulls: dict[tuple[str, str, int], asyncio.Task[tuple[Image, float]]] = {}
+        self._pulls: dict[tuple[str, str, int, str], asyncio.Task[tuple[Image, float]]] = {}
         self._failed: dict[tuple[str, str], _PullBackoff] = {}
 
     async def ensure(self, request: Request, tell: Tell) -> Image:
@@ -232,7 +232,7 @@ class ImageManager:
     async def stop(self) -> None:
         await self._cancel(list(self._pulls))
 
-    async def _cancel(self, keys: Sequence[tuple[str, str, int]]) -> None:
+    async def _cancel(self, keys: Sequence[tuple[str, str, int, str]]) -> None:
         await end(*(self._pulls.pop(key) for key in keys))
 
 

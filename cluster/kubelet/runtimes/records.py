@@ -7,6 +7,7 @@ process, and `exit.json`. All are disposable, because no container survives a po
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import stat
@@ -144,13 +145,15 @@ def remove_tree(path: str) -> None:
     def make_accessible(function: Any, failed: str, _info: Any) -> None:
         if not os.path.lexists(failed):
             return
-        os.chmod(os.path.dirname(failed), stat.S_IRWXU)
-        if not os.path.islink(failed):
-            os.chmod(failed, stat.S_IRWXU)
-        if function in (os.unlink, os.rmdir):
-            function(failed)
-        else:  # It could not be listed.
-            shutil.rmtree(failed, onerror=make_accessible)
+        # The removal of a pod can overlap with that of one of its containers.
+        with contextlib.suppress(FileNotFoundError):
+            os.chmod(os.path.dirname(failed), stat.S_IRWXU)
+            if not os.path.islink(failed):
+                os.chmod(failed, stat.S_IRWXU)
+            if function in (os.unlink, os.rmdir):
+                function(failed)
+            else:  # It could not be listed.
+                shutil.rmtree(failed, onerror=make_accessible)
 
     try:
         if os.path.lexists(path):
