@@ -24,6 +24,7 @@ _PROFILE_TESTS = [
     f"tests/behaviour/hosts/test_{name}.py"
     for name in ("host_profiles", "real_images", "first_use", "gpus_and_volumes", "shared_home")
 ]
+_POWER_CUTS = "tests/behaviour/lifecycle/test_power_cuts.py"
 _UPGRADE_TESTS = [
     "tests/behaviour/lifecycle/test_old_releases.py",
     "tests/resilience/test_store_upgrade.py",
@@ -64,6 +65,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
             [Step(f"scripts/fresh-host {account}", _SOME_PASSED) for account in ACCOUNTS],
             needs_root,
         ),
+        Stage("power-cuts", [_test(_POWER_CUTS, "RAYKUBE_POWER_CUTS=0..49 ")], needs_root),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
         Stage(
             "differential",
