@@ -46,6 +46,10 @@ def of_supervisor(cluster: ClusterSpec) -> Iterator[Repair]:
         yield repair(WITHOUT_NODES, MachineAway.failure_reason, replace_host, grace_s)
 
 
+def has_damaged_data(member: Mapping[str, Any]) -> bool:
+    return member.get("reason") == Reason.DATA_DAMAGED
+
+
 def needs_recovery(members: Sequence[Mapping[str, Any]]) -> bool:
     """Return whether a store has a survivor, but has lost too many members for any repair."""
     causes = Reason.DATA_DAMAGED, Reason.REMOVED, MachineAway.failure_reason

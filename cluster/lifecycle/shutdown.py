@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from actors import control, placement, replica
+from actors import control, discovery, placement, replica
 from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.hosts import ray_head
@@ -21,6 +21,7 @@ from cluster.lifecycle.directory import (
     host_records,
     kubeconfig_exports,
     state,
+    store_marks,
 )
 from cluster.lifecycle.directory.host_records import HostRecord
 from cluster.lifecycle.errors import LifecycleError
@@ -40,8 +41,13 @@ EndPods = Callable[[str, Sequence[str]], None]
 
 def stop(cluster: ClusterSpec, progress: Progress, *, force: bool = False) -> None:
     """Stop the cluster's processes and keep its data."""
+    members = [each for each in discovery.read(cluster.folder).values() if each["kind"] == "store"]
+    # After a refused start, the user may decide to delete the records.
+    was_serving = any(member["ready"] for member in members)
     with _ending(cluster, Intent(Operation.STOP, "stop"), force=force):
         _end(cluster, host_cleanup.halt_pods, host_cleanup.halt_pods, progress, force=force)
+        if was_serving:
+            store_marks.save(cluster.folder)
         with contextlib.suppress(OSError):
             intents.discard(cluster.folder, Operation.STOP, *_COMPLETED_BY_A_RESTART)
 

@@ -24,6 +24,7 @@ from cluster.lifecycle.directory import (
     lost_data,
     spec_file,
     state,
+    store_marks,
     user_kubeconfig,
 )
 from cluster.lifecycle.errors import InvalidRequest, KeyLost, LifecycleError, NotReady, StoreLost
@@ -200,6 +201,7 @@ def _launch(
     progress: Progress,
 ) -> ClusterSpec:
     clusters.make_subdirectories(cluster)
+    store_marks.restore(cluster.folder)
     overrides.read(cluster.folder)  # The supervisor could not report that this file is damaged.
     for loss in lost_data.on_this_host(cluster):
         progress.warn(loss)

@@ -20,7 +20,7 @@ from actors.supervision import Phase
 from cluster import compose
 from cluster.compose.store_access import KINDS, MAIN
 from cluster.kubelet.cgroups import detection
-from cluster.lifecycle import component_settings, installation, intents, supervisors
+from cluster.lifecycle import component_settings, installation, intents, repairs, supervisors
 from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (
     added_actors,
@@ -35,7 +35,6 @@ from cluster.lifecycle.hosts import localhost_port, pod_networks, shared_home, s
 from cluster.lifecycle.intents import Operation
 from cluster.lifecycle.progress import Progress
 from cluster.rootless import namespaces
-from raftstore.failures import Reason
 
 
 def start(
@@ -258,14 +257,15 @@ def _check_stores(cluster: compose.ClusterSpec, states: Mapping[str, Any]) -> No
     """Raise NotReady if most members of a store have damaged files, since no wait would help."""
     for kind in KINDS:
         members = [name for name, entry in states.items() if entry.get("kind") == kind]
-        damaged = [name for name in members if states[name].get("reason") == Reason.DATA_DAMAGED]
+        damaged = [name for name in members if repairs.has_damaged_data(states[name])]
         if 2 * len(damaged) > len(members):
             command = f"store recover --name {cluster.name}"
             if damaged == members:
                 command = "up --name OTHER --restore BACKUP"
             raise NotReady(
                 "\n".join([f"the {kind} has damaged files:", *unready(states, damaged)]),
-                hint=f"put them back. If they are lost for good, run `raykube {command}`",
+                hint="no member can be replaced without a majority: put the files back, or run "
+                f"`raykube {command}`",
             )
 
 

@@ -149,7 +149,7 @@ def check_complete(disk: Disk, folder: str, last_index: int) -> int:
     index = record[-1]
     if index > last_index:
         raise CorruptLog(
-            f"{folder}: the log ends at entry {last_index}, but had reached entry {index} "
+            f"{folder}/{_WAL}: the log ends at entry {last_index}, but had reached entry {index} "
             f"(if you have put back an older copy of every member on purpose, delete {path})"
         )
     return index

@@ -38,7 +38,7 @@ SAME_KIND = {
     r"^(nodes/node-0/)?logs/.*": r"\1logs/*",
     r"^pki/(?!ca\.|front-proxy-ca\.|service-account\.).*\.(crt|key)$": r"pki/*.\1",
     r"/(fs|upper|volumes|messages|etc)/.*": r"/\1/*",
-    r"[0-9a-f-]{16,}|\d{8}T\d{6}Z|(?<=/main/)\d+|(?<=^experiments/)[^/]+": "*",
+    r"(?<=^experiments/)[^/]+|[0-9a-f-]{16,}|\d{8}T\d{6}Z|(?<=/main/)\d+": "*",
 }
 IRREPLACEABLE = re.compile(
     r"pki/(ca\.|service-account|encryption)|store/store-0/|images/blobs/|.*/local-volumes/"

@@ -50,3 +50,20 @@ def test_a_cluster_is_recovered_from_one_member_with_its_volumes(user: int | Non
         restore = cluster.raykube("up", "--nodes=0", "--members=1", "--restore=backup.db")
         assert "without a quorum" in restore.stderr
         cluster.assert_whole(volume=False)
+
+
+def test_a_stopped_cluster_accepts_an_older_copy_of_its_store_only_on_request() -> None:
+    with temporary() as cluster:
+        store, older = cluster.directory / "store", cluster.home / "older"
+        cluster.raykube("up", "--nodes=0", "--members=1", "--no-metrics")
+        cluster.raykube("stop")
+        shutil.copytree(store, older)
+        cluster.raykube("start")
+        cluster.raykube("stop")
+        shutil.rmtree(store)
+        older.rename(store)
+        mark = store / "store-0.committed"
+        assert f"delete {mark}" in cluster.raykube("start", code=NOT_READY).stderr
+        cluster.raykube("stop")
+        mark.unlink()
+        cluster.raykube("start")
