@@ -85,6 +85,8 @@ class Kubelet:
 
     def __init__(self) -> None:
         self._runners: dict[str, PodRunner] = {}
+        self._cleaned_up: set[str] = set()
+        """The UIDs of finished pods that the informer still has, perhaps with an old status."""
         self._tasks = Tasks()
         self._parts: list[Any] = []
         self.address: str | None = None
@@ -468,6 +470,7 @@ class Kubelet:
         uid = pod["metadata"]["uid"]
         runner = self._runners.get(uid)
         if kind == "delete":
+            self._cleaned_up.discard(uid)
             self._admission.forget(uid)
             if runner is not None:
                 runner.gone()
@@ -479,10 +482,12 @@ class Kubelet:
     def _is_done(self, pod: Object) -> bool:
         """Whether the pod is fully cleaned up on this node and remains only for its finalizers."""
         metadata = pod["metadata"]
+        if metadata["uid"] in self._cleaned_up:
+            return True
         removed = metadata.get("deletionTimestamp") and not metadata.get(
             "deletionGracePeriodSeconds"
         )
-        return bool(removed) and metadata["uid"] not in self._here()
+        return bool(removed) and pod_worker.is_terminal(pod) and metadata["uid"] not in self._here()
 
     async def _take(self, pod: Object) -> None:
         """Run admission for a new pod, and start it unless it was rejected or deleted meanwhile."""
@@ -557,7 +562,9 @@ class Kubelet:
                 runner.references_changed()
 
     def _released(self, uid: str) -> None:
-        self._runners.pop(uid, None)
+        runner = self._runners.pop(uid, None)
+        if runner is not None and runner.mirror is None and not runner.is_gone:
+            self._cleaned_up.add(uid)
         self._admission.forget(uid)
         if self._node.cpus is not None:
             self._node.cpus.take_back(uid)

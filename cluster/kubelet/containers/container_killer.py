@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import asyncio
-import logging
+import contextlib
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 
 from actors.seams import Clock
 from actors.tasks import Tasks
-from cluster.kubelet.probing.handlers import HandlerFailed, Handlers
-from cluster.machinery.meta import Object
+from cluster.kubelet.pods.pod_worker import Kill
 
-log = logging.getLogger(__name__)
+_TOLERANCE_S = 0.5
 
-_GRACE_AFTER_HOOK_S = 2.0
+
+@dataclass
+class _Stop:
+    """A stop in progress. `deadline_s` is a time of the event loop."""
+
+    deadline_s: float
+    min_grace_s: float
+    may_signal: asyncio.Event
+    task: asyncio.Task[None] | None = None
+    has_run_hook: bool = False
 
 
 class ContainerKiller:
@@ -26,58 +35,46 @@ class ContainerKiller:
     def __init__(
         self,
         clock: Clock,
+        run_pre_stop: Callable[[Kill], Awaitable[None]],
         stop_container: Callable[[str, float], Awaitable[None]],
-        handlers: Handlers,
         on_done: Callable[[], None],
     ) -> None:
+        self._run_pre_stop = run_pre_stop
         self._stop_container = stop_container
-        self._handlers = handlers
         self._on_done = on_done
         self._tasks = Tasks(clock)
-        self._killing: dict[str, tuple[float, asyncio.Task[None]]] = {}
-        self._hooked: set[str] = set()
+        self._stops: dict[str, _Stop] = {}
 
-    def is_killing(self, container_id: str) -> bool:
-        return container_id in self._killing
-
-    def kill(self, container_id: str, container: Object, pod_ip: str, grace_s: float) -> bool:
+    def kill(self, action: Kill) -> bool:
         """Start stopping a container, and return False if it was already being stopped.
 
         The `on_done` callback is called when the stop has finished.
         """
-        deadline = asyncio.get_running_loop().time() + grace_s
-        known = self._killing.get(container_id)
-        if known is not None:
-            if deadline >= known[0] - 0.5:
+        deadline_s = asyncio.get_running_loop().time() + action.grace_s
+        new = _Stop(deadline_s, action.min_grace_s, asyncio.Event())
+        stop = self._stops.setdefault(action.container_id, new)
+        if action.may_signal:
+            stop.may_signal.set()
+        if stop.task is not None:
+            is_earlier = deadline_s < stop.deadline_s - _TOLERANCE_S
+            if not is_earlier and action.min_grace_s >= stop.min_grace_s:
                 return False
-            known[1].cancel()
-        work = partial(self._kill, container_id, container, pod_ip, grace_s)
-        task = self._tasks.keep("kill", work, container["name"])
-        self._killing[container_id] = (deadline, task)
-        return known is None
+            stop.task.cancel()
+            stop.deadline_s, stop.min_grace_s = deadline_s, action.min_grace_s
+        stop.task = self._tasks.keep("kill", partial(self._kill, action, stop), action.name)
+        return stop is new
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    async def _kill(
-        self, container_id: str, container: Object, pod_ip: str, grace_s: float
-    ) -> None:
-        began_s = asyncio.get_running_loop().time()
-        action = (container.get("lifecycle") or {}).get("preStop")
-        if action and container_id not in self._hooked and grace_s > 0:
-            self._hooked.add(container_id)
-            await self._run_hook(action, container, container_id, pod_ip, grace_s)
-            spent_s = asyncio.get_running_loop().time() - began_s
-            grace_s = max(_GRACE_AFTER_HOOK_S, grace_s - spent_s)
-        await self._stop_container(container_id, grace_s)
-        del self._killing[container_id]
+    async def _kill(self, action: Kill, stop: _Stop) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(stop.deadline_s):
+                if action.grace_s > 0 and not stop.has_run_hook:
+                    stop.has_run_hook = True
+                    await self._run_pre_stop(action)
+                await stop.may_signal.wait()
+        remaining_s = stop.deadline_s - asyncio.get_running_loop().time()
+        await self._stop_container(action.container_id, max(stop.min_grace_s, remaining_s))
+        del self._stops[action.container_id]
         self._on_done()
-
-    async def _run_hook(
-        self, action: Object, container: Object, container_id: str, pod_ip: str, grace_s: float
-    ) -> None:
-        try:
-            async with asyncio.timeout(grace_s):
-                await self._handlers.run(action, container, container_id, pod_ip)
-        except (HandlerFailed, OSError, TimeoutError) as error:
-            log.info("preStop hook of container %s failed: %s", container["name"], error)

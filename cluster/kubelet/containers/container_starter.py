@@ -19,7 +19,7 @@ from cluster.kubelet.pods.cancellation import StopSignal
 from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
-from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox, RuntimeFailure, SandboxFailure
+from cluster.kubelet.runtimes.base import Container, ContainerSpec, PodSandbox, RuntimeFailure, SandboxFailure
 from cluster.kubelet.runtimes.images import HOST_IMAGE
 from cluster.machinery.meta import Object
 
@@ -50,8 +50,8 @@ class ContainerStarter:
         self._tell, self._retry, self._stopping = tell, retry, stopping
         self._warned = False
 
-    async def start(self, pod: Object, container: Object, action: Start) -> str:
-        """Start a container and return its ID.
+    async def start(self, pod: Object, container: Object, action: Start) -> Container:
+        """Start a container.
 
         Raises NotYet, ConfigError, ImageNotReady, AddressesExhausted, SandboxFailure,
         RuntimeFailure or Stopped.
@@ -99,8 +99,8 @@ class ContainerStarter:
 
     async def _set_up_sandbox(self, pod: Object, handler: str) -> PodSandbox:
         node = self._node
-        ips = node.sandboxes.set_up(pod)
         name = node.sandboxes.hostname(pod)
+        ips = node.sandboxes.set_up(pod)
         shared = container_config.sandbox(pod, node.data_dir, name, handler, self._group(pod), ips)
         shared = replace(shared, first_user=self._first_user(pod, handler))
         with node.operations.runtime.timed("run_podsandbox"):
@@ -188,20 +188,20 @@ class ContainerStarter:
             raise RuntimeFailure("CreateContainerError", f"target container {name} is not running")
         return running[-1].container_id if running else ""
 
-    async def _run(self, pod: Object, spec: ContainerSpec) -> str:
+    async def _run(self, pod: Object, spec: ContainerSpec) -> Container:
         runtime, name = self._node.runtime, spec.name
-        self._tell("Normal", "Created", f"Created container: {name}", name)
+        self._tell("Normal", "Created", "Container created", name)
         self._resizer.first(pod)
         with self._node.operations.runtime.timed("start_container"):
             started = await runtime.run(spec)
         self._resizer.started(name)
         log_links.tidy(self._node.data_dir, pod)
         log_links.add(self._node.data_dir, pod, name, started.container_id, started.log_path)
-        self._tell("Normal", "Started", f"Started container {name}", name)
+        self._tell("Normal", "Started", "Container started", name)
         if runtime.warning and not self._warned:
             self._warned = True
             self._tell("Warning", "NoIsolation", runtime.warning, "")
-        return started.container_id
+        return started
 
 
 # Resolves a pod's RuntimeClass to a runtime handler.

@@ -24,6 +24,7 @@ class TerminationMessages:
     def read(self, container: Object, ended: Container) -> str:
         try:
             with open(self.file(ended.name, ended.attempt), "rb") as file:
+                file.seek(max(0, os.fstat(file.fileno()).st_size - SIZE_BYTES_MAX))
                 text = file.read(SIZE_BYTES_MAX).decode(errors="replace")
         except FileNotFoundError:
             return ""

@@ -8,6 +8,7 @@ import logging
 import math
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from actors import failures
@@ -19,7 +20,7 @@ from cluster.kubelet.allocation import pod_reservation, resizing
 from cluster.kubelet.allocation.pod_reservation import PodReservation
 from cluster.kubelet.allocation.resizer import Resizer
 from cluster.kubelet.allocation.resizing import AllocatedResources
-from cluster.kubelet.containers import container_config, log_links, post_start
+from cluster.kubelet.containers import container_config, hooks, log_links
 from cluster.kubelet.containers.backoff import Backoff
 from cluster.kubelet.containers.container_killer import ContainerKiller
 from cluster.kubelet.containers.container_starter import ContainerStarter, NotYet
@@ -28,17 +29,13 @@ from cluster.kubelet.containers.termination import TerminationMessages
 from cluster.kubelet.devices.pod_devices import PodDevices
 from cluster.kubelet.images.manager import ImageNotReady
 from cluster.kubelet.node import Node
-from cluster.kubelet.pods import admission, pod_status, pod_worker
+from cluster.kubelet.pods import admission, pod_status, pod_worker, recovery
+from cluster.kubelet.pods.intent import ForcedTermination, KillReason, deadline_after
+from cluster.kubelet.pods.intent_file import IntentFile
+from cluster.kubelet.probing.handlers import Target
 from cluster.kubelet.pods.cancellation import Stopped, StopSignal
 from cluster.kubelet.pods.pod_inputs import PodInputs
-from cluster.kubelet.pods.pod_worker import (
-    Decision,
-    ForcedTermination,
-    Kill,
-    ObservedPod,
-    Start,
-    StartFailure,
-)
+from cluster.kubelet.pods.pod_worker import Decision, Kill, ObservedPod, Start, StartFailure
 from cluster.kubelet.pods.sandbox import AddressesExhausted
 from cluster.kubelet.probing.prober import ContainerProber
 from cluster.kubelet.runtimes import records
@@ -81,12 +78,16 @@ class PodRunner:
         self.probe_results = ProbeResults()
         clock = node.seams.clock
         self._seen_s = clock.now()
-        self._killer = ContainerKiller(clock, self._stop_container, node.handlers, self.wake)
+        self._killer = ContainerKiller(clock, self._pre_stop, self._stop_container, self.wake)
         self._gone = False
         self._refresh = True  # An adopted pod must watch its ConfigMaps and Secrets again.
         self._reclaimed = False
         self._settled = False
-        self._ending: ForcedTermination | None = None
+        self._records = IntentFile(node.data_dir, self.uid)
+        if mirror is not None:  # A static pod runs again after the node's shutdown.
+            self._records.record(replace(self._records.intent, forced=None, deadline_s=None))
+        self._lost: list[Container] = []
+        """The attempts that only the pod's status still showed when this kubelet started."""
         self._stopping = StopSignal()
         self._messages = TerminationMessages(node.data_dir, self.uid)
         warn = partial(self._event, "Warning")
@@ -113,6 +114,8 @@ class PodRunner:
         self._wake.set()
 
     def update(self, pod: Object) -> None:
+        if pod["spec"] != self.pod["spec"]:
+            self._failures.clear()  # A new image must not wait for the old image's back-off.
         self.pod = pod
         self._refresh = True
         if pod["metadata"].get("deletionTimestamp"):
@@ -142,7 +145,7 @@ class PodRunner:
     @property
     def is_ending(self) -> bool:
         """Whether the node is stopping the pod, because of an eviction or a shutdown."""
-        return self._ending is not None
+        return self._records.intent.forced is not None
 
     @property
     def is_over(self) -> bool:
@@ -155,8 +158,9 @@ class PodRunner:
 
         If this is called again, the first reason is kept.
         """
-        if self._ending is None and not self._gone:
-            self._ending = ForcedTermination(reason, message, grace_s)
+        if not self.is_ending and not self._gone and not self._reclaimed:
+            forced = ForcedTermination(reason, message, grace_s)
+            self._records.record(replace(self._records.intent, forced=forced))
             self._stopping.set()
             self._event("Warning", reason, message)
             self.wake()
@@ -256,21 +260,24 @@ class PodRunner:
 
     async def _sync(self) -> float | None:
         """Sync the pod once, and return the maximum delay before the next sync."""
+        if not self._status and not self._find_lost_containers():
+            return _RETRY_S
         await self._adopt_running()
         await self._resize()
         self._kill_held()
-        now_s = self._node.seams.clock.wall()
-        pod = self._current()
-        decision = pod_worker.decide(pod, self._observed(), now_s, self._node.limits)
-        has_ended = pod_worker.Finished() in decision.actions
-        if has_ended and (wait_s := await self._devices.release()):
-            return wait_s  # Do not report the pod as finished while it holds devices.
-        if has_ended:
+        pod, decision = self._decide()
+        if await self._must_initialize_again(pod, decision):
+            self._records.record(self._records.intent.with_next_generation())
+            return 0.0
+        if decision.is_finished:
+            if wait_s := await self._devices.release():
+                return wait_s  # Do not report the pod as finished while it holds devices.
             self._reservation.release()
-        if has_ended and self._node.cpus is not None:
-            self._node.cpus.take_back(self.uid)
+            if self._node.cpus is not None:
+                self._node.cpus.take_back(self.uid)
+        now_s = self._node.seams.clock.wall()
         self._report(pod, decision)
-        stops = self._ending is not None or pod_worker.must_stop(pod, now_s)
+        stops = self.is_ending or pod_worker.must_stop(pod, now_s)
         runs_on = not stops and not pod_worker.is_terminal(pod)
         if runs_on and (self._refresh or self._token_due_s() <= now_s):
             self._refresh = False
@@ -288,13 +295,42 @@ class PodRunner:
         wake_s = min(wake_s, self._token_due_s() if runs_on else math.inf)
         if runs_on and self._reservation.defers_resize:
             wake_s = min(wake_s, now_s + pod_reservation.RETRY_S)
-        return None if wake_s == math.inf else wake_s - now_s
+        return None if wake_s == math.inf else wake_s - self._node.seams.clock.wall()
+
+    def _decide(self) -> tuple[Object, Decision]:
+        """Return the current pod and its next step, whose intent is recorded first."""
+        pod, now_s = self._current(), self._node.seams.clock.wall()
+        decision = pod_worker.decide(pod, self._observed(), now_s, self._node.limits)
+        if not self._reclaimed:
+            self._records.record(decision.intent)
+        return pod, decision
+
+    def _find_lost_containers(self) -> bool:
+        """Compare the runtime with the pod's status. Return False if the runtime is not ready."""
+        runtime, now_s = self._node.runtime, self._node.seams.clock.wall()
+        self._lost = recovery.lost_containers(self.pod, runtime.containers(self.uid), now_s)
+        return not (self._lost and runtime.problem)
+
+    async def _must_initialize_again(self, pod: Object, decision: Decision) -> bool:
+        """Whether a container is about to start without the sandbox that was prepared for it."""
+        if not pod_worker.init_containers(pod) or not decision.starts_containers:
+            return False
+        if not pod_worker.has_begun(pod, self._observed()):
+            return False
+        runtime, host_network = self._node.runtime, bool(pod["spec"].get("hostNetwork"))
+        containers = runtime.containers(self.uid)
+        return not containers or await runtime.has_lost_sandbox(self.uid, host_network=host_network)
+
+    def _record_kill(self, container: Container, reason: KillReason, grace_s: float) -> None:
+        """Record a kill, which the next decision executes."""
+        deadline_s = deadline_after(grace_s, self._node.seams.clock.wall())
+        self._records.record(self._observed().intent.with_kill(container, reason, deadline_s))
 
     def _kill_held(self) -> None:
         for name in {name for names in self._holds for name in names}:
             for each in self.containers(name):
                 if each.running:
-                    self._kill(Kill(each.container_id, name, 0.0, f"Stopping container {name}"))
+                    self._record_kill(each, KillReason.FAULT, 0.0)
 
     @property
     def allocated_pod(self) -> Object:
@@ -327,9 +363,7 @@ class PodRunner:
             refusal = await self._reservation.resize_refusal(pod)
         self._resizer.allot(pod, refusal)
         for each in await self._resizer.enforce(self.allocated_pod):
-            text = f"Container {each.name} resize requires restart"
-            grace_s = pod_worker.grace_period_s(self.pod)
-            self._kill(Kill(each.container_id, each.name, grace_s, text))
+            self._record_kill(each, KillReason.RESIZE, pod_worker.grace_period_s(self.pod))
         if self._resizer.allocated is not None and not self._resizer.allocated.unenforced():
             self._reservation.shrink(self.requests)
 
@@ -353,23 +387,25 @@ class PodRunner:
             others = [c for c in status.get("conditions") or () if c.get("type") not in ours]
             status |= self._status | {"conditions": [*own.values(), *others]}
         metadata = self.pod["metadata"]
-        if self._gone and not metadata.get("deletionTimestamp"):
-            metadata = metadata | {"deletionTimestamp": "gone"}
+        if self._gone:
+            metadata = metadata | {"deletionTimestamp": "gone", "deletionGracePeriodSeconds": 0}
         return self.allocated_pod | {"status": status, "metadata": metadata}
 
     def _observed(self) -> ObservedPod:
         runtime = self._node.runtime
-        return ObservedPod(
-            containers=runtime.containers(self.uid),
+        containers = [*self._lost, *runtime.containers(self.uid)]
+        observed = ObservedPod(
+            containers=sorted(containers, key=lambda container: container.attempt),
             health={container_id: p.health for container_id, p in self._probers.items()},
             failures=self._failures | {name: _HELD for names in self._holds for name in names},
             backoffs=self._backoffs,
             pod_ips=self._node.sandboxes.addresses(self.uid),
             runtime=runtime.name,
-            ending=self._ending,
+            intent=self._records.intent,
             allocated=self._resizer.allocated,
             devices=self._devices.statuses(self.pod),
         )
+        return observed.with_intent(recovery.recover_intent(self.pod, observed))
 
     def _report(self, pod: Object, decision: Decision) -> None:
         now_s = self._node.seams.clock.wall()
@@ -385,12 +421,11 @@ class PodRunner:
         shown = self.mirror() if self.mirror is not None else self.pod
         # Nothing more is reported once cleaned up.
         if shown and not self._gone and not self._reclaimed:
-            starts = any(isinstance(action, Start) for action in decision.actions)
-            is_first = starts and not observed.containers
+            is_first = decision.starts_containers and not observed.containers
             self._node.statuses.set(shown, self._status, _FIRST_S if is_first else 0.0)
 
     def _event_once_back_off(self, pod: Object, observed: ObservedPod, name: str) -> None:
-        old = {s["name"]: s for s in self._status.get("containerStatuses") or ()}
+        old = pod_status.container_statuses(self._status)
         state = (old.get(name) or {}).get("state") or {}
         if (state.get("waiting") or {}).get("reason") != "CrashLoopBackOff":
             metadata = pod["metadata"]
@@ -404,13 +439,13 @@ class PodRunner:
         self._node.events.event(subject, type_, reason, message, field_path=path)
 
     async def _start(self, pod: Object, action: Start) -> None:
-        container = self._container(action.name)
+        container = pod_worker.container_spec(pod, action.name)
         if problem := await self._reservation.before_start(pod):
             self._fail(action.name, "ContainerCreating", problem, pod_reservation.RETRY_S)
             self.wake()
             return
         try:
-            container_id = await self._starter.start(pod, container, action)
+            started = await self._starter.start(pod, container, action)
         except Stopped:
             return
         except NotYet:
@@ -428,14 +463,17 @@ class PodRunner:
             self._failed(action.name, error.reason, error.message)
         else:
             self._failures.pop(action.name, None)
-            await self._after_start(container, container_id)
+            await self._after_start(started)
         if action.backoff is not None and self.containers(action.name):
             self._backoffs[action.name] = action.backoff
         await self._drop_old_attempts(action.name)
         self.wake()
 
     def _container(self, name: str) -> Object:
-        return next(c for c in pod_worker.all_containers(self.allocated_pod) if c["name"] == name)
+        return pod_worker.container_spec(self.allocated_pod, name)
+
+    def _target(self, name: str, container_id: str) -> Target:
+        return Target(self._container(name), container_id, self._node.sandboxes.address(self.uid))
 
     def _retry(self, name: str) -> None:
         self._failures.pop(name, None)
@@ -451,34 +489,42 @@ class PodRunner:
         at_s = self._node.seams.clock.wall() + delay_s
         self._failures[name] = StartFailure(reason, message, at_s)
 
-    async def _after_start(self, container: Object, container_id: str) -> None:
-        name, ip = container["name"], self._node.sandboxes.address(self.uid)
-        problem = ""
-        if (container.get("lifecycle") or {}).get("postStart"):
-            self._report(self._current(), Decision())
-            handlers, stopping = self._node.handlers, self._stopping
-            problem = await post_start.run(handlers, container, container_id, ip, stopping)
-        if not problem:
-            self._probe(container, container_id)
-            return
-        self._event("Warning", "FailedPostStartHook", problem, name)
-        grace_s = pod_worker.grace_period_s(self.pod)
-        self._kill(Kill(container_id, name, grace_s, f"FailedPostStartHook of container {name}"))
+    async def _after_start(self, started: Container) -> None:
+        target = self._target(started.name, started.container_id)
+        if not hooks.of(target.container, hooks.POST_START) or await self._post_start(target):
+            self._probe(started)
+        else:
+            grace_s = pod_worker.grace_period_s(self.pod)
+            self._record_kill(started, KillReason.POST_START_HOOK, grace_s)
 
-    def _probe(self, container: Object, container_id: str, *, was_ready: bool = False) -> None:
-        name = container["name"]
+    async def _post_start(self, target: Target) -> bool:
+        """Run a postStart hook until the pod is stopping, and return False if the hook failed."""
+        self._report(self._current(), Decision(self._observed().intent))
+        try:
+            async with self._stopping.interrupts():
+                return await hooks.run(hooks.POST_START, target, self._node.handlers, self.warn)
+        except Stopped:
+            return True
+
+    async def _pre_stop(self, action: Kill) -> None:
+        target = self._target(action.name, action.container_id)
+        await hooks.run(hooks.PRE_STOP, target, self._node.handlers, self.warn)
+
+    def _probe(self, container: Container) -> None:
+        name, clock = container.name, self._node.seams.clock
+        reported = (self.mirror() if self.mirror is not None else None) or self.pod
         prober = ContainerProber(
-            container,
-            container_id,
-            self._node.sandboxes.address(self.uid),
+            self._target(name, container.container_id),
             self._node.handlers,
             self._node.seams,
             self.wake,
             lambda reason, text: self._event("Warning", reason, text, name),
             self.probe_results,
-            was_ready=was_ready,
+            initial=recovery.reported_health(reported, container, self._node.runtime.name),
+            started_s=container.started_at_s,
+            phase_s=clock.wall() - (clock.now() - self._seen_s),
         )
-        self._probers[container_id] = prober
+        self._probers[container.container_id] = prober
         prober.start()
 
     async def _adopt_running(self) -> None:
@@ -487,9 +533,10 @@ class PodRunner:
         for container_id in [i for i in self._probers if i not in running]:
             await self._probers.pop(container_id).stop()
         for container_id, container in running.items():
-            if container_id not in self._probers and not self._killer.is_killing(container_id):
-                was_ready = container_id in pod_status.ready_ids(self.pod)
-                self._probe(self._container(container.name), container_id, was_ready=was_ready)
+            if container_id in self._probers:
+                continue
+            if self._observed().intent.attempt(container).kill_reason != KillReason.POST_START_HOOK:
+                self._probe(container)
         self._read_messages()
 
     def _read_messages(self) -> None:
@@ -501,10 +548,9 @@ class PodRunner:
                 self._node.runtime.annotate(ended.container_id, message)
 
     def _kill(self, action: Kill) -> None:
-        container = self._container(action.name)
-        grace = 0.0 if self._gone else action.grace_s
-        ip = self._node.sandboxes.address(self.uid)
-        if self._killer.kill(action.container_id, container, ip, grace):
+        if (prober := self._probers.get(action.container_id)) is not None:
+            prober.keep_only_readiness()
+        if self._killer.kill(action):
             self._event("Normal", "Killing", action.message, action.name)
 
     async def _stop_container(self, container_id: str, grace_s: float) -> None:
@@ -517,6 +563,8 @@ class PodRunner:
             await self._drop_old_attempts(container["name"], keep)
 
     async def _drop_old_attempts(self, name: str, keep: int = _KEPT_ATTEMPTS) -> None:
+        if len(self.containers(name)) > _KEPT_ATTEMPTS:
+            self._lost = [lost for lost in self._lost if lost.name != name]
         for old in self.containers(name)[:-keep]:
             if old.running:
                 continue
@@ -558,6 +606,7 @@ class PodRunner:
 
     async def _reclaim(self) -> None:
         self._reclaimed = True
+        await self._killer.stop()  # A hook can outlast its container.
         if self._node.images is not None:
             await self._node.images.forget(self.uid)
         with self._node.operations.runtime.timed("remove_podsandbox"):

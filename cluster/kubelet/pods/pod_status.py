@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster.kubelet.allocation import resizing, resource_status
+from cluster.kubelet.pods.intent import KillReason
 from cluster.kubelet.pods.pod_worker import (
     DEADLINE_MESSAGE,
     Decision,
@@ -16,19 +17,26 @@ from cluster.kubelet.pods.pod_worker import (
     are_all_restarting,
     ephemeral_containers,
     init_containers,
-    init_failed,
+    is_killed_to_restart,
     is_initialized,
     is_past_deadline,
     is_sidecar,
     is_terminal,
     may_restart_all,
-    should_restart,
 )
 from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 
 IMAGE_IDS = {"process": "host://rootfs", "simulated": "simulated://image"}
 """The placeholder image ID of each runtime that has no real one."""
+_STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+_MESSAGES_BYTES_MAX = 12 * 1024
+"""The containers of a pod share this space for termination messages equally."""
+_NEVER_STARTED = {
+    "exitCode": 137,
+    "reason": "ContainerStatusUnknown",
+    "message": "The container could not be located when the pod was terminated",
+}
 
 
 def build(
@@ -36,16 +44,17 @@ def build(
 ) -> Object:
     """Build the kubelet's part of `status`. `decision` is the latest result of `decide`."""
     old = pod.get("status") or {}
+    observed = observed.with_intent(decision.intent)
     init = _statuses(init_containers(pod), pod, observed, decision)
-    apps = _statuses(app_containers(pod), pod, observed, decision)
+    apps = _statuses(_by_name(app_containers(pod)), pod, observed, decision)
     status = meta.observed_generation(pod) | {
         "startTime": old.get("startTime") or meta.format_time(now_s)
     }
-    status |= _verdict(pod, observed, now_s)
+    status |= _verdict(pod, observed, decision, now_s)
     status |= addresses("host", host_ips) | addresses("pod", observed.pod_ips)
     if init:
         status["initContainerStatuses"] = init
-    ephemeral = _statuses(ephemeral_containers(pod), pod, observed, decision)
+    ephemeral = _statuses(_by_name(ephemeral_containers(pod)), pod, observed, decision)
     if ephemeral:
         status["ephemeralContainerStatuses"] = [each | {"ready": False} for each in ephemeral]
     status["containerStatuses"] = apps
@@ -59,10 +68,9 @@ def addresses(whose: str, ips: Sequence[str]) -> Object:
     return {f"{whose}IP": ips[0], f"{whose}IPs": [{"ip": ip} for ip in ips]} if ips else {}
 
 
-def ready_ids(pod: Object) -> set[str]:
-    """Return the IDs of the containers that the status reports as ready."""
-    statuses = (pod.get("status") or {}).get("containerStatuses") or ()
-    return {s.get("containerID", "").rpartition("://")[2] for s in statuses if s["ready"]}
+def container_statuses(status: Object) -> dict[str, Object]:
+    """Return the statuses of all containers in a pod's status, by name."""
+    return {entry["name"]: entry for name in _STATUS_LISTS for entry in status.get(name) or ()}
 
 
 def rejected(pod: Object, reason: str, message: str, now_s: float) -> Object:
@@ -73,47 +81,41 @@ def rejected(pod: Object, reason: str, message: str, now_s: float) -> Object:
     return status | meta.observed_generation(pod)
 
 
-def _verdict(pod: Object, observed: ObservedPod, now_s: float) -> Object:
+def _verdict(pod: Object, observed: ObservedPod, decision: Decision, now_s: float) -> Object:
     """Return the pod's `phase` status field, plus `reason` and `message` if the whole pod
     failed.
     """
     old = pod.get("status") or {}
     if is_terminal(pod):
         return {k: old[k] for k in ("phase", "reason", "message") if old.get(k)}
-    if any(container.running for container in observed.containers):
-        return {"phase": phase(pod, observed)}  # A pod has not failed while a container runs.
-    if (ending := observed.ending) is not None:
-        return {"phase": "Failed", "reason": ending.reason, "message": ending.message}
+    if not decision.is_finished:
+        return {"phase": _active_phase(pod, observed)}
+    if (forced := observed.intent.forced) is not None:
+        return {"phase": "Failed", "reason": forced.reason, "message": forced.message}
     if is_past_deadline(pod, now_s):
         return {"phase": "Failed", "reason": "DeadlineExceeded", "message": DEADLINE_MESSAGE}
-    return {"phase": phase(pod, observed)}
+    return {"phase": _terminal_phase(pod, observed)}
 
 
-def phase(pod: Object, observed: ObservedPod) -> str:
-    """Derive the phase from the containers, like upstream's getPhase."""
-    if are_all_restarting(pod, observed):
-        return str((pod.get("status") or {}).get("phase") or "Pending")
-    if init_failed(pod, observed):
-        return "Failed"
-    if not is_initialized(pod, observed):
-        return "Pending"
-    last = [observed.latest(container["name"]) for container in app_containers(pod)]
-    if any(container is None for container in last):
-        return "Pending"
-    known = [container for container in last if container is not None]
-    sidecars = [observed.latest(c["name"]) for c in init_containers(pod) if is_sidecar(c)]
-    if any(c.running for c in known) or any(c and c.running for c in sidecars):
-        return "Running"
-    return _phase_of_ended(pod, known)
+def _active_phase(pod: Object, observed: ObservedPod) -> str:
+    steps = (observed.latest(c["name"]) for c in init_containers(pod) if not is_sidecar(c))
+    is_initializing = any(step is not None and step.running for step in steps)
+    have_started = all(observed.latest(container["name"]) for container in app_containers(pod))
+    return "Running" if have_started and not is_initializing else "Pending"
 
 
-def _phase_of_ended(pod: Object, ended: Sequence[Container]) -> str:
-    deleting = pod["metadata"].get("deletionTimestamp") is not None
-    by_name = {container["name"]: container for container in app_containers(pod)}
-    again = [each for each in ended if should_restart(pod, by_name[each.name], each)]
-    if again and not deleting:
-        return "Running"
-    return "Succeeded" if all(each.exit_code == 0 for each in ended) else "Failed"
+def _terminal_phase(pod: Object, observed: ObservedPod) -> str:
+    for container in app_containers(pod):
+        last = observed.latest(container["name"])
+        if last is None or last.exit_code != 0:
+            return "Failed"
+        if observed.intent.attempt(last).kill_reason == KillReason.RESTART_ALL:
+            return "Failed"  # The container's result was discarded, and it never ran again.
+    return "Succeeded"
+
+
+def _by_name(containers: Sequence[Object]) -> list[Object]:
+    return sorted(containers, key=lambda container: container["name"])
 
 
 def _statuses(
@@ -133,14 +135,16 @@ def _container_status(
     is_init_step = container in init_containers(pod) and not is_sidecar(container)
     status: Object = {
         "name": name,
-        "state": {"waiting": waiting} if waiting else _state(last, observed.runtime),
-        "lastState": _state(previous, observed.runtime) if previous else {},
+        "state": {"waiting": waiting} if waiting else _state(pod, last, observed.runtime),
+        "lastState": _state(pod, previous, observed.runtime) if previous else {},
         "ready": _is_done_step(last) if is_init_step else is_ready(container, observed),
         "restartCount": last.attempt if last else 0,
-        "image": container.get("image", ""),
+        "image": _image(container, last, observed),
         "imageID": (last.image_id or IMAGE_IDS.get(observed.runtime, "")) if last else "",
         "started": observed.is_started(name),
     }
+    if last is None and decision.is_finished and _was_due(container, pod, observed):
+        status["state"] = {"terminated": dict(_NEVER_STARTED)}
     if mounts := container.get("volumeMounts"):
         status["volumeMounts"] = [_mount(mount) for mount in mounts]
     if last:
@@ -151,6 +155,17 @@ def _container_status(
     if devices := observed.devices.get(name):
         status["allocatedResourcesStatus"] = list(devices)
     return status | resource_status.of_container(name, observed.allocated)
+
+
+def _image(container: Object, last: Container | None, observed: ObservedPod) -> str:
+    return observed.intent.attempt(last).image if last else container.get("image", "")
+
+
+def _was_due(container: Object, pod: Object, observed: ObservedPod) -> bool:
+    """Whether a container that never started counts as terminated in a finished pod."""
+    if container in app_containers(pod):
+        return is_initialized(pod, observed)
+    return container in init_containers(pod)[:1]
 
 
 def _mount(mount: Object) -> Object:
@@ -177,18 +192,21 @@ def _waiting(
     """Return a container's waiting state, or None if it is reported as running or terminated."""
     name = container["name"]
     last, failure = observed.latest(name), observed.failures.get(name)
-    if last is not None and last.running:
+    is_stopping = decision.is_finished or observed.intent.deadline_s is not None
+    if last is not None and (last.running or is_stopping):
         return None
     if failure is not None:
         message = {"message": failure.message} if failure.message else {}
         return {"reason": failure.reason} | message
     if last is None:
-        has_init = bool(init_containers(pod))
-        waits = has_init and not is_initialized(pod, observed)
-        return {"reason": "PodInitializing" if waits else "ContainerCreating"}
+        return {"reason": "PodInitializing" if init_containers(pod) else "ContainerCreating"}
     if name in decision.waiting:
         return _crash_loop(pod, observed, name)
-    return None
+    reason = observed.intent.attempt(last).kill_reason
+    if reason == KillReason.RESTART_ALL:
+        return {"reason": "RestartingAllContainers"}
+    # The API lets a container leave the terminated state only if its policy restarts it.
+    return {"reason": "ContainerCreating"} if is_killed_to_restart(pod, container, reason) else None
 
 
 def _crash_loop(pod: Object, observed: ObservedPod, name: str) -> Mapping[str, str]:
@@ -200,7 +218,7 @@ def _crash_loop(pod: Object, observed: ObservedPod, name: str) -> Mapping[str, s
     return {"reason": "CrashLoopBackOff", "message": message}
 
 
-def _state(container: Container | None, runtime: str) -> Object:
+def _state(pod: Object, container: Container | None, runtime: str) -> Object:
     if container is None:
         return {}
     started = meta.format_time(container.started_at_s)
@@ -216,7 +234,8 @@ def _state(container: Container | None, runtime: str) -> Object:
     if container.signal:
         ended["signal"] = container.signal
     if container.message:
-        ended["message"] = container.message
+        size_bytes = _MESSAGES_BYTES_MAX // len(all_containers(pod))
+        ended["message"] = container.message.encode()[:size_bytes].decode(errors="ignore")
     return {"terminated": ended}
 
 
@@ -234,8 +253,8 @@ def _conditions(pod: Object, observed: ObservedPod, status: Object, now_s: float
     ]
     if may_restart_all(pod):
         wanted.append(_all_restarting(pod, observed, now))
-    if observed.ending is not None:
-        why = {"reason": "TerminationByKubelet", "message": observed.ending.message}
+    if observed.intent.forced is not None:
+        why = {"reason": "TerminationByKubelet", "message": observed.intent.forced.message}
         wanted.append(_flag("DisruptionTarget", True) | why)
     wanted += resizing.conditions(observed.allocated)
     return [_with_times(pod, condition, now_s) for condition in wanted]
@@ -259,7 +278,7 @@ def _flag(type_: str, value: bool) -> Object:
 def _initialized(pod: Object, observed: ObservedPod, now: str) -> Object:
     if now == "Succeeded":
         return _flag("Initialized", True) | {"reason": "PodCompleted"}
-    if is_initialized(pod, observed):
+    if is_initialized(pod, observed) or meta.condition_is(pod, "Initialized"):
         return _flag("Initialized", True)
     open_names = [
         container["name"]

@@ -1,12 +1,12 @@
 """Decides the next step for one pod, as a pure function of the pod, its containers and time.
 
 `decide` is level-triggered, so it can be called at any time, including after a kubelet restart. It
-returns the containers to start or stop, and the latest time at which it must be called again.
+returns the containers to start or stop, the intent to record before doing so, and the latest time
+at which it must be called again. Real nodes, simulated nodes and the simulation all use it.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -14,6 +14,7 @@ from typing import Any
 from cluster.kubelet.allocation.resizing import AllocatedResources
 from cluster.kubelet.containers import backoff
 from cluster.kubelet.containers.backoff import Backoff, Limits
+from cluster.kubelet.pods.intent import IMMEDIATELY, KillReason, PodIntent, deadline_after
 from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 
@@ -21,6 +22,23 @@ Object = dict[str, Any]
 
 RESTART_ALL = "RestartAllContainers"
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
+MIN_GRACE_S = 2.0
+"""The time between SIGTERM and SIGKILL if a hook or other containers used up the grace period."""
+
+_PROBES = {KillReason.LIVENESS_PROBE: "livenessProbe", KillReason.STARTUP_PROBE: "startupProbe"}
+_ALWAYS_RESTARTED = (
+    KillReason.IMAGE_CHANGED,
+    KillReason.RESIZE,
+    KillReason.RESTART_ALL,
+    KillReason.RESTART,
+)
+_KILL_MESSAGES: Mapping[KillReason | None, str] = {
+    KillReason.LIVENESS_PROBE: "Container {} failed liveness probe",
+    KillReason.STARTUP_PROBE: "Container {} failed startup probe",
+    KillReason.IMAGE_CHANGED: "Container {} definition changed",
+    KillReason.RESIZE: "Container {} resize requires restart",
+    KillReason.POST_START_HOOK: "FailedPostStartHook of container {}",
+}
 
 
 @dataclass(frozen=True)
@@ -42,24 +60,13 @@ class StartFailure:
 
 
 @dataclass(frozen=True)
-class ForcedTermination:
-    """A termination that the node initiated, such as an eviction.
-
-    The pod fails with this reason.
-    """
-
-    reason: str
-    message: str
-    grace_s: float
-
-
-@dataclass(frozen=True)
 class ObservedPod:
     """The observed state of a pod.
 
     `containers` holds all known container instances, oldest first. `health` is keyed by container
     ID, and the other mappings are keyed by container name. A running container that is missing from
-    `health` is still being started. `runtime` is the name of the container runtime.
+    `health` is still being started. `runtime` is the name of the container runtime. `intent` must
+    have a record for every instance (see `recovery`).
     """
 
     containers: Sequence[Container] = ()
@@ -68,15 +75,26 @@ class ObservedPod:
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)
     pod_ips: Sequence[str] = ()
     runtime: str = "process"
-    ending: ForcedTermination | None = None
+    intent: PodIntent = field(default_factory=PodIntent)
     allocated: AllocatedResources | None = None
     devices: Mapping[str, Sequence[Object]] = field(default_factory=dict)
     """The device status entries by container name."""
-    before: Mapping[str, Container] = field(default_factory=dict)
-    """The last attempts before a restart of all containers. `containers` then holds later ones."""
 
     def latest(self, name: str) -> Container | None:
-        return self.attempts(name)[-1] if self.attempts(name) else None
+        for container in reversed(self.containers):
+            if container.name == name:
+                return container
+        return None
+
+    def current(self, name: str) -> Container | None:
+        """Return a container's latest attempt, unless it belongs to an earlier generation."""
+        last = self.latest(name)
+        if last is None or self.intent.attempt(last).generation < self.intent.generation:
+            return None
+        return last
+
+    def with_intent(self, intent: PodIntent) -> ObservedPod:
+        return self if intent is self.intent else replace(self, intent=intent)
 
     def attempts(self, name: str) -> list[Container]:
         return [container for container in self.containers if container.name == name]
@@ -107,6 +125,9 @@ class Kill:
     name: str
     grace_s: float
     message: str
+    min_grace_s: float = MIN_GRACE_S
+    may_signal: bool = True
+    """False while a sidecar waits for other containers to exit. Its hook runs meanwhile."""
 
 
 @dataclass(frozen=True)
@@ -121,9 +142,18 @@ Action = Start | Kill | Finished
 class Decision:
     """The actions to take. `waiting` maps containers in back-off to their next start time."""
 
+    intent: PodIntent
     actions: tuple[Action, ...] = ()
     waiting: Mapping[str, float] = field(default_factory=dict)
     wake_at_s: float | None = None
+
+    @property
+    def is_finished(self) -> bool:
+        return Finished() in self.actions
+
+    @property
+    def starts_containers(self) -> bool:
+        return any(isinstance(action, Start) for action in self.actions)
 
 
 def is_sidecar(container: Object) -> bool:
@@ -158,8 +188,12 @@ def field_path(pod: Object, name: str) -> str:
     return f"spec.{kind}{{{name}}}"
 
 
-def restart_policy(pod: Object) -> str:
-    return str(pod["spec"].get("restartPolicy") or "Always")
+def container_spec(pod: Object, name: str) -> Object:
+    return next(container for container in all_containers(pod) if container["name"] == name)
+
+
+def restart_policy(pod: Object, container: Object) -> str:
+    return str(container.get("restartPolicy") or pod["spec"].get("restartPolicy") or "Always")
 
 
 def should_restart(pod: Object, container: Object, ended: Container) -> bool:
@@ -169,11 +203,23 @@ def should_restart(pod: Object, container: Object, ended: Container) -> bool:
     """
     if any(_matches(rule, ended) for rule in _rules(container)):
         return True
-    policy = container.get("restartPolicy") or restart_policy(pod)
+    policy = restart_policy(pod, container)
     if policy == "Always":
         goes_on = container in app_containers(pod) or is_sidecar(container)
         return goes_on or ended.exit_code != 0
     return bool(policy == "OnFailure" and ended.exit_code != 0)
+
+
+def is_killed_to_restart(pod: Object, container: Object, reason: KillReason | None) -> bool:
+    """Whether a kill for this reason is followed by a restart, whatever the exit code."""
+    if reason in _PROBES:
+        return restart_policy(pod, container) != "Never"
+    return reason in _ALWAYS_RESTARTED
+
+
+def _runs_again(pod: Object, container: Object, ended: Container, intent: PodIntent) -> bool:
+    reason = intent.attempt(ended).kill_reason
+    return is_killed_to_restart(pod, container, reason) or should_restart(pod, container, ended)
 
 
 def _rules(container: Object) -> list[Object]:
@@ -199,34 +245,36 @@ def _restarts_all(container: Object, ended: Container) -> bool:
     return first.get("action") == RESTART_ALL
 
 
-def _all_restart_at_s(pod: Object, observed: ObservedPod) -> float:
-    """Return when a RestartAllContainers rule last triggered, or -inf if none has."""
-    ends = [
-        ended.finished_at_s
-        for container in [*init_containers(pod), *app_containers(pod)]
-        for ended in observed.attempts(container["name"])
-        if not ended.running and _restarts_all(container, ended)
-    ]
-    return max(ends, default=-math.inf)
+def restart_all_trigger(pod: Object, observed: ObservedPod) -> Container | None:
+    """Return an attempt of the current generation whose exit restarts all containers, or None."""
+    for container in filter(_rules, all_containers(pod)):
+        last = observed.current(container["name"])
+        if last is None or last.running or not _restarts_all(container, last):
+            continue
+        if not is_killed_to_restart(pod, container, observed.intent.attempt(last).kill_reason):
+            return last
+    return None
 
 
-def after_restart_of_all(pod: Object, observed: ObservedPod) -> ObservedPod:
-    """Return the observed pod state, hiding containers that predate a restart of all containers.
-
-    Such a restart is triggered by a restart rule with the action RestartAllContainers.
-    """
-    since_s = _all_restart_at_s(pod, observed) if may_restart_all(pod) else -math.inf
-    if since_s == -math.inf:
-        return observed
-    later = [each for each in observed.containers if each.started_at_s > since_s]
-    before = {each.name: each for each in observed.containers if each not in later}
-    return replace(observed, containers=later, before=before)
+def restart_all(pod: Object, observed: ObservedPod, trigger: Container, now_s: float) -> PodIntent:
+    """Record a restart of all containers. The trigger restarts by its rule, with a back-off."""
+    intent = observed.intent.with_next_generation()
+    for container in [*init_containers(pod), *app_containers(pod)]:
+        last = observed.latest(container["name"])
+        if last is not None and last != trigger:
+            intent = intent.with_kill(last, KillReason.RESTART_ALL, now_s)
+    return intent
 
 
 def are_all_restarting(pod: Object, observed: ObservedPod) -> bool:
-    """Whether a restart of all containers is still in progress."""
-    later = after_restart_of_all(pod, observed)
-    return any(later.latest(name) is None for name in later.before)
+    """Whether a new generation has begun, and none of its containers has started yet."""
+    return observed.intent.generation > 0 and not has_begun(pod, observed)
+
+
+def has_begun(pod: Object, observed: ObservedPod) -> bool:
+    """Whether a container of the current generation has started."""
+    containers = [*init_containers(pod), *app_containers(pod)]
+    return any(observed.current(container["name"]) for container in containers)
 
 
 def is_initialized(pod: Object, observed: ObservedPod) -> bool:
@@ -236,40 +284,47 @@ def is_initialized(pod: Object, observed: ObservedPod) -> bool:
     counts as completed once it has started. Earlier init containers need no check, because they run
     in order.
     """
-    if any(observed.latest(container["name"]) for container in app_containers(pod)):
+    if any(observed.current(container["name"]) for container in app_containers(pod)):
         return True
     return all(_is_done(container, observed) for container in init_containers(pod)[-1:])
 
 
 def _is_done(container: Object, observed: ObservedPod) -> bool:
-    if is_sidecar(container):
-        return observed.is_started(container["name"])
-    last = observed.latest(container["name"])
-    return last is not None and not last.running and last.exit_code == 0
-
-
-def init_failed(pod: Object, observed: ObservedPod) -> bool:
-    """Whether an init container has failed and will not be restarted."""
-    if is_initialized(pod, observed):
+    last = observed.current(container["name"])
+    if last is None:
         return False
+    if is_sidecar(container):
+        return observed.is_started(last.name)
+    return not last.running and last.exit_code == 0
+
+
+def _init_failed(pod: Object, observed: ObservedPod) -> bool:
+    """Whether an init container has failed and will not be restarted."""
     for container in init_containers(pod):
         last = observed.latest(container["name"])
-        if last is None or last.running or last.exit_code == 0 or is_sidecar(container):
+        if last is None or last.running or last.exit_code == 0:
             continue
-        if not should_restart(pod, container, last):
-            return True
+        if not _runs_again(pod, container, last, observed.intent):
+            return not is_initialized(pod, observed)
     return False
 
 
-def is_complete(pod: Object, observed: ObservedPod) -> bool:
-    """Whether all app containers have exited and will not be restarted, or can never start."""
-    if init_failed(pod, observed):
+def _is_over(pod: Object, container: Object, observed: ObservedPod) -> bool:
+    """Whether an app container has exited or failed its probe, and will not be restarted."""
+    last = observed.latest(container["name"])
+    if last is None:
+        return False
+    if not last.running:
+        return not _runs_again(pod, container, last, observed.intent)
+    may_restart = restart_policy(pod, container) != "Never" or _rules(container)
+    return observed.intent.attempt(last).kill_reason in _PROBES and not may_restart
+
+
+def _is_complete(pod: Object, observed: ObservedPod) -> bool:
+    """Whether all app containers are over, or can never start."""
+    if _init_failed(pod, observed):
         return True
-    for container in app_containers(pod):
-        last = observed.latest(container["name"])
-        if last is None or last.running or should_restart(pod, container, last):
-            return False
-    return True
+    return all(_is_over(pod, container, observed) for container in app_containers(pod))
 
 
 def deadline_s(pod: Object) -> float | None:
@@ -303,13 +358,16 @@ def decide(
     pod: Object, observed: ObservedPod, now_s: float, limits: Limits | None = None
 ) -> Decision:
     """Return the next step for a pod at the wall time `now_s`."""
-    if observed.ending or must_stop(pod, now_s):
-        return _stop(pod, observed, list(observed.containers), "Stopping container {}")
-    observed = after_restart_of_all(pod, observed)
-    if any(old.running for old in observed.before.values()):
-        return _stop(pod, observed, list(observed.before.values()), "Stopping container {}")
-    if is_complete(pod, observed):
-        return _stop(pod, observed, list(observed.containers), "Stopping container {}")
+    observed = observed.with_intent(_drop_old_records(observed))
+    if observed.intent.forced or must_stop(pod, now_s):
+        return _terminate(pod, observed, now_s)
+    # A sidecar that exits because its pod is complete must not restart the pod.
+    is_terminating = observed.intent.deadline_s is not None
+    if not is_terminating and (trigger := restart_all_trigger(pod, observed)):
+        observed = observed.with_intent(restart_all(pod, observed, trigger, now_s))
+    observed = observed.with_intent(_record_kills(pod, observed, now_s))
+    if _is_complete(pod, observed):
+        return _terminate(pod, observed, now_s)
     return _Sync(pod, observed, now_s, limits or Limits()).run()
 
 
@@ -318,22 +376,85 @@ def must_stop(pod: Object, now_s: float) -> bool:
     return deleting or is_terminal(pod) or is_past_deadline(pod, now_s)
 
 
-def _stop(
-    pod: Object, observed: ObservedPod, containers: Sequence[Container], message: str
-) -> Decision:
-    """Stop all regular containers together, and then the sidecars in reverse order."""
-    running = [container for container in containers if container.running]
+def _drop_old_records(observed: ObservedPod) -> PodIntent:
+    """Drop the records of the attempts that were removed from the runtime."""
+    intent = observed.intent
+    oldest = {container.name: container.attempt for container in reversed(observed.containers)}
+    kept = {
+        (name, number): attempt
+        for (name, number), attempt in intent.attempts.items()
+        if number >= oldest.get(name, 0)
+    }
+    return intent if len(kept) == len(intent.attempts) else replace(intent, attempts=kept)
+
+
+def _record_kills(pod: Object, observed: ObservedPod, now_s: float) -> PodIntent:
+    """Record a kill for each running container that has an outdated image or a failed probe."""
+    intent = observed.intent
+    for container in [*filter(is_sidecar, init_containers(pod)), *app_containers(pod)]:
+        last = observed.latest(container["name"])
+        if last is None or not last.running or intent.attempt(last).kill_reason:
+            continue
+        if reason := _kill_reason(pod, container, last, observed):
+            probe = container.get(_PROBES.get(reason, "")) or {}
+            grace_s = probe.get("terminationGracePeriodSeconds") or grace_period_s(pod)
+            intent = intent.with_kill(last, reason, deadline_after(grace_s, now_s))
+    return intent
+
+
+def _kill_reason(
+    pod: Object, container: Object, running: Container, observed: ObservedPod
+) -> KillReason | None:
+    health = observed.health.get(running.container_id, Health(started=False))
+    is_outdated = observed.intent.attempt(running).image != container.get("image", "")
+    # As upstream does, replace a sidecar only after its startup probe has a result.
+    if is_outdated and (health.started or container in app_containers(pod)):
+        return KillReason.IMAGE_CHANGED
+    if health.live:
+        return None
+    return KillReason.LIVENESS_PROBE if health.started else KillReason.STARTUP_PROBE
+
+
+def _kill(pod: Object, running: Container, intent: PodIntent, now_s: float) -> Kill:
+    """Return the action that executes a recorded kill."""
+    attempt = intent.attempt(running)
+    reason = attempt.kill_reason
+    message = _KILL_MESSAGES.get(reason, "Stopping container {}").format(running.name)
+    restarts = is_killed_to_restart(pod, container_spec(pod, running.name), reason)
+    if restarts and reason != KillReason.RESIZE:
+        message += ", will be restarted"
+    grace_s = max(0.0, attempt.kill_deadline_s - now_s)
+    min_grace_s = 0.0 if attempt.kill_deadline_s == IMMEDIATELY else MIN_GRACE_S
+    return Kill(running.container_id, running.name, grace_s, message, min_grace_s)
+
+
+def _terminate(pod: Object, observed: ObservedPod, now_s: float) -> Decision:
+    """Stop all containers by one deadline."""
+    intent = observed.intent
+    running = [container for container in observed.containers if container.running]
     if not running:
-        return Decision((Finished(),))
-    order = [c["name"] for c in init_containers(pod) if is_sidecar(c)]
-    first = [c for c in running if c.name not in order]
-    if not first:
-        first = [max(running, key=lambda c: order.index(c.name))]
-    grace = grace_period_s(pod)
-    if observed.ending is not None:
-        grace = min(grace, observed.ending.grace_s)
-    kills = [Kill(c.container_id, c.name, grace, message.format(c.name)) for c in first]
-    return Decision(tuple(kills))
+        return Decision(intent, (Finished(),))
+    grace_s = grace_period_s(pod)
+    if intent.forced is not None:
+        grace_s = min(grace_s, intent.forced.grace_s)
+    intent = intent.with_deadline(deadline_after(grace_s, now_s))
+    deadline = intent.deadline_s
+    assert deadline is not None
+    waiting = _waiting_sidecars(pod, running) if now_s < deadline else []
+    kills = []
+    for container in running:
+        intent = intent.with_kill(container, KillReason.POD_TERMINATION, deadline)
+        kill = _kill(pod, container, intent, now_s)
+        kills.append(replace(kill, may_signal=container.name not in waiting))
+    return Decision(intent, tuple(kills), wake_at_s=deadline if waiting else None)
+
+
+def _waiting_sidecars(pod: Object, running: Sequence[Container]) -> list[str]:
+    """Return the sidecars that must outlive a running app container or a later sidecar."""
+    names = {container.name for container in running}
+    sidecars = [c["name"] for c in init_containers(pod) if is_sidecar(c) and c["name"] in names]
+    has_running_app = any(container["name"] in names for container in app_containers(pod))
+    return sidecars if has_running_app else sidecars[:-1]
 
 
 class _Sync:
@@ -342,23 +463,31 @@ class _Sync:
     def __init__(self, pod: Object, observed: ObservedPod, now_s: float, limits: Limits) -> None:
         self._pod = pod
         self._observed = observed
+        self._intent = observed.intent
         self._now_s = now_s
         self._limits = limits
         self._actions: list[Action] = []
         self._waiting: dict[str, float] = {}
 
     def run(self) -> Decision:
-        if self._sync_init_containers():
+        killed = [
+            container
+            for container in self._observed.containers
+            if container.running and self._intent.attempt(container).kill_reason
+        ]
+        self._actions += [_kill(self._pod, each, self._intent, self._now_s) for each in killed]
+        old_generation_runs = any(self._observed.current(each.name) is None for each in killed)
+        if not old_generation_runs and self._sync_init_containers():
             for container in app_containers(self._pod):
                 self._keep_running(container)
         for container in ephemeral_containers(self._pod):
             if self._observed.latest(container["name"]) is None:
-                self._start(container["name"], 0, None)
+                self._start(container, 0, None)
         times = list(self._waiting.values())
         deadline = deadline_s(self._pod)
         if deadline is not None:
             times.append(deadline)
-        return Decision(tuple(self._actions), dict(self._waiting), min(times, default=None))
+        return Decision(self._intent, tuple(self._actions), self._waiting, min(times, default=None))
 
     def _sync_init_containers(self) -> bool:
         """Sync the init containers in order, and return whether app containers may run."""
@@ -366,7 +495,7 @@ class _Sync:
         containers = init_containers(self._pod)
         for at, container in enumerate(containers):
             others = containers[at + 1 :]
-            passed = initialized or any(self._observed.latest(c["name"]) for c in others)
+            passed = initialized or any(self._observed.current(c["name"]) for c in others)
             waits = not passed and not _is_done(container, self._observed)
             if waits or is_sidecar(container):
                 self._keep_running(container)
@@ -375,50 +504,42 @@ class _Sync:
         return True
 
     def _keep_running(self, container: Object) -> None:
-        name = container["name"]
-        last, before = self._observed.latest(name), self._observed.before.get(name)
-        if last is None and before is not None:
-            self._start_over(container, before)
-        elif last is None:
-            self._start(name, 0, None)
+        last = self._observed.latest(container["name"])
+        if last is None:
+            self._start(container, 0, None)
         elif last.running:
-            self._check_health(container, last)
-        elif should_restart(self._pod, container, last):
-            self._restart(name, last)
+            return
+        elif self._starts_over(container, last):
+            self._start(container, last.attempt + 1, None)
+        elif _runs_again(self._pod, container, last, self._intent):
+            self._restart(container, last)
 
-    def _start_over(self, container: Object, before: Container) -> None:
-        """Start a container again after a RestartAllContainers rule has triggered.
+    def _starts_over(self, container: Object, last: Container) -> bool:
+        """Whether a container must run again only because the pod initializes again."""
+        attempt = self._intent.attempt(last)
+        if attempt.generation == self._intent.generation:
+            return False
+        if attempt.kill_reason == KillReason.RESTART_ALL:
+            return True
+        is_init = container in init_containers(self._pod)
+        return is_init and not should_restart(self._pod, container, last)
 
-        Back-off applies only to the container that triggered the rule.
-        """
-        if _restarts_all(container, before):
-            self._restart(before.name, before)
-        else:
-            self._start(before.name, before.attempt + 1, None)
-
-    def _restart(self, name: str, last: Container) -> None:
-        entry = self._observed.backoffs.get(name)
+    def _restart(self, container: Object, last: Container) -> None:
+        entry, attempt = self._observed.backoffs.get(last.name), self._intent.attempt(last)
+        if attempt.image != container.get("image", "") or attempt.kill_reason == KillReason.RESIZE:
+            entry = None  # The change may have fixed the cause of the crashes.
         at_s = backoff.restart_at_s(entry, last.finished_at_s, self._limits)
         if at_s > self._now_s:
-            self._waiting[name] = at_s
+            self._waiting[last.name] = at_s
             return
         entry = backoff.after_restart(entry, last.finished_at_s, self._now_s, self._limits)
-        self._start(name, last.attempt + 1, entry)
+        self._start(container, last.attempt + 1, entry)
 
-    def _start(self, name: str, attempt: int, entry: Backoff | None) -> None:
+    def _start(self, container: Object, attempt: int, entry: Backoff | None) -> None:
+        name = container["name"]
         failure = self._observed.failures.get(name)
         if failure is not None and failure.retry_at_s > self._now_s:
             self._waiting[name] = failure.retry_at_s
-        else:
-            self._actions.append(Start(name, attempt, entry))
-
-    def _check_health(self, container: Object, last: Container) -> None:
-        health = self._observed.health.get(last.container_id)
-        if health is None or health.live:
             return
-        kind = "livenessProbe" if health.started else "startupProbe"
-        grace = (container.get(kind) or {}).get("terminationGracePeriodSeconds")
-        grace = grace_period_s(self._pod) if grace is None else float(grace)
-        what = kind.removesuffix("Probe")
-        message = f"Container {last.name} failed {what} probe, will be restarted"
-        self._actions.append(Kill(last.container_id, last.name, grace, message))
+        self._intent = self._intent.with_attempt(name, attempt, container.get("image", ""))
+        self._actions.append(Start(name, attempt, entry))

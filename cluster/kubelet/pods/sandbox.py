@@ -7,9 +7,8 @@ import os
 from collections.abc import Sequence
 
 from actors import state_files
-from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.pods import user_ranges
-from cluster.kubelet.runtimes.base import Mount
+from cluster.kubelet.runtimes.base import Mount, SandboxFailure
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
 
@@ -173,7 +172,7 @@ def hostname(pod: Object) -> str:
 
 
 def kernel_hostname(pod: Object, domain: str) -> str:
-    """Return the host name to set in the pod's UTS namespace. Raises ConfigError if too long.
+    """Return the host name to set in the pod's UTS namespace. Raises SandboxFailure if too long.
 
     A pod on the host network always has the node's name.
     """
@@ -182,7 +181,8 @@ def kernel_hostname(pod: Object, domain: str) -> str:
     whole = _names(pod, domain)[0] if pod["spec"].get("setHostnameAsFQDN") else hostname(pod)
     if len(whole) > _HOSTNAME_LENGTH_MAX:
         text = f"failed to construct FQDN from pod hostname and cluster domain, FQDN {whole}"
-        raise ConfigError(f"{text} is too long ({_HOSTNAME_LENGTH_MAX} characters is the max)")
+        limit = f"{_HOSTNAME_LENGTH_MAX} characters is the max, {len(whole)} characters requested"
+        raise SandboxFailure(f"Failed to create pod sandbox: {text} is too long ({limit})")
     return whole
 
 

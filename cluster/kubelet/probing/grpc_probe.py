@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from cluster.kubelet.probing.http_probe import user_agent
 from cluster.machinery.codec.wire import delimited
+from cluster.machinery.ip_families import host_port
 
 _METHOD = "/grpc.health.v1.Health/Check"
+_OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.primary_user_agent", user_agent("probe")))
 _STATUSES = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
@@ -17,7 +20,7 @@ async def check(host: str, port: int, service: str = "", timeout_s: float = 1.0)
     import grpc  # Most pods have no gRPC probe.
     from grpc import aio
 
-    async with aio.insecure_channel(f"{host}:{port}") as channel:
+    async with aio.insecure_channel(host_port(host, port), _OPTIONS) as channel:
         call = channel.unary_unary(_METHOD)
         try:
             answer = await call(request(service), timeout=timeout_s)

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import ssl
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from actors.seams import Seams
+from cluster.kubelet.containers.environment import expand
 from cluster.kubelet.probing import grpc_probe, http_probe
 from cluster.kubelet.runtimes.base import Runtime
 from cluster.machinery.ip_families import host_port
@@ -13,11 +17,34 @@ from cluster.machinery.meta import Object
 from cluster.translation.node_network import real_address
 
 _OUTPUT_BYTES_MAX = 10 * 1024
-_HOOK_EXEC_TIMEOUT_S = 3600.0
+_HOOK_EXEC_TIMEOUT_S = 7 * 24 * 3600.0
+"""Runtimes need a timeout. A hook is limited by its pod's termination instead."""
 
 
 class HandlerFailed(Exception):
-    """A probe or hook ran and failed. The error message is recorded in an event."""
+    """A probe or hook failed."""
+
+
+class CommandFailed(HandlerFailed):
+    def __init__(self, exit_code: int, output: bytes) -> None:
+        super().__init__(output.decode(errors="replace") or str(exit_code))
+        self.exit_code = exit_code
+
+
+class HandlerNotRun(HandlerFailed):
+    """The action could not be attempted, which says nothing about the container's health."""
+
+
+@dataclass(frozen=True)
+class Target:
+    """The running container of a probe or hook. `container` is its spec."""
+
+    container: Object
+    container_id: str
+    pod_ip: str
+
+    def address(self, action: Object) -> tuple[str, int]:
+        return action.get("host") or self.pod_ip, port_number(action["port"], self.container)
 
 
 class Handlers:
@@ -25,81 +52,119 @@ class Handlers:
         self._runtime = runtime
         self._seams = seams
 
-    async def run(
-        self,
-        handler: Object,
-        container: Object,
-        container_id: str,
-        pod_ip: str,
-        timeout_s: float = _HOOK_EXEC_TIMEOUT_S,
-    ) -> str:
-        """Run an action and return a warning or "". Raises HandlerFailed or OSError."""
-        try:
-            return await self._run(handler, container, container_id, pod_ip, timeout_s)
-        except OSError as error:
-            action = handler.get("httpGet") or handler.get("tcpSocket")
-            if not action or isinstance(error, ssl.SSLError) or (error.errno or 0) <= 0:
-                raise
-            address = host_port(
-                action.get("host") or pod_ip, port_number(action["port"], container)
-            )
-            cause = os.strerror(error.errno or 0).lower()
-            raise HandlerFailed(f"dial tcp {address}: {cause}") from error
-
-    async def _run(
-        self, handler: Object, container: Object, container_id: str, pod_ip: str, timeout_s: float
-    ) -> str:
-        if handler.get("exec"):
-            await self._exec(handler["exec"], container_id, timeout_s)
-        elif handler.get("httpGet"):
-            return await self._http_get(handler["httpGet"], container, pod_ip)
-        elif handler.get("tcpSocket"):
-            action = handler["tcpSocket"]
-            port = port_number(action["port"], container)
-            await http_probe.tcp_connect(self._seams.network, action.get("host") or pod_ip, port)
-        elif handler.get("grpc"):
-            await self._grpc(handler["grpc"], pod_ip, timeout_s)
-        elif handler.get("sleep"):
-            await self._seams.clock.sleep(float(handler["sleep"]["seconds"]))
+    async def run_probe(self, probe: Object, target: Target, timeout_s: float) -> str:
+        """Run a probe and return a warning or "". Raises HandlerFailed."""
+        if action := probe.get("exec"):
+            env = {v["name"]: v.get("value") or "" for v in target.container.get("env") or ()}
+            command = [expand(word, env) for word in action.get("command") or ()]
+            await self._exec(command, target, timeout_s)
+        elif action := probe.get("httpGet"):
+            return await self._http_probe(action, target)
+        elif action := probe.get("tcpSocket"):
+            await self._tcp_connect(action, target)
+        elif action := probe.get("grpc"):
+            await self._grpc(action, target, timeout_s)
         else:
-            raise HandlerFailed(f"unsupported handler: {', '.join(sorted(handler))}")
+            raise HandlerNotRun(f"unsupported handler: {', '.join(sorted(probe))}")
         return ""
 
-    async def _grpc(self, action: Object, pod_ip: str, timeout_s: float) -> None:
-        service = action.get("service") or ""
-        host, port = await real_address(self._seams.network, pod_ip, int(action["port"]))
+    async def run_hook(self, hook: Object, target: Target) -> str:
+        """Run a lifecycle hook and return a warning or "". Raises HandlerFailed."""
+        if action := hook.get("exec"):
+            await self._exec(action.get("command") or (), target, _HOOK_EXEC_TIMEOUT_S)
+        elif action := hook.get("httpGet"):
+            return await self._http_hook(action, target)
+        elif action := hook.get("tcpSocket"):
+            await self._tcp_connect(action, target)
+        elif hook.get("sleep") is not None:
+            await self._seams.clock.sleep(float(hook["sleep"].get("seconds") or 0))
+        else:
+            raise HandlerNotRun(f"unsupported handler: {', '.join(sorted(hook))}")
+        return ""
+
+    async def _exec(self, command: Sequence[str], target: Target, timeout_s: float) -> None:
         try:
-            await grpc_probe.check(host, port, service, timeout_s)
+            result = await self._runtime.exec(
+                target.container_id,
+                command,
+                timeout_s=timeout_s,
+                output_bytes_max=_OUTPUT_BYTES_MAX,
+            )
+        except OSError as error:
+            raise HandlerNotRun(str(error)) from error
+        if result.timed_out:
+            raise HandlerFailed(f"command timed out after {timeout_s:g}s")
+        if result.exit_code != 0 and self._runtime.problem:
+            raise HandlerNotRun(self._runtime.problem)
+        if result.exit_code != 0:
+            raise CommandFailed(result.exit_code, result.output)
+
+    async def _tcp_connect(self, action: Object, target: Target) -> None:
+        with _dialing(action, target) as (host, port):
+            await http_probe.tcp_connect(self._seams.network, host, port)
+
+    async def _grpc(self, action: Object, target: Target, timeout_s: float) -> None:
+        with _dialing(action, target) as address:
+            host, port = await real_address(self._seams.network, *address)
+        try:
+            await grpc_probe.check(host, port, action.get("service") or "", timeout_s)
         except grpc_probe.NotServing as failure:
             raise HandlerFailed(str(failure)) from None
 
-    async def _exec(self, action: Object, container_id: str, timeout_s: float) -> None:
-        result = await self._runtime.exec(
-            container_id,
-            action.get("command") or (),
-            timeout_s=timeout_s,
-            output_bytes_max=_OUTPUT_BYTES_MAX,
-        )
-        if result.timed_out:
-            raise HandlerFailed(f"command timed out after {timeout_s:g}s")
-        if result.exit_code != 0:
-            raise HandlerFailed(result.output.decode(errors="replace") or f"{result.exit_code}")
-
-    async def _http_get(self, action: Object, container: Object, pod_ip: str) -> str:
-        path = action.get("path") or "/"
-        status, body = await http_probe.get(
-            self._seams.network,
-            action.get("host") or pod_ip,
-            port_number(action["port"], container),
-            path if path.startswith("/") else "/" + path,
-            https=action.get("scheme") == "HTTPS",
-            headers=[(h["name"], h.get("value") or "") for h in action.get("httpHeaders") or ()],
-        )
+    async def _http_probe(self, action: Object, target: Target) -> str:
+        with _dialing(action, target) as address:
+            status, body = await self._http_get(action, address, "probe")
         if not 200 <= status < 400:
             raise HandlerFailed(f"HTTP probe failed with statuscode: {status}")
         if status < 300:
             return ""
         return f"Probe terminated redirects, Response body: {body.decode(errors='replace')}"
+
+    async def _http_hook(self, action: Object, target: Target) -> str:
+        """Deliver an HTTP hook. As in upstream, a response with any status is a success."""
+        with _dialing(action, target) as address:
+            try:
+                await self._http_get(action, address, "lifecycle")
+                return ""
+            except OSError as error:
+                if not _is_plain_http(error):
+                    raise
+            headers = action.get("httpHeaders") or ()
+            public = [each for each in headers if each["name"].lower() != "authorization"]
+            plain = action | {"scheme": "HTTP", "httpHeaders": public}
+            await self._http_get(plain, address, "lifecycle")
+        return f"the HTTPS hook was sent with HTTP, because {host_port(*address)} does not use TLS"
+
+    async def _http_get(
+        self, action: Object, address: tuple[str, int], agent: str
+    ) -> tuple[int, bytes]:
+        path = action.get("path") or "/"
+        return await http_probe.get(
+            self._seams.network,
+            *address,
+            path if path.startswith("/") else "/" + path,
+            https=action.get("scheme") == "HTTPS",
+            headers=[(h["name"], h.get("value") or "") for h in action.get("httpHeaders") or ()],
+            agent=agent,
+        )
+
+
+@contextlib.contextmanager
+def _dialing(action: Object, target: Target) -> Iterator[tuple[str, int]]:
+    """Yield an action's address, and turn network errors into HandlerFailed."""
+    address = target.address(action)
+    try:
+        yield address
+    except OSError as error:
+        if isinstance(error, ssl.SSLError) or (error.errno or 0) <= 0:
+            raise HandlerFailed(str(error) or type(error).__name__) from error
+        cause = os.strerror(error.errno or 0).lower()
+        raise HandlerFailed(f"dial tcp {host_port(*address)}: {cause}") from error
+
+
+def _is_plain_http(error: OSError) -> bool:
+    """Whether a TLS handshake failed because the server's response was not TLS."""
+    return getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 
 
 def port_number(port: int | str, container: Object) -> int:
@@ -109,4 +174,4 @@ def port_number(port: int | str, container: Object) -> int:
     for entry in container.get("ports") or ():
         if entry.get("name") == port:
             return int(entry["containerPort"])
-    raise HandlerFailed(f'couldn\'t find port "{port}" in container {container["name"]}')
+    raise HandlerNotRun(f'couldn\'t find port "{port}" in container {container["name"]}')

@@ -12,7 +12,10 @@ from cluster.machinery import release
 
 _BODY_SIZE_BYTES_MAX = 10 * 1024
 _REDIRECTS_MAX = 10
-_HEADERS = (("user-agent", f"kube-probe/{release.MAJOR}.{release.MINOR}"), ("accept", "*/*"))
+
+
+def user_agent(agent: str) -> str:
+    return f"kube-{agent}/{release.MAJOR}.{release.MINOR}"
 
 
 async def get(
@@ -23,6 +26,7 @@ async def get(
     *,
     https: bool = False,
     headers: Iterable[Header] = (),
+    agent: str = "probe",
 ) -> tuple[int, bytes]:
     """Send a GET and return the status and the start of the body. Raises OSError.
 
@@ -32,7 +36,7 @@ async def get(
         url = Url.parse(str(Url(https, host, port, path)))
     except ValueError as error:
         raise OSError(f"invalid URL: {error}") from error
-    sent = (*_HEADERS, *headers)
+    sent = _with_defaults(headers, agent).items()
     for _ in range(_REDIRECTS_MAX):
         tls = unverified_context() if url.secure else None
         response = await fetch(network, url, headers=sent, tls=tls, keep_bytes=_BODY_SIZE_BYTES_MAX)
@@ -43,12 +47,24 @@ async def get(
     raise OSError(f"stopped after {_REDIRECTS_MAX} redirects")
 
 
+def _with_defaults(headers: Iterable[Header], agent: str) -> dict[str, str]:
+    """Join repeated headers and add the default headers, which an empty value removes."""
+    joined: dict[str, str] = {}
+    for name, value in headers:
+        key = name.lower()
+        joined[key] = f"{joined[key]}, {value}" if key in joined else value
+    for key, default in (("user-agent", user_agent(agent)), ("accept", "*/*"), ("host", "")):
+        if not joined.setdefault(key, default):
+            del joined[key]
+    return joined
+
+
 def _local_redirect(url: Url, response: Response) -> Url | None:
     try:
         found = url.redirect(response.status, response.headers)
     except ValueError:
         return None
-    return found if found is not None and found != url and found.host == url.host else None
+    return found if found is not None and found.host == url.host else None
 
 
 async def tcp_connect(network: Network, host: str, port: int) -> None:

@@ -10,11 +10,13 @@ from functools import partial
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.kubelet.pods.pod_worker import Health
-from cluster.kubelet.probing.handlers import HandlerFailed, Handlers
+from cluster.kubelet.probing.handlers import HandlerFailed, HandlerNotRun, Handlers, Target
 from cluster.kubelet.stats.probe_results import ProbeResults
 from cluster.machinery.meta import Object
 
 KINDS = ("startup", "liveness", "readiness")
+_MARGIN_S = 0.2
+"""Extra time for handlers that enforce the timeout themselves and give a better error."""
 
 
 @dataclass(frozen=True)
@@ -63,38 +65,55 @@ def next_verdict(verdict: Verdict, succeeded: bool, settings: ProbeSettings) -> 
     return replace(verdict, passed=passed, last=succeeded, run=run)
 
 
+def first_probe_s(
+    kind: str, settings: ProbeSettings, started_s: float, phase_s: float, now_s: float
+) -> float:
+    """Return the time of a container's first probe. The initial delay counts from `started_s`.
+
+    As in upstream, a probe that can kill the container waits for its next period, counted from
+    `phase_s`. An immediate probe would use up one failure before the program could initialize.
+    """
+    earliest_s = max(now_s, min(started_s, now_s) + settings.initial_delay_s)
+    if kind == "readiness":
+        return earliest_s
+    return earliest_s + settings.period_s - (earliest_s - phase_s) % settings.period_s
+
+
 class ContainerProber:
     """Runs one container's probes, updates `health`, and calls `on_change()` after each change.
 
     `tell(reason, message)` records Unhealthy and ProbeWarning events. `results` counts the probe
-    results.
+    results. `initial` is the health that a previous kubelet reported. See `first_probe_s` for the
+    wall times `started_s` and `phase_s`.
     """
 
     def __init__(
         self,
-        container: Object,
-        container_id: str,
-        pod_ip: str,
+        target: Target,
         handlers: Handlers,
         seams: Seams,
         on_change: Callable[[], None],
         tell: Callable[[str, str], None],
         results: ProbeResults,
         *,
-        was_ready: bool = False,
+        initial: Health,
+        started_s: float,
+        phase_s: float,
     ) -> None:
-        self._container = container
-        self._container_id = container_id
-        self._pod_ip = pod_ip
+        self._target, container = target, target.container
+        self._started_s, self._phase_s = started_s, phase_s
         self._handlers = handlers
         self._seams = seams
         self._on_change = on_change
         self._tell = tell
         self._results = results
-        self._probes = {k: container[f"{k}Probe"] for k in KINDS if f"{k}Probe" in container}
+        self._probes = {k: container[f"{k}Probe"] for k in KINDS if container.get(f"{k}Probe")}
         self._verdicts = {kind: initial_verdict(kind) for kind in self._probes}
-        if was_ready:  # An adopted container keeps its state until a probe says otherwise.
-            self._verdicts = {kind: Verdict(passed=True) for kind in self._probes}
+        for kind, passed in (("startup", initial.started), ("readiness", initial.ready)):
+            if passed:
+                self._verdicts[kind] = Verdict(passed=True)
+        self._was_ready = initial.ready
+        self._is_terminating = False
         self._tasks = Tasks(seams.clock)
         self._dead = False
 
@@ -108,7 +127,7 @@ class ContainerProber:
         return Health(started, live, started and passed("readiness"))
 
     def start(self) -> None:
-        if "startup" in self._probes:
+        if not self.health.started:
             self._spawn("startup")
         else:
             self._start_others()
@@ -119,7 +138,11 @@ class ContainerProber:
                 self._spawn(kind)
 
     def _spawn(self, kind: str) -> None:
-        self._tasks.keep(f"{kind} probe", partial(self._run, kind), self._container["name"])
+        self._tasks.keep(f"{kind} probe", partial(self._run, kind), self._target.container["name"])
+
+    def keep_only_readiness(self) -> None:
+        """Stop the liveness and startup probes, because the container is terminating."""
+        self._is_terminating = True
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -127,15 +150,24 @@ class ContainerProber:
     async def _run(self, kind: str) -> None:
         settings = ProbeSettings.of(self._probes[kind])
         clock = self._seams.clock
-        await clock.sleep(settings.initial_delay_s)
-        while True:
+        await clock.sleep(self._first_delay_s(kind, settings))
+        while kind == "readiness" or not self._is_terminating:
             began_s = clock.now()
             succeeded = await self._check(kind, settings)
-            took_s = clock.now() - began_s
-            self._results.note(self._container["name"], kind, succeeded, took_s)
-            if self._count(kind, succeeded, settings):
-                return
+            if succeeded is not None:
+                took_s = clock.now() - began_s
+                self._results.note(self._target.container["name"], kind, succeeded, took_s)
+                if self._count(kind, succeeded, settings):
+                    return
             await clock.sleep(max(0.01, settings.period_s - (clock.now() - began_s)))
+
+    def _first_delay_s(self, kind: str, settings: ProbeSettings) -> float:
+        now_s = self._seams.clock.wall()
+        if not self._was_ready:
+            return first_probe_s(kind, settings, self._started_s, self._phase_s, now_s) - now_s
+        # After a kubelet restart, the probes of all pods must not run at the same moment.
+        delay_s = max(0.0, self._started_s + settings.initial_delay_s - now_s)
+        return delay_s + self._seams.randomness.uniform(0, settings.period_s)
 
     def _count(self, kind: str, succeeded: bool, settings: ProbeSettings) -> bool:
         """Record a result, and return whether this probe is finished."""
@@ -147,32 +179,26 @@ class ContainerProber:
                 self._start_others()
         if self.health != before:
             self._on_change()
+        if kind == "liveness":
+            return not new.passed
         return kind == "startup" and (new.passed or self._dead)
 
-    async def _check(self, kind: str, settings: ProbeSettings) -> bool:
-        problem = warning = ""
-        margin_s = _MARGIN_S if self._probes[kind].keys() & {"exec", "grpc"} else 0.0
+    async def _check(self, kind: str, settings: ProbeSettings) -> bool | None:
+        """Probe once. Return whether the probe succeeded, or None if it could not run."""
+        probe, title = self._probes[kind], f"{kind.capitalize()} probe"
+        margin_s = _MARGIN_S if probe.keys() & {"exec", "grpc"} else 0.0
         try:
             async with asyncio.timeout(settings.timeout_s + margin_s):
-                warning = await self._handlers.run(
-                    self._probes[kind],
-                    self._container,
-                    self._container_id,
-                    self._pod_ip,
-                    settings.timeout_s,
-                )
+                warning = await self._handlers.run_probe(probe, self._target, settings.timeout_s)
+        except HandlerNotRun as error:
+            self._tell("Unhealthy", f"{title} errored and resulted in unknown state: {error}")
+            return None
         except HandlerFailed as failure:
-            problem = str(failure)
+            self._tell("Unhealthy", f"{title} failed: {failure}")
+            return False
         except TimeoutError:
-            problem = f"no response within {settings.timeout_s:g}s"
-        except OSError as error:
-            problem = str(error)
-        if problem:
-            self._tell("Unhealthy", f"{kind.capitalize()} probe failed: {problem}")
+            self._tell("Unhealthy", f"{title} failed: no response within {settings.timeout_s:g}s")
+            return False
         if warning:
-            self._tell("ProbeWarning", f"{kind.capitalize()} probe warning: {warning}")
-        return not problem
-
-
-_MARGIN_S = 0.2
-"""Extra time for handlers that enforce the timeout themselves and give a better error."""
+            self._tell("ProbeWarning", f"{title} warning: {warning}")
+        return True

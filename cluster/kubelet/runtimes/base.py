@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from cluster.kubelet.runtimes.images import ImageService
@@ -184,6 +184,19 @@ class Container:
     user: User | None = None
     """None if the runtime does not report it."""
 
+    def as_lost(self, now_s: float) -> Container:
+        """Mark a running container as exited after it has disappeared from the runtime."""
+        if not self.running:
+            return self
+        return replace(
+            self,
+            running=False,
+            finished_at_s=now_s,
+            exit_code=137,
+            reason="ContainerStatusUnknown",
+            message="the container no longer exists in the container runtime",
+        )
+
 
 @dataclass(frozen=True)
 class ExecResult:
@@ -308,6 +321,10 @@ class Runtime(Protocol):
         Return the sandbox's IP addresses. The result is empty if the sandbox uses the addresses
         that the kubelet chose.
         """
+        ...
+
+    async def has_lost_sandbox(self, pod_uid: str, *, host_network: bool) -> bool:
+        """Whether a pod that has run here needs a new sandbox. Raises OSError."""
         ...
 
     async def run(self, spec: ContainerSpec) -> Container:

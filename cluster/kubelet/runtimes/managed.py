@@ -49,17 +49,7 @@ class ManagedRuntime:
         return new
 
     def _lost(self, container: Container) -> Container:
-        """Mark a running container as exited after it has disappeared from the daemon."""
-        if not container.running:
-            return container
-        return replace(
-            container,
-            running=False,
-            finished_at_s=self._seams.clock.wall(),
-            exit_code=137,
-            reason="ContainerStatusUnknown",
-            message="the container no longer exists in the container runtime",
-        )
+        return container.as_lost(self._seams.clock.wall())
 
     async def _image(self, reference: str) -> Image:
         """Look up a container's image, which the kubelet has already pulled."""

@@ -277,6 +277,9 @@ class ProcessRuntime:
     def pod_uids(self) -> list[str]:
         return [uid for uid, ids in self._by_pod.items() if ids]
 
+    async def has_lost_sandbox(self, pod_uid: str, *, host_network: bool) -> bool:
+        return self._networks is not None and not host_network and not self.network(pod_uid)
+
     async def run_pod(self, sandbox: PodSandbox) -> Sequence[str]:
         """Create the pod's network and IPC namespaces, and a PID namespace if it shares one."""
         if sandbox.runtime_handler not in self.handlers:

@@ -5,12 +5,12 @@ The lifecycle is derived from the pod's status. This module performs no I/O.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from actors.backoff import exponential_s
 from cluster.kubelet.containers.backoff import Backoff, Limits
-from cluster.kubelet.pods import pod_worker
+from cluster.kubelet.pods import recovery
+from cluster.kubelet.pods.pod_worker import ObservedPod
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.lifecycle import RUNTIME, PodLifecycle
 from cluster.machinery import meta
@@ -25,9 +25,12 @@ def adopted(pod: Object, now_s: float) -> PodLifecycle:
     status = pod.get("status") or {}
     started = status.get("startTime")
     began_s = meta.parse_time(started) if started else now_s
-    containers = tuple(_containers(pod))
+    containers = tuple(recovery.reported_containers(pod))
+    intent = recovery.recover_intent(pod, ObservedPod(containers, runtime=RUNTIME))
+    if deletion := pod["metadata"].get("deletionTimestamp"):
+        intent = intent.with_deadline(meta.parse_time(deletion))
     backoffs = {c.name: _backoff(c) for c in containers if c.attempt}
-    return PodLifecycle(began_s, status.get("podIP") or "", containers, backoffs=backoffs)
+    return PodLifecycle(began_s, status.get("podIP") or "", containers, intent, backoffs=backoffs)
 
 
 def _backoff(container: Container) -> Backoff:
@@ -74,48 +77,3 @@ def _plain(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _plain(v) for key, v in value.items() if v not in (None, {}, "", [])}
     return [_plain(v) for v in value] if isinstance(value, list) else value
-
-
-def _containers(pod: Object) -> Iterator[Container]:
-    status = pod.get("status") or {}
-    told = {
-        entry["name"]: entry
-        for part in ("initContainerStatuses", "containerStatuses")
-        for entry in status.get(part) or ()
-    }
-    for container in pod_worker.all_containers(pod):
-        entry = told.get(container["name"])
-        if entry is not None:
-            yield from _attempts(pod, entry)
-
-
-def _attempts(pod: Object, entry: Object) -> Iterator[Container]:
-    """Yield a container's last two runs, skipping any run whose times are not in the status."""
-    number = int(entry.get("restartCount") or 0)
-    state, last = entry.get("state") or {}, entry.get("lastState") or {}
-    if "waiting" in state:
-        state, last = last, {}
-    if last.get("terminated") and number:
-        yield _container(pod, entry["name"], number - 1, last)
-    if state.get("running") or state.get("terminated"):
-        own_id = str(entry.get("containerID") or "").removeprefix(f"{RUNTIME}://")
-        yield _container(pod, entry["name"], number, state, own_id)
-
-
-def _container(pod: Object, name: str, attempt: int, state: Object, own_id: str = "") -> Container:
-    running, ended = state.get("running"), state.get("terminated") or {}
-    own_id = own_id or str(ended.get("containerID") or "").removeprefix(f"{RUNTIME}://")
-    started = (running or ended).get("startedAt")
-    finished = ended.get("finishedAt")
-    return Container(
-        pod_uid=pod["metadata"]["uid"],
-        name=name,
-        attempt=attempt,
-        container_id=own_id,
-        log_path="",
-        running=running is not None,
-        started_at_s=meta.parse_time(started) if started else 0.0,
-        finished_at_s=meta.parse_time(finished) if finished else 0.0,
-        exit_code=int(ended.get("exitCode") or 0),
-        reason=str(ended.get("reason") or ""),
-    )

@@ -89,13 +89,15 @@ class Behaviour:
     """The configured behaviour of a simulated pod.
 
     `start` is the delay until a container is created, `ready` is the delay from creation to
-    readiness, and `stop` is the delay from SIGTERM to exit.
+    readiness, and `stop` is the delay from SIGTERM to exit. `hang` makes a liveness probe fail after
+    a delay, and gives the exit code with which the hung container responds to SIGTERM.
     """
 
     start: Span = Span()
     ready: Span = Span()
     stop: Span = Span()
     exit: Exit | None = None
+    hang: Exit | None = None
     fail_start: StartError | None = None
     evict: Eviction | None = None
     logs: Logs = Logs()

@@ -8,11 +8,13 @@ applies those decisions after the delays that the pod's behaviour specifies.
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import pod_status, pod_worker
+from cluster.kubelet.pods.intent import ForcedTermination, PodIntent
 from cluster.kubelet.pods.pod_worker import Finished, Health, Kill, ObservedPod, Start, StartFailure
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.behaviour import Behaviour, Exit, StartError
@@ -38,19 +40,21 @@ class PodLifecycle:
     """The state of a simulated pod. `began_s` is when the node accepted it.
 
     `kills` holds the requested container stops by container ID. Pending and failed container
-    creations, their counts and the restart back-offs are keyed by container name. `verdict` is the
-    phase, reason and message of an eviction, and `status` is the latest pod status.
+    creations, their counts and the restart back-offs are keyed by container name. `status` is the
+    latest pod status.
     """
 
     began_s: float
     pod_ip: str = ""
     containers: tuple[Container, ...] = ()
+    intent: PodIntent = field(default_factory=PodIntent)
     kills: Mapping[str, End] = field(default_factory=dict)
     due: Mapping[str, float] = field(default_factory=dict)
     failures: Mapping[str, StartFailure] = field(default_factory=dict)
     tries: Mapping[str, int] = field(default_factory=dict)
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)
-    verdict: Mapping[str, str] = field(default_factory=dict)
+    unready_until_s: float = 0.0
+    """A fault makes the containers unready until this time."""
     status: Object = field(default_factory=dict)
 
 
@@ -95,7 +99,7 @@ class _Advance:
         self._failures = dict(life.failures)
         self._tries = dict(life.tries)
         self._backoffs = dict(life.backoffs)
-        self._verdict = dict(life.verdict)
+        self._intent = life.intent
 
     def run(self, host_ip: str) -> Step:
         self._evict()
@@ -103,10 +107,11 @@ class _Advance:
             self._end_what_is_due()
             pod, observed = self._pod(), self._observed()
             decision = pod_worker.decide(pod, observed, self._now_s, self._limits)
+            self._intent = decision.intent
             if not any([self._act(action) for action in decision.actions]):
                 break
         status = pod_status.build(pod, observed, decision, self._now_s, [host_ip])
-        finished = any(isinstance(action, Finished) for action in decision.actions)
+        finished = decision.is_finished
         wake_at_s = min(self._times(decision.wake_at_s, finished), default=None)
         return Step(self._changed(status), finished, wake_at_s)
 
@@ -119,7 +124,7 @@ class _Advance:
             failures=self._failures,
             tries=self._tries,
             backoffs=self._backoffs,
-            verdict=self._verdict,
+            intent=self._intent,
             status=status,
         )
 
@@ -130,10 +135,12 @@ class _Advance:
         if decided_s is not None:
             yield decided_s
         yield from (end.at_s for c in self._running() if (end := self._end_of(c)) is not None)
-        yield from self._due.values()
-        yield from (at_s for c in self._running() if (at_s := self._ready_s(c)) > self._now_s)
+        changes = [*self._due.values()]
+        for container in self._running():
+            changes += [self._ready_s(container), self._hang_s(container)]
+        yield from (at_s for at_s in changes if self._now_s < at_s < math.inf)
         evict_s = self._evict_s()
-        if evict_s is not None and not self._verdict:
+        if evict_s is not None and not self._intent.forced:
             yield evict_s
 
     def _running(self) -> Iterable[Container]:
@@ -150,27 +157,39 @@ class _Advance:
             types = {condition["type"] for condition in own["conditions"]}
             others = [c for c in status.get("conditions") or () if c.get("type") not in types]
             status |= own | {"conditions": [*own["conditions"], *others]}
-        return self._given | {"status": status | self._verdict}
+        return self._given | {"status": status}
 
     def _observed(self) -> ObservedPod:
         return ObservedPod(
             containers=self._containers,
-            health={
-                container.container_id: Health(ready=self._ready_s(container) <= self._now_s)
-                for container in self._running()
-            },
+            health={each.container_id: self._health(each) for each in self._running()},
             failures=self._failures,
             backoffs=self._backoffs,
             pod_ips=[self._life.pod_ip] if self._life.pod_ip else [],
             runtime=RUNTIME,
+            intent=self._intent,
         )
+
+    def _health(self, container: Container) -> Health:
+        is_live = self._now_s < self._hang_s(container)
+        return Health(live=is_live, ready=self._ready_s(container) <= self._now_s)
+
+    def _hang_s(self, container: Container) -> float:
+        """Return the time from which a container fails its liveness probe."""
+        hang, name, number = self._behaviour.hang, container.name, container.attempt
+        if hang is None or not self._applies(hang, "hang?", name, number):
+            return math.inf
+        if not pod_worker.container_spec(self._given, name).get("livenessProbe"):
+            return math.inf
+        return container.started_at_s + hang.after.at(self._draw("hang", name, number))
 
     def _draw(self, *what: object) -> float:
         return self._behaviour.draw(self._key, *what)
 
     def _ready_s(self, container: Container) -> float:
         share = self._draw("ready", container.name, container.attempt)
-        return container.started_at_s + self._behaviour.ready.at(share)
+        ready_s = container.started_at_s + self._behaviour.ready.at(share)
+        return max(ready_s, self._life.unready_until_s)
 
     def _evict_s(self) -> float | None:
         eviction = self._behaviour.evict
@@ -182,7 +201,8 @@ class _Advance:
         eviction, at_s = self._behaviour.evict, self._evict_s()
         ended = pod_worker.is_terminal(self._pod())
         if eviction is not None and at_s is not None and at_s <= self._now_s and not ended:
-            self._verdict = {"phase": "Failed", "reason": "Evicted", "message": eviction.message}
+            forced = ForcedTermination("Evicted", eviction.message, math.inf)
+            self._intent = replace(self._intent, forced=forced)
 
     def _end_what_is_due(self) -> None:
         for index, container in enumerate(self._containers):
@@ -263,13 +283,23 @@ class _Advance:
         return End(container.started_at_s + after_s, ends.code)
 
     def _stop(self, action: Kill) -> bool:
-        if action.container_id in self._kills:
+        if not action.may_signal:
             return False
-        takes_s = self._behaviour.stop.at(self._draw("stop", action.name))
-        code = TERMINATED if takes_s <= action.grace_s else KILLED
-        end = End(self._now_s + min(takes_s, action.grace_s), code)
+        grace_s = max(action.grace_s, action.min_grace_s)
+        end = End(self._now_s + grace_s, KILLED)
+        if (requested := self._kills.get(action.container_id)) is None:
+            takes_s = self._behaviour.stop.at(self._draw("stop", action.name))
+            if takes_s <= grace_s:
+                end = End(self._now_s + takes_s, self._code_on_sigterm(action.container_id))
+        elif requested.at_s <= end.at_s:
+            return False
         self._kills[action.container_id] = end
         return True
+
+    def _code_on_sigterm(self, container_id: str) -> int:
+        container = next(each for each in self._running() if each.container_id == container_id)
+        hang = self._behaviour.hang
+        return hang.code if hang and not self._health(container).live else TERMINATED
 
 
 def container_id(pod: Object, name: str, attempt: int) -> str:

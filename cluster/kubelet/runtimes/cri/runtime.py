@@ -272,6 +272,9 @@ class CriRuntime(ManagedRuntime):
 
     # -- pods ------------------------------------------------------------------------------------
 
+    async def has_lost_sandbox(self, pod_uid: str, *, host_network: bool) -> bool:
+        return all(each.state != pb.SANDBOX_READY for each in await self._list_sandboxes(pod_uid))
+
     async def run_pod(self, sandbox: PodSandbox) -> Sequence[str]:
         try:
             found = await self._list_sandboxes(sandbox.uid)

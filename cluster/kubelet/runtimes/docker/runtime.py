@@ -194,6 +194,9 @@ class DockerRuntime(ManagedRuntime):
 
     # -- pods and containers ---------------------------------------------------------------------
 
+    async def has_lost_sandbox(self, pod_uid: str, *, host_network: bool) -> bool:
+        return not await self._is_running(self._sandboxes.get(pod_uid, ""))
+
     async def run_pod(self, sandbox: PodSandbox) -> Sequence[str]:
         try:
             if not await self._is_running(self._sandboxes.get(sandbox.uid, "")):
