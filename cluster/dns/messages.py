@@ -26,7 +26,9 @@ _RDATA: dict[str, Callable[[str], Any]] = {
     "A": dnslib.A,
     "AAAA": dnslib.AAAA,
     "CNAME": dnslib.CNAME,
+    "NS": dnslib.NS,
     "PTR": dnslib.PTR,
+    "SOA": lambda domain: _authority(domain).rdata,
     "TXT": lambda text: dnslib.TXT([text.encode()]),
 }
 
@@ -44,6 +46,8 @@ def reply(query: Any, zone: Zone, rotation: int) -> Any | None:
     """Return the zone's reply, or None if the zone is not authoritative for the name."""
     name, type_ = name_of(query), type_of(query)
     if zone.is_mine(name):
+        if type_ in ("AXFR", "IXFR"):
+            return failure(query, dnslib.RCODE.REFUSED)
         return _reply_with(query, zone, zone.answer(name, type_), rotation)
     if name.endswith(_REVERSE) and type_ == "PTR":
         found = zone.reverse(name)
@@ -62,7 +66,7 @@ def _reply_with(query: Any, zone: Zone, answer: Answer, rotation: int) -> Any:
     if not values:
         message.header.rcode = dnslib.RCODE.NOERROR if answer.exists else dnslib.RCODE.NXDOMAIN
         message.add_auth(_authority(zone.domain))
-    if answer.type_ == "SRV":
+    if answer.type_ in ("SRV", "NS"):
         _add_targets(message, zone, values, room_bytes)
     _add_edns(query, message)
     return message
@@ -102,10 +106,11 @@ def _srv(value: str) -> Any:
 
 
 def _add_targets(message: Any, zone: Zone, values: tuple[str, ...], room_bytes: int) -> None:
-    """Add the addresses of SRV targets as additional records, which saves clients a query."""
-    for target in sorted({value.split(" ")[3] for value in values}):
+    """Add the addresses of SRV and NS targets as additional records, which saves a query."""
+    for target in sorted({value.split(" ")[-1] for value in values}):
         for type_ in ("A", "AAAA"):
-            for address in zone.answer(target.lower(), type_).values:
+            answer = zone.answer(target.lower(), type_)
+            for address in answer.values if answer.type_ == type_ else ():
                 room_bytes -= _RECORD_BYTES[type_] + len(target)
                 if room_bytes < 0:
                     return

@@ -1,17 +1,18 @@
 """The DNS records of a cluster's Services, endpoints and pods.
 
-The records follow version 1.1.0 of the Kubernetes DNS-based service discovery specification. Values
-are written as in a zone file: an address for A and AAAA, a name for CNAME and PTR, and `PRIORITY
-WEIGHT PORT NAME` for SRV. This module performs no I/O.
+The records are those of CoreDNS's kubernetes plugin, which extends version 1.1.0 of the Kubernetes
+DNS specification. Values are written as in a zone file: an address for A and AAAA, a name for
+CNAME, NS and PTR, and `PRIORITY WEIGHT PORT NAME` for SRV. This module performs no I/O.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ipaddress
+import itertools
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.machinery import endpoints, ip_families, isolation, meta
@@ -22,9 +23,9 @@ SERVICE_LABEL = "kubernetes.io/service-name"
 SCHEMA_VERSION = "1.1.0"
 
 RECORDS_MAX = 50_000
-"""Per Service. The ports and addresses of a headless Service multiply."""
+"""The SRV records of one name. The ports and addresses of a headless Service multiply."""
 
-Names = Mapping[str, Mapping[str, Iterable[str]]]
+_NAME_SERVER = "kube-dns.kube-system.svc"
 
 
 @dataclass(frozen=True)
@@ -40,42 +41,90 @@ class Answer:
     values: tuple[str, ...] = ()
 
 
-class Zone:
-    """The DNS records under `domain`. Names are in lower case, without the trailing dot."""
+@dataclass(frozen=True, slots=True)
+class _Hosts:
+    """Pairs of a name and an address that have the same ports."""
 
-    def __init__(self, domain: str, names: Names) -> None:
+    addresses: Sequence[tuple[str, str]]
+    ports: Sequence[Object] = ()
+
+
+class Zone:
+    """The DNS records under `domain`. Names are in lower case, without the trailing dot.
+
+    Records are derived for each query, so a change costs no time for other Services' endpoints.
+    """
+
+    def __init__(self, domain: str, services: Iterable[_ServiceRecords]) -> None:
         self.domain = domain
-        self._names = names
+        self._services = {service.name: service for service in services}
 
     def is_mine(self, name: str) -> bool:
         """Whether this zone is authoritative for the name."""
         return name == self.domain or name.endswith("." + self.domain)
 
     def answer(self, name: str, type_: str) -> Answer:
-        """Look up a name in this zone, or the reverse name of an address."""
-        records = self._names.get(name)
-        if records is None:
-            records = self._pod_record(name)
-        if records is None:
-            return Answer(False)
-        if type_ not in records and "CNAME" in records:
-            return Answer(True, "CNAME", tuple(records["CNAME"]))
-        return Answer(True, type_, tuple(records.get(type_, ())))
+        """Look up a name in this zone."""
+        match name.removesuffix(self.domain).split(".")[:-1]:
+            case [*prefix, service, namespace, "svc"]:
+                records = self._services.get(f"{service}.{namespace}.svc.{self.domain}")
+                return records.answer(prefix, type_) if records else Answer(False)
+            case [label, _, "pod"] if address := _address_in(label):
+                return _answer([_Hosts([(name, address)])], type_)
+            case ["ns", "dns"]:
+                return self.answer(f"{_NAME_SERVER}.{self.domain}", type_)
+            case ["dns-version"] if type_ == "TXT":
+                return Answer(True, type_, (SCHEMA_VERSION,))
+            case [] if type_ == "NS":
+                return Answer(True, type_, (f"{_NAME_SERVER}.{self.domain}",))
+            case [] if type_ == "SOA":
+                return Answer(True, type_, (self.domain,))
+            case [] | ["svc" | "pod" | "dns-version"] | [_, "svc" | "pod"]:
+                return Answer(True, type_)
+        return Answer(False)
 
     def reverse(self, name: str) -> Answer | None:
         """Look up an `in-addr.arpa` or `ip6.arpa` name. Return None if the address is unknown."""
-        return self.answer(name, "PTR") if name in self._names else None
+        targets: list[str] = []
+        for service in self._services.values():
+            if name in service.cluster_ip_pointers:  # An endpoint cannot rename a cluster IP.
+                return Answer(True, "PTR", (service.name,))
+            targets += service.endpoint_pointers.get(name, ())
+        return Answer(True, "PTR", tuple(dict.fromkeys(targets))) if targets else None
 
-    def _pod_record(self, name: str) -> Mapping[str, list[str]] | None:
-        """Resolve `127-8-1-2.NAMESPACE.pod.DOMAIN`, or its IPv6 form, to the address it encodes."""
-        labels = name.removesuffix("." + self.domain).split(".")
-        if len(labels) != 3 or labels[2] != "pod":
-            return None
-        for separator in (".", ":"):
-            with contextlib.suppress(ValueError):
-                address = str(ipaddress.ip_address(labels[0].replace("-", separator)))
-                return {_type_of(address): [address]}
-        return None
+
+def _answer(groups: Sequence[_Hosts], type_: str) -> Answer:
+    """Return the records of the hosts that a name selects. Without hosts, there is no such name."""
+    if not any(group.addresses for group in groups):
+        return Answer(False)
+    if type_ == "SRV":
+        weight = max(1, 100 // max(1, _srv_count(groups)))
+        records = (
+            f"0 {weight} {port['port']} {name}"
+            for group in groups
+            for name, _ in group.addresses
+            for port in group.ports
+        )
+        return Answer(True, type_, tuple(dict.fromkeys(itertools.islice(records, RECORDS_MAX))))
+    addresses = (ip for group in groups for _, ip in group.addresses if _type_of(ip) == type_)
+    return Answer(True, type_, tuple(dict.fromkeys(addresses)))
+
+
+def _srv_count(groups: Sequence[_Hosts]) -> int:
+    return sum(len(group.addresses) * len(group.ports) for group in groups)
+
+
+def _address_in(label: str) -> str:
+    """Return the address that a label such as `10-8-1-2` or `fd00--2` encodes, or ""."""
+    for separator in (".", ":"):
+        with contextlib.suppress(ValueError):
+            return str(ipaddress.ip_address(label.replace("-", separator)))
+    return ""
+
+
+def _label_of(address: str) -> str:
+    label = re.sub("[.:]", "-", address.lower())
+    return f"{label}0" if label.endswith("-") else label
 
 
 def _type_of(address: str) -> str:
@@ -116,7 +165,7 @@ class ZoneBuilder:
             meta.key(each): self._of(each, by_service.get(meta.key(each), []))
             for each in sorted(services, key=isolation.age)
         }
-        return Zone(self._domain, self._merged())
+        return Zone(self._domain, self._records.values())
 
     def _of(self, service: Object, slices: list[Object]) -> _ServiceRecords:
         known = self._records.get(meta.key(service))
@@ -124,111 +173,81 @@ class ZoneBuilder:
             return known
         return _ServiceRecords(service, slices, self._domain)
 
-    def _merged(self) -> Names:
-        """Merge the records of all Services into one mapping.
-
-        Only reverse names can conflict. The PTR record of a cluster IP overrides those of endpoints
-        with the same address.
-        """
-        domain = self._domain
-        names: dict[str, Mapping[str, Iterable[str]]] = {
-            domain: {},
-            f"svc.{domain}": {},
-            f"pod.{domain}": {},
-            f"dns-version.{domain}": {"TXT": [SCHEMA_VERSION]},
-        }
-        pointers: dict[str, list[str]] = defaultdict(list)
-        for each in self._records.values():
-            for reverse, target in each.endpoint_pointers:
-                pointers[reverse].append(target)
-        names |= {reverse: {"PTR": targets} for reverse, targets in pointers.items()}
-        for each in self._records.values():
-            names |= each.names
-        return names
-
-
-class _TooManyRecords(Exception):
-    pass
-
 
 class _ServiceRecords:
     """The DNS records of one Service. `error` explains why records are missing, if any are."""
 
     def __init__(self, service: Object, slices: list[Object], domain: str) -> None:
         self.service, self.slices, self.error = service, slices, ""
-        self.names: dict[str, dict[str, dict[str, None]]] = {}
-        self.endpoint_pointers: dict[tuple[str, str], None] = {}
-        self._domain, self._count = domain, 0
+        self.name = f"{service['metadata']['name']}.{meta.namespace(service)}.svc.{domain}"
+        self.cluster_ip_pointers: set[str] = set()
+        self.endpoint_pointers: dict[str, list[str]] = {}
+        self._alias = ""
+        self._hosts: list[_Hosts] = []
+        """The hosts at the Service's own name: its cluster IPs, or else its ready endpoints."""
+        self._endpoints: dict[str, list[_Hosts]] = {}
         try:
-            self._add()
-        except _TooManyRecords:
-            limit = f"only the first {RECORDS_MAX} DNS records of the Service are served"
-            self.error = f"{limit}; reduce its ports or endpoints"
+            self._add(service["spec"])
         except Exception as error:  # One unforeseen object must not take down the whole zone.
             self.error = (
                 f"failed to build the DNS records of the Service: {error!r}; check its spec"
             )
+        if _srv_count(self._hosts) > RECORDS_MAX:
+            limit = f"only the first {RECORDS_MAX} SRV records at the Service's name are served"
+            self.error = f"{limit}; reduce its ports or endpoints"
 
-    def _put(self, name: str, type_: str, value: str) -> None:
-        self._count += 1
-        if self._count > RECORDS_MAX:
-            raise _TooManyRecords
-        self._create(name.lower()).setdefault(type_, {})[value] = None
+    def answer(self, prefix: Sequence[str], type_: str) -> Answer:
+        """Look up the name that has the labels `prefix` before the Service's name."""
+        match prefix:
+            case [] if self._alias:
+                return Answer(True, "CNAME", (self._alias,))
+            case []:
+                return _answer(self._hosts, type_)
+            case ["_tcp" | "_udp" | "_sctp" as protocol]:
+                # NXDOMAIN would tell a resolver that no name below this one exists (RFC 8020).
+                return Answer(bool(self._hosts_with("", protocol)), type_)
+            case [label]:
+                return _answer(self._endpoints.get(label, ()), type_)
+            case [port, protocol]:
+                return _answer(self._hosts_with(port, protocol), type_)
+        return Answer(False)
 
-    def _create(self, name: str) -> dict[str, dict[str, None]]:
-        """Add a DNS name and its parent names to the zone, and return the name's records.
+    def _hosts_with(self, name: str, protocol: str) -> list[_Hosts]:
+        """Select hosts by port. Underscores are optional, and an empty value matches any port."""
+        name, protocol = name.removeprefix("_"), protocol.removeprefix("_").upper()
+        groups = []
+        for group in self._hosts:
+            ports = [port for port in group.ports if name in ("", port.get("name"))]
+            if ports := [port for port in ports if protocol in ("", port.get("protocol", "TCP"))]:
+                groups.append(_Hosts(group.addresses, ports))
+        return groups
 
-        The parent names must exist even though they have no records.
-        """
-        parent = name.partition(".")[2]
-        if parent not in self.names and parent.endswith(f".svc.{self._domain}"):
-            self._create(parent)
-        return self.names.setdefault(name, {})
-
-    def _add(self) -> None:
-        metadata, spec = self.service["metadata"], self.service["spec"]
-        name = f"{metadata['name']}.{metadata['namespace']}.svc.{self._domain}"
+    def _add(self, spec: Object) -> None:
         if spec.get("type") == "ExternalName":
-            self._put(name, "CNAME", spec["externalName"].rstrip("."))
-        elif spec.get("clusterIP") == "None":
-            self._add_headless(name)
-        elif addresses := ip_families.of_service(self.service):
-            for address in addresses:
-                self._put(name, _type_of(address), address)
-                self._put(reverse_name(address), "PTR", name)
-            self._add_srv(name, _named(spec.get("ports") or ()), name)
+            self._alias = spec["externalName"].rstrip(".")
+            return
+        is_headless = spec.get("clusterIP") == "None"
+        if not is_headless:
+            addresses = ip_families.of_service(self.service)
+            self.cluster_ip_pointers = set(map(reverse_name, addresses))
+            self._hosts.append(_Hosts([(self.name, ip) for ip in addresses], _ports(spec)))
+        for item in self.slices:
+            hosts = self._add_endpoints(item)
+            if is_headless:
+                self._hosts.append(hosts)
 
-    def _add_srv(self, service: str, ports: Sequence[Object], target: str) -> None:
-        for port in ports:
-            name = f"_{port['name']}._{port.get('protocol', 'TCP').lower()}.{service}"
-            self._put(name, "SRV", f"0 100 {port['port']} {target}")
-
-    def _add_headless(self, service: str) -> None:
-        """Add the records of a headless Service.
-
-        Address records are added first, so that SRV records are dropped first when the record limit
-        is reached.
-        """
-        self._create(service.lower())  # The name exists even without endpoints.
-        targets = [self._add_endpoints(service, item) for item in self.slices]
-        for item, names in zip(self.slices, targets, strict=True):
-            ports = _named(item.get("ports") or ())
-            for name in names:
-                self._add_srv(service, ports, name)
-
-    def _add_endpoints(self, service: str, item: Object) -> list[str]:
-        """Add the addresses of a slice, and return the names of its endpoints."""
-        names = []
+    def _add_endpoints(self, item: Object) -> _Hosts:
+        """Add the names of a slice's ready endpoints, and return these endpoints."""
+        addresses, ports = [], _ports(item)
         for endpoint in filter(endpoints.is_ready, item.get("endpoints") or ()):
             for address in endpoint.get("addresses") or ():
-                own = f"{endpoint.get('hostname') or re.sub('[.:]', '-', address)}.{service}"
-                self._put(service, _type_of(address), address)
-                self._put(own, _type_of(address), address)
-                if endpoint.get("hostname"):
-                    self.endpoint_pointers[reverse_name(address), own] = None
-                names.append(own)
-        return names
+                label = endpoint.get("hostname") or _label_of(address)
+                name = f"{label}.{self.name}"
+                self.endpoint_pointers.setdefault(reverse_name(address), []).append(name)
+                self._endpoints.setdefault(label, []).append(_Hosts([(name, address)], ports))
+                addresses.append((name, address))
+        return _Hosts(addresses, ports)
 
 
-def _named(ports: Iterable[Object]) -> list[Object]:
-    return [port for port in ports if port.get("name") and endpoints.is_port(port.get("port"))]
+def _ports(owner: Object) -> list[Object]:
+    return [port for port in owner.get("ports") or () if endpoints.is_port(port.get("port"))]

@@ -41,9 +41,7 @@ def test_a_huge_service_is_cut_and_its_responses_fit_into_a_message() -> None:
 
 def test_an_endpoint_does_not_add_a_name_to_a_cluster_ip() -> None:
     built = zone.build([HEADLESS, WEB], [piece(["10.0.0.5"], [], hostname="other")], DOMAIN)
-    assert built.answer(zone.reverse_name("10.0.0.5"), "PTR").values == (
-        f"web.default.svc.{DOMAIN}",
-    )
+    assert built.reverse(zone.reverse_name("10.0.0.5")).values == (f"web.default.svc.{DOMAIN}",)
 
 
 def test_a_malformed_service_does_not_take_down_the_zone() -> None:
