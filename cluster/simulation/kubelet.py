@@ -1,25 +1,32 @@
-"""A simulated kubelet, whose pods start, become ready, fail, finish and stop after delays.
+"""The simulation's kubelet, which runs the real pod lifecycle on simulated containers.
 
-Containers survive a restart of the kubelet's process, but not of the host. Annotations control a
-pod's behaviour: `sim/run-s` (the time until it exits), `sim/exit` (an exit code or "flaky") and
-`sim/ready` ("never").
+Containers and their records survive a restart of the kubelet's process, but not of the host.
+Annotations control a pod's behaviour: `sim/run-s` (the time until it exits), `sim/exit` (an exit
+code or "flaky"), `sim/ready` ("never") and `sim/hang-s` (the time until the first attempt fails
+its liveness probe, after which it exits with 0 on SIGTERM).
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, ClientError, Informer, WorkQueue
-from cluster.client.pods import patch_status
+from cluster.client.pods import patch_status, remove_now
+from cluster.kubelet.pods import pod_worker
+from cluster.kubelet.simulated import adoption, lifecycle
+from cluster.kubelet.simulated.behaviour import Behaviour, Exit, Span
+from cluster.kubelet.simulated.lifecycle import PodLifecycle, Step
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+from cluster.verify.pod_lifecycle import PodLifecycleCheck
 
 START_S, READY_S, STOP_S = (0.2, 2.0), (0.1, 2.0), (0.1, 4.0)
 HEARTBEAT_S = 2.0
@@ -29,19 +36,20 @@ LEASES = "leases.coordination.k8s.io"
 
 @dataclass
 class Container:
-    """The simulated container of one pod on one host."""
+    """The simulated containers of one pod on one host."""
 
     uid: str
     namespace: str
     name: str
-    starts_s: float
-    ready_s: float
-    ends_s: float | None
-    exit_code: int
-    stops_s: float | None = None
-    running: bool = False
-    exited: int | None = None
+    behaviour: Behaviour
+    life: PodLifecycle
     unready_until_s: float = 0.0
+    wake_at_s: float | None = None
+    check: PodLifecycleCheck = field(default_factory=PodLifecycleCheck)
+
+    @property
+    def running(self) -> bool:
+        return any(each.running for each in self.life.containers)
 
 
 Containers = dict[str, Container]
@@ -50,13 +58,17 @@ Started = Callable[[str, Container], None]
 
 
 class Kubelet:
-    """A simulated kubelet. `pace` scales all pod delays."""
+    """A simulated kubelet. `pace` scales all pod delays.
+
+    Violations of the lifecycle's invariants are passed to the event loop's exception handler.
+    """
 
     def __init__(
         self, node: str, containers: Containers, started: Started, pace: float = 1.0
     ) -> None:
         self._node, self._containers, self._started = node, containers, started
         self._pace = pace
+        self._subnet = f"10.{sum(map(ord, node)) % 250}"
 
     async def start(self, seams: Seams, client: ClientConfig) -> None:
         self._clock, self._randomness = seams.clock, seams.randomness
@@ -111,126 +123,83 @@ class Kubelet:
         Returns when the pod must be synced again, or None if nothing is pending.
         """
         pod = next(iter(self._pods.by_index("uid", uid)), None)
-        container = self._containers.get(uid)
-        now_s = self._clock.now()
         if pod is None:
             self._containers.pop(uid, None)
             return None
-        if container is None:
-            if _is_over(pod):
-                await self._end(pod)
-                return None
-            container = self._containers[uid] = self._new(pod, now_s)
-        self._advance(pod, container, now_s)
-        await self._report(pod, container)
-        if container.exited is not None and pod["metadata"].get("deletionTimestamp"):
-            self._containers.pop(uid, None)
-            await self._end(pod)
+        if uid not in self._containers:
+            self._containers[uid] = self._new(pod)
+        step = self._advance(pod, self._containers[uid])
+        if not pod_worker.is_terminal(pod) and not adoption.is_told(pod, step.life.status):
+            await self._report(pod, step.life.status)
+        if step.finished and pod["metadata"].get("deletionTimestamp"):
+            await remove_now(self._client, pod)
+        if step.wake_at_s is None:
             return None
-        if container.exited is not None:
-            return None
-        return self._next_s(container, now_s)
+        return max(0.0, step.wake_at_s - self._clock.wall()) + 0.001
 
-    def _new(self, pod: Object, now_s: float) -> Container:
-        pick, metadata = self._takes_s, pod["metadata"]
-        given = metadata.get("annotations") or {}
-        starts_s = now_s + pick(*START_S)
-        never = given.get("sim/ready") == "never"
-        run_s = given.get("sim/run-s")
-        code = given.get("sim/exit", "0")
-        return Container(
-            metadata["uid"], metadata["namespace"], metadata["name"], starts_s,
-            float("inf") if never else starts_s + pick(*READY_S),
-            starts_s + float(run_s) * self._randomness.uniform(0.5, 1.5) if run_s else None,
-            self._randomness.choice([0, 0, 1]) if code == "flaky" else int(code),
-        )  # fmt: skip
+    def _new(self, pod: Object) -> Container:
+        """Accept a pod. If its status shows running containers, a power cut has stopped them."""
+        metadata, now_s = pod["metadata"], self._clock.wall()
+        life = adoption.adopted(pod, now_s)
+        life = replace(
+            life,
+            pod_ip=f"{self._subnet}.0.{int(metadata['uid'][:2], 16)}",
+            containers=tuple(each.as_lost(now_s) for each in life.containers),
+            intent=life.intent.with_next_generation() if life.containers else life.intent,
+            backoffs={},
+        )
+        behaviour = self._behaviour(metadata.get("annotations") or {})
+        return Container(metadata["uid"], metadata["namespace"], metadata["name"], behaviour, life)
 
-    def _takes_s(self, least: float, most: float) -> float:
-        return self._randomness.uniform(least, most) * self._pace
+    def _behaviour(self, annotations: Object) -> Behaviour:
+        start, ready, stop = (
+            Span(least * self._pace, most * self._pace)
+            for least, most in (START_S, READY_S, STOP_S)
+        )
+        if annotations.get("sim/ready") == "never":
+            ready = Span(math.inf, math.inf)
+        behaviour = Behaviour(start, ready, stop, seed=str(self._randomness.random()))
+        if run_s := float(annotations.get("sim/run-s", 0)):
+            code = annotations.get("sim/exit", "0")
+            code = self._randomness.choice([0, 0, 1]) if code == "flaky" else int(code)
+            behaviour = replace(behaviour, exit=Exit(Span(0.5 * run_s, 1.5 * run_s), code))
+        if hang_s := float(annotations.get("sim/hang-s", 0)):
+            behaviour = replace(behaviour, hang=Exit(Span(hang_s, hang_s), attempts=1))
+        return behaviour
 
-    def _advance(self, pod: Object, container: Container, now_s: float) -> None:
-        """Advance the container to `now_s`, and stop it if the pod is terminating."""
-        going = pod["metadata"].get("deletionTimestamp")
-        if going and container.stops_s is None:
-            grace_s = float(pod["metadata"].get("deletionGracePeriodSeconds") or 0)
-            stop_s = self._takes_s(*STOP_S) if container.running else 0.0
-            container.stops_s = now_s + min(grace_s, stop_s)
-        fresh = not container.running and container.exited is None
-        if fresh and not going and now_s >= container.starts_s:
-            container.running = True
+    def _advance(self, pod: Object, container: Container) -> Step:
+        now_s, life, was_running = self._clock.wall(), container.life, container.running
+        if (unready_s := container.unready_until_s - self._clock.now()) > 0:
+            life = replace(life, unready_until_s=now_s + unready_s)
+        step = lifecycle.advance(life, pod, container.behaviour, now_s, f"{self._subnet}.1.1")
+        self._check(pod, container, step, now_s)
+        container.life, container.wake_at_s = step.life, step.wake_at_s
+        if container.running and not was_running:
             self._started(self._node, container)
-        if container.running and container.ends_s is not None and now_s >= container.ends_s:
-            container.running, container.exited = False, container.exit_code
-        stopping = container.exited is None and container.stops_s is not None
-        if stopping and now_s >= (container.stops_s or 0.0):
-            container.running, container.exited = False, 143
+        return step
 
-    def _next_s(self, container: Container, now_s: float) -> float | None:
-        marks = [
-            container.starts_s, container.ready_s, container.ends_s, container.stops_s,
-            container.unready_until_s,
-        ]  # fmt: skip
-        ahead = [m - now_s for m in marks if m is not None and now_s < m < float("inf")]
-        return min(ahead) + 0.001 if ahead else None
+    def _check(self, pod: Object, container: Container, step: Step, now_s: float) -> None:
+        check, attempts = container.check, step.life.containers
+        if container.wake_at_s is not None:
+            check.excuse(max(0.0, now_s - container.wake_at_s))
+        violations = [*check.check(pod | {"status": step.life.status}, attempts, step.hung, now_s)]
+        if step.wake_at_s is None:
+            violations += check.check_settled(pod, attempts)
+        for text in violations:
+            self._violated(pod, text)
 
-    async def _report(self, pod: Object, container: Container) -> None:
-        if _is_over(pod):
-            return
-        phase, ready = self._state(container)
-        now_ready = meta.condition(pod, "Ready") or {}
-        known = (pod.get("status") or {}).get("phase", "Pending"), now_ready.get("status")
-        if known == (phase, str(ready)) or (phase == "Pending" and known[0] == "Pending"):
-            return
-        condition = {
-            "type": "Ready", "status": str(ready),
-            "lastTransitionTime": meta.format_time(self._clock.wall()),
-        }  # fmt: skip
-        address = f"10.{sum(map(ord, self._node)) % 250}.0.{int(container.uid[:2], 16)}"
-        status = {
-            "phase": phase, "conditions": [condition], "podIP": address,
-            "podIPs": [{"ip": address}], "containerStatuses": [_container_status(container)],
-        }  # fmt: skip
-        with contextlib.suppress(_Gone):
-            await self._tell(pod, status)
+    def _violated(self, pod: Object, text: str) -> None:
+        error = AssertionError(f"pod {meta.key(pod)} {text}")
+        context = {"message": "pod lifecycle", "exception": error, "handle": self._node}
+        asyncio.get_running_loop().call_exception_handler(context)
 
-    def _state(self, container: Container) -> tuple[str, bool]:
-        if container.exited is not None:
-            return "Succeeded" if container.exited == 0 else "Failed", False
-        if not container.running:
-            return "Pending", False
-        now_s = self._clock.now()
-        ready = now_s >= container.ready_s and now_s >= container.unready_until_s
-        return "Running", ready and container.stops_s is None
-
-    async def _tell(self, pod: Object, status: Object) -> None:
+    async def _report(self, pod: Object, status: Object) -> None:
         try:
             await patch_status(self._client, pod, status)
         except ApiError as error:
-            if error.code in (404, 409, 422):
-                raise _Gone from error
-            raise
-
-    async def _end(self, pod: Object) -> None:
-        """Finish deleting a terminating pod whose container has stopped."""
-        metadata = pod["metadata"]
-        if not metadata.get("deletionTimestamp"):
-            return
-        if not _is_over(pod):
-            with contextlib.suppress(_Gone):
-                await self._tell(pod, {"phase": "Failed"})
-        with contextlib.suppress(_Gone):
-            await self._remove(metadata)
-
-    async def _remove(self, metadata: Object) -> None:
-        try:
-            await self._client.delete(
-                "pods", metadata["name"], metadata["namespace"],
-                grace_period_s=0, uid=metadata["uid"],
-            )  # fmt: skip
-        except ApiError as error:
-            if error.code in (404, 409):
-                raise _Gone from error
-            raise
+            # The pod was deleted, replaced or failed meanwhile, and the informer will report that.
+            if error.code not in (404, 409, 422):
+                raise
 
     # ---- the node
 
@@ -288,21 +257,3 @@ class Kubelet:
             if error.code != 404:
                 raise
             await self._client.create(LEASES, lease)
-
-
-class _Gone(Exception):
-    """The pod was deleted, or replaced by another pod of the same name."""
-
-
-def _is_over(pod: Object) -> bool:
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-
-
-def _container_status(container: Container) -> Object:
-    state: Object = {"running": {}}
-    if container.exited is not None:
-        state = {"terminated": {"exitCode": container.exited, "reason": "Completed"}}
-    return {
-        "name": "c", "image": "sim", "imageID": "sim", "restartCount": 0,
-        "ready": container.running, "state": state,
-    }  # fmt: skip

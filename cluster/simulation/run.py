@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from actors.seams.randomness import seeded_randomness
 from actors.simulation.loop import VirtualLoop
 from actors.tasks import Tasks
+from cluster.simulation import pod_user
 from cluster.simulation.kubelet import Container
 from cluster.simulation.nemesis import Nemesis
 from cluster.simulation.schedules import AT_RANDOM, Schedule
@@ -188,6 +189,7 @@ async def _run(loop: VirtualLoop, seed: int, kind: type[World], schedule: Schedu
     nemesis = Nemesis(world, seeded_randomness(f"{seed}/nemesis"))
     users = Tasks()
     users.run("users", simulation.users.run())
+    users.run("pod user", pod_user.run(simulation.client, seeded_randomness(f"{seed}/pods")))
     faults, undecided = await schedule.play(world, nemesis, simulation.client, simulation.history)
     await users.stop()
     await world.heal_store()

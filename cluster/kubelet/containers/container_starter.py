@@ -19,7 +19,13 @@ from cluster.kubelet.pods.cancellation import StopSignal
 from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
-from cluster.kubelet.runtimes.base import Container, ContainerSpec, PodSandbox, RuntimeFailure, SandboxFailure
+from cluster.kubelet.runtimes.base import (
+    Container,
+    ContainerSpec,
+    PodSandbox,
+    RuntimeFailure,
+    SandboxFailure,
+)
 from cluster.kubelet.runtimes.images import HOST_IMAGE
 from cluster.machinery.meta import Object
 

@@ -30,13 +30,13 @@ from cluster.kubelet.devices.pod_devices import PodDevices
 from cluster.kubelet.images.manager import ImageNotReady
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import admission, pod_status, pod_worker, recovery
+from cluster.kubelet.pods.cancellation import Stopped, StopSignal
 from cluster.kubelet.pods.intent import ForcedTermination, KillReason, deadline_after
 from cluster.kubelet.pods.intent_file import IntentFile
-from cluster.kubelet.probing.handlers import Target
-from cluster.kubelet.pods.cancellation import Stopped, StopSignal
 from cluster.kubelet.pods.pod_inputs import PodInputs
 from cluster.kubelet.pods.pod_worker import Decision, Kill, ObservedPod, Start, StartFailure
 from cluster.kubelet.pods.sandbox import AddressesExhausted
+from cluster.kubelet.probing.handlers import Target
 from cluster.kubelet.probing.prober import ContainerProber
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Container, RuntimeFailure, SandboxFailure
@@ -260,8 +260,9 @@ class PodRunner:
 
     async def _sync(self) -> float | None:
         """Sync the pod once, and return the maximum delay before the next sync."""
-        if not self._status and not self._find_lost_containers():
-            return _RETRY_S
+        if not self._status:
+            known = self._node.runtime.containers(self.uid)
+            self._lost = recovery.lost_containers(self.pod, known, self._node.seams.clock.wall())
         await self._adopt_running()
         await self._resize()
         self._kill_held()
@@ -305,21 +306,21 @@ class PodRunner:
             self._records.record(decision.intent)
         return pod, decision
 
-    def _find_lost_containers(self) -> bool:
-        """Compare the runtime with the pod's status. Return False if the runtime is not ready."""
-        runtime, now_s = self._node.runtime, self._node.seams.clock.wall()
-        self._lost = recovery.lost_containers(self.pod, runtime.containers(self.uid), now_s)
-        return not (self._lost and runtime.problem)
-
     async def _must_initialize_again(self, pod: Object, decision: Decision) -> bool:
         """Whether a container is about to start without the sandbox that was prepared for it."""
         if not pod_worker.init_containers(pod) or not decision.starts_containers:
             return False
-        if not pod_worker.has_begun(pod, self._observed()):
+        observed = self._observed()
+        if not pod_worker.has_begun(pod, observed):
             return False
-        runtime, host_network = self._node.runtime, bool(pod["spec"].get("hostNetwork"))
-        containers = runtime.containers(self.uid)
-        return not containers or await runtime.has_lost_sandbox(self.uid, host_network=host_network)
+        if not self._status and recovery.shows_power_cut(observed, self._lost):
+            return True
+        host_network = bool(pod["spec"].get("hostNetwork"))
+        return await self._node.runtime.has_lost_sandbox(self.uid, host_network=host_network)
+
+    def _age_s(self) -> float:
+        """Return the time since this kubelet first saw the pod."""
+        return self._node.seams.clock.now() - self._seen_s
 
     def _record_kill(self, container: Container, reason: KillReason, grace_s: float) -> None:
         """Record a kill, which the next decision executes."""
@@ -417,7 +418,7 @@ class PodRunner:
         self._status = pod_status.build(pod, observed, decision, now_s, self._node.ips)
         self._node.terminations.note(old, self._status)
         if self._status["phase"] == "Running" != old.get("phase"):
-            self._node.operations.pod_starts.observe(self._node.seams.clock.now() - self._seen_s)
+            self._node.operations.pod_starts.observe(self._age_s())
         shown = self.mirror() if self.mirror is not None else self.pod
         # Nothing more is reported once cleaned up.
         if shown and not self._gone and not self._reclaimed:
@@ -522,7 +523,7 @@ class PodRunner:
             self.probe_results,
             initial=recovery.reported_health(reported, container, self._node.runtime.name),
             started_s=container.started_at_s,
-            phase_s=clock.wall() - (clock.now() - self._seen_s),
+            phase_s=clock.wall() - self._age_s(),
         )
         self._probers[container.container_id] = prober
         prober.start()

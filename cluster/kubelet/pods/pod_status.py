@@ -17,8 +17,8 @@ from cluster.kubelet.pods.pod_worker import (
     are_all_restarting,
     ephemeral_containers,
     init_containers,
-    is_killed_to_restart,
     is_initialized,
+    is_killed_to_restart,
     is_past_deadline,
     is_sidecar,
     is_terminal,
@@ -211,7 +211,8 @@ def _waiting(
 
 def _crash_loop(pod: Object, observed: ObservedPod, name: str) -> Mapping[str, str]:
     entry = observed.backoffs.get(name)
-    delay = f"{entry.delay_s:g}s" if entry else "0s"
+    minutes, seconds = divmod(entry.delay_s if entry else 0, 60)
+    delay = f"{minutes:g}m{seconds:g}s" if minutes else f"{seconds:g}s"
     metadata = pod["metadata"]
     who = f"{metadata['name']}_{metadata.get('namespace', 'default')}({metadata['uid']})"
     message = f"back-off {delay} restarting failed container={name} pod={who}"

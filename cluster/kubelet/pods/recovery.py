@@ -71,6 +71,14 @@ def lost_containers(pod: Object, known: Sequence[Container], now_s: float) -> li
     return lost
 
 
+def shows_power_cut(observed: ObservedPod, lost: Sequence[Container]) -> bool:
+    """Whether a starting kubelet finds a pod's containers stopped without a recorded exit."""
+    latest = {container.name: container for container in observed.containers}.values()
+    if any(container.running for container in latest):
+        return False
+    return bool(lost) or any(container.reason == "ContainerStatusUnknown" for container in latest)
+
+
 def reported_containers(pod: Object) -> Iterator[Container]:
     """Yield the last two attempts of each container in the pod's status."""
     statuses = pod_status.container_statuses(pod.get("status") or {})

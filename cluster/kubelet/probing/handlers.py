@@ -94,8 +94,6 @@ class Handlers:
             raise HandlerNotRun(str(error)) from error
         if result.timed_out:
             raise HandlerFailed(f"command timed out after {timeout_s:g}s")
-        if result.exit_code != 0 and self._runtime.problem:
-            raise HandlerNotRun(self._runtime.problem)
         if result.exit_code != 0:
             raise CommandFailed(result.exit_code, result.output)
 

@@ -344,7 +344,10 @@ class Runtime(Protocol):
     async def exec(
         self, container_id: str, command: Sequence[str], *, timeout_s: float, output_bytes_max: int
     ) -> ExecResult:
-        """Run a command in a container, with stdout and stderr combined."""
+        """Run a command in a container, with stdout and stderr combined.
+
+        Raises OSError if the runtime is unreachable, which must not count as a failed probe.
+        """
         ...
 
     async def remove(self, container_id: str) -> None:

@@ -15,6 +15,7 @@ from cluster.client.pages import health_pages
 from cluster.client.reviews import Unauthenticated
 from cluster.http.listener import HttpListener
 from cluster.kubelet.containers import logs
+from cluster.kubelet.pods import pod_status, pod_worker
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.interactive import Interactive
 from cluster.kubelet.serving import log_files, log_query
@@ -111,8 +112,10 @@ class KubeletServer:
             return Response(200, once(body), content_type)
         if request.path in self._health:
             return _text(200, self._health[request.path]())
-        known = request.path == "/pods"
-        return self._pod_list() if known else _text(404, "404 page not found\n")
+        lists = {"/pods": self._pods.pod_objects, "/runningpods": self._running_pods}
+        if (pods := lists.get(request.path.removesuffix("/"))) is None:
+            return _text(404, "404 page not found\n")
+        return _json({"kind": "PodList", "apiVersion": "v1", "items": pods()})
 
     async def _node_logs(self, request: Request) -> Response:
         if not request.values.get("query"):
@@ -125,8 +128,21 @@ class KubeletServer:
     def page(self, path: str) -> Page | None:
         return self.pages.get(path)
 
-    def _pod_list(self) -> Response:
-        return _json({"kind": "PodList", "apiVersion": "v1", "items": self._pods.pod_objects()})
+    def _running_pods(self) -> list[Object]:
+        """Return the names of the running containers and of their pods."""
+        pods = []
+        for pod in self._pods.pod_objects():
+            metadata = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
+            containers = []
+            for name in (container["name"] for container in pod_worker.all_containers(pod)):
+                attempts = self._pods.container_attempts(
+                    meta.namespace(pod), metadata["name"], name
+                )
+                if attempts and attempts[-1].running:
+                    containers.append({"name": name, "image": attempts[-1].image_id})
+            if containers:
+                pods.append({"metadata": metadata, "spec": {"containers": containers}})
+        return pods
 
     def _logs(self, request: Request) -> Response:
         parts = request.path.strip("/").split("/")
@@ -149,10 +165,13 @@ class KubeletServer:
         options: logs.LogOptions,
         what: str,
     ) -> Response:
+        _, namespace, pod, name = request.path.strip("/").split("/")
         previous = flag(request.query, "previous")
+        if previous and attempts and not attempts[-1].running:
+            # While a restart is pending, the latest attempt is the status's `lastState`.
+            previous = not _waiting_state(self._pods.pod_objects(), f"{namespace}/{pod}", name)
         if previous and len(attempts) < 2:
             return _text(400, f'previous terminated container "{what}" not found\n')
-        _, namespace, pod, name = request.path.strip("/").split("/")
         if not attempts:
             reason = waiting_reason(self._pods.pod_objects(), f"{namespace}/{pod}", name)
             return _text(400, f'container "{what}" is waiting to start: {reason}\n')
@@ -173,13 +192,15 @@ class KubeletServer:
         return logs.read(path, options, clock, lambda: latest().running)
 
 
+def _waiting_state(pods: Sequence[Object], key: str, container: str) -> Object:
+    status = next((pod.get("status") or {} for pod in pods if meta.key(pod) == key), {})
+    state = pod_status.container_statuses(status).get(container, {}).get("state") or {}
+    return state.get("waiting") or {}
+
+
 def waiting_reason(pods: Sequence[Object], key: str, container: str) -> str:
     """Return why a container has not started, using the upstream log endpoint's wording."""
-    status = next((pod.get("status") or {} for pod in pods if meta.key(pod) == key), {})
-    lists = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
-    statuses = (each for name in lists for each in status.get(name) or ())
-    found: Object = next((each for each in statuses if each["name"] == container), {})
-    reason: str = ((found.get("state") or {}).get("waiting") or {}).get("reason") or ""
+    reason: str = _waiting_state(pods, key, container).get("reason") or ""
     explained = {
         "": "ContainerCreating",  # The first status has not been reported yet.
         "ErrImagePull": "image can't be pulled",

@@ -27,6 +27,8 @@ class Span:
     high_s: float = 0.0
 
     def at(self, share: float) -> float:
+        if self.low_s == self.high_s:  # The duration may be infinite.
+            return self.low_s
         return self.low_s + (self.high_s - self.low_s) * share
 
 
@@ -89,8 +91,8 @@ class Behaviour:
     """The configured behaviour of a simulated pod.
 
     `start` is the delay until a container is created, `ready` is the delay from creation to
-    readiness, and `stop` is the delay from SIGTERM to exit. `hang` makes a liveness probe fail after
-    a delay, and gives the exit code with which the hung container responds to SIGTERM.
+    readiness, and `stop` is the delay from SIGTERM to exit. `hang` makes a liveness probe fail
+    after a delay, and gives the exit code with which the hung container responds to SIGTERM.
     """
 
     start: Span = Span()

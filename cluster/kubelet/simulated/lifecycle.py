@@ -69,6 +69,8 @@ class Step:
     life: PodLifecycle
     finished: bool
     wake_at_s: float | None
+    hung: tuple[str, ...] = ()
+    """The IDs of the running containers that fail their liveness probe."""
 
 
 def advance(
@@ -113,7 +115,8 @@ class _Advance:
         status = pod_status.build(pod, observed, decision, self._now_s, [host_ip])
         finished = decision.is_finished
         wake_at_s = min(self._times(decision.wake_at_s, finished), default=None)
-        return Step(self._changed(status), finished, wake_at_s)
+        hung = tuple(key for key, health in observed.health.items() if not health.live)
+        return Step(self._changed(status), finished, wake_at_s, hung)
 
     def _changed(self, status: Object) -> PodLifecycle:
         return replace(

@@ -61,6 +61,9 @@ class NodeUsage:
     pressure: Pressures = field(default_factory=dict)
     swap_bytes: int = 0
     swap_free_bytes: int = 0
+    rss_bytes: int = 0
+    page_faults: int = 0
+    major_page_faults: int = 0
 
     @property
     def working_set_bytes(self) -> int:
@@ -83,7 +86,18 @@ def read(folder: str) -> NodeUsage:
         int(_text("/proc/sys/kernel/pid_max")),
         pressure.of_machine(),
         *swap(),
+        min(_memory_bytes().get("AnonPages", 0), memory_bytes - available_bytes),
+        *_page_faults(),
     )
+
+
+def _page_faults() -> tuple[int, int]:
+    """Return the numbers of all and of major page faults. Sandboxed kernels report none."""
+    try:
+        counters = dict(line.split() for line in _text("/proc/vmstat").splitlines())
+    except OSError:
+        return 0, 0
+    return int(counters.get("pgfault", 0)), int(counters.get("pgmajfault", 0))
 
 
 def _processors() -> tuple[int, float]:

@@ -54,11 +54,15 @@ class WebSocketPortForward:
 
     async def run(self) -> None:
         """Serve until the client disconnects or all ports have closed."""
-        forwards = asyncio.gather(*(self._forward(n) for n in range(len(self._ports))))
-        async with alongside(forwards, self._read(), self._pings()) as [forwarding, reading, _]:
+        async with alongside(self._forward_all(), self._read(), self._pings()) as tasks:
+            forwarding, reading, _ = tasks
             await asyncio.wait([reading, forwarding], return_when=asyncio.FIRST_COMPLETED)
             if forwarding.done():
                 await self._socket.close()
+
+    async def _forward_all(self) -> None:
+        async with alongside(*map(self._forward, range(len(self._ports)))) as forwards:
+            await asyncio.wait(forwards, return_when=asyncio.FIRST_EXCEPTION)
 
     async def _pings(self) -> None:
         with contextlib.suppress(ConnectionError):

@@ -1,4 +1,4 @@
-"""Which redirects a probe follows."""
+"""The HTTP requests of probes and hooks."""
 
 from __future__ import annotations
 
@@ -11,17 +11,26 @@ import pytest
 
 from actors.seams import system_seams
 from cluster.kubelet.probing import http_probe
+from cluster.kubelet.probing.handlers import Handlers, Target
 
 REDIRECTS = {
     "/near": "/sick?x=1",
     "/far": "http://127.0.0.2:9/sick",
+    "/self": "/self",
     "/round": "/round?again",
     "/round?again": "/round",
 }
 
 
 class Handler(BaseHTTPRequestHandler):
+    def handle(self) -> None:
+        if self.rfile.peek(1).startswith(b"G"):
+            super().handle()
+        else:
+            self.wfile.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+
     def do_GET(self) -> None:
+        Handler.last_headers = self.headers
         target = REDIRECTS.get(self.path)
         self.send_response(302 if target else 500 if self.path == "/sick?x=1" else 200)
         if target:
@@ -48,6 +57,26 @@ def test_same_host_redirects_are_followed_and_others_are_returned(port: int) -> 
     assert [status(port, path) for path in ("/well", "/near", "/far")] == [200, 500, 302]
 
 
-def test_a_redirect_loop_ends(port: int) -> None:
+@pytest.mark.parametrize("path", ["/round", "/self"])
+def test_a_redirect_loop_ends(port: int, path: str) -> None:
     with pytest.raises(OSError, match="stopped after 10 redirects"):
-        status(port, "/round")
+        status(port, path)
+
+
+def test_repeated_headers_are_all_sent_and_an_empty_value_removes_a_default(port: int) -> None:
+    headers = [("X-A", "1"), ("x-a", "2"), ("Accept", "")]
+    asyncio.run(http_probe.get(system_seams().network, "127.0.0.1", port, "/", headers=headers))
+    assert (Handler.last_headers["X-A"], Handler.last_headers["Accept"]) == ("1, 2", None)
+
+
+def test_a_hook_accepts_any_status_and_falls_back_to_http_without_credentials(port: int) -> None:
+    def run(**more: object) -> str:
+        hook = {"httpGet": {"port": port, "path": "/sick?x=1", **more}}
+        handlers = Handlers(None, system_seams())
+        return asyncio.run(handlers.run_hook(hook, Target({}, "id", "127.0.0.1")))
+
+    assert run() == ""
+    assert Handler.last_headers["User-Agent"].startswith("kube-lifecycle/")
+    secret = [{"name": "Authorization", "value": "secret"}]
+    assert "sent with HTTP" in run(scheme="HTTPS", httpHeaders=secret)
+    assert "Authorization" not in Handler.last_headers

@@ -15,6 +15,7 @@ from cluster.kubelet.containers import container_config, downward, environment, 
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.pods import sandbox, sysctls
+from cluster.kubelet.runtimes.base import SandboxFailure
 from cluster.kubelet.volumes import atomic_writer, payload
 from cluster.kubelet.volumes.atomic_writer import File
 
@@ -248,7 +249,7 @@ def test_a_pod_has_the_host_name_that_it_asks_for() -> None:
     assert names(hostname="web") == ("web", f"{whole}\tweb")
     assert names(hostname="web", setHostnameAsFQDN=True) == (whole, f"{whole}\tweb")
     assert names(hostname="web", hostnameOverride="db.example") == ("db.example", "db.example")
-    with pytest.raises(ConfigError, match="too long"):
+    with pytest.raises(SandboxFailure, match="too long"):
         names(hostname="w" * 60, setHostnameAsFQDN=True)
 
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from cluster.kubelet.containers import backoff
 from cluster.kubelet.containers.backoff import Backoff, Limits
-from cluster.kubelet.pods import pod_status, pod_worker
+from cluster.kubelet.pods import pod_status, pod_worker, recovery
 from cluster.kubelet.pods.pod_worker import (
     Decision,
     Finished,
@@ -48,6 +50,7 @@ def healthy(*containers: Container) -> ObservedPod:
 
 
 def decide(obj: dict[str, Any], observed: ObservedPod, now_s: float = NOW_S) -> Decision:
+    observed = observed.with_intent(recovery.recover_intent(obj, observed))
     return pod_worker.decide(obj, observed, now_s, Limits())
 
 
@@ -120,9 +123,8 @@ def test_sidecars_end_in_reverse_order_after_the_containers() -> None:
     sides = [{"name": name, "restartPolicy": "Always"} for name in ("s1", "s2")]
     obj = pod("main", init=sides, restartPolicy="Never")
     both = [running("s1"), running("s2")]
-    (kill,) = decide(obj, healthy(*both, ended("main", 0))).actions
-    assert isinstance(kill, Kill)
-    assert kill.name == "s2"
+    kills = decide(obj, healthy(*both, ended("main", 0))).actions
+    assert [(kill.name, kill.may_signal) for kill in kills] == [("s1", False), ("s2", True)]
     assert status(obj, healthy(*both, ended("main", 0)))["phase"] == "Running"
     done = healthy(ended("s1", 0), ended("s2", 0), ended("main", 0))
     assert decide(obj, done).actions == (Finished(),)
@@ -144,16 +146,16 @@ def test_restart_policies() -> None:
 
 
 def test_the_first_restart_is_immediate_and_the_next_wait_ten_seconds_doubling() -> None:
-    limits, entry, now_s, waits = Limits(), None, NOW_S, []
+    entry, now_s, waits = None, NOW_S, []
     for attempt in range(8):
         observed = replace(
             healthy(ended(attempt=attempt, at_s=now_s)),
             backoffs={} if entry is None else {"main": entry},
         )
-        decision = pod_worker.decide(pod(), observed, now_s, limits)
+        decision = decide(pod(), observed, now_s)
         waits.append(0.0 if decision.actions else (decision.wake_at_s or 0) - now_s)
         now_s += waits[-1]
-        (start,) = pod_worker.decide(pod(), observed, now_s, limits).actions
+        (start,) = decide(pod(), observed, now_s).actions
         assert isinstance(start, Start)
         entry = start.backoff
     assert waits == [0, 10, 20, 40, 80, 160, 300, 300]
@@ -341,3 +343,120 @@ def test_the_status_says_how_volumes_are_mounted() -> None:
     obj["spec"]["containers"][0]["volumeMounts"] = mounts
     (container,) = status(obj, healthy(running()))["containerStatuses"]
     assert container["volumeMounts"] == [mounts[0], mounts[1] | {"recursiveReadOnly": "Disabled"}]
+
+
+def after(decision: Decision, *containers: Container) -> ObservedPod:
+    return healthy(*containers).with_intent(decision.intent)
+
+
+def started_names(decision: Decision) -> list[str]:
+    return [action.name for action in decision.actions if isinstance(action, Start)]
+
+
+def deleted(obj: dict[str, Any], grace_s: int) -> dict[str, Any]:
+    obj["metadata"] |= {"deletionTimestamp": "x", "deletionGracePeriodSeconds": grace_s}
+    return obj
+
+
+def sidecar(name: str) -> dict[str, Any]:
+    return {"name": name, "image": "x", "restartPolicy": "Always"}
+
+
+def test_a_deleted_pending_pod_fails_with_the_containers_that_were_due() -> None:
+    plain = status(deleted(pod(), 30), ObservedPod())
+    assert plain["phase"] == "Failed"
+    assert plain["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 137
+    with_init = status(deleted(pod(init=[{"name": "a"}, {"name": "b"}]), 30), ObservedPod())
+    states = [[*entry["state"]] for entry in pod_status.container_statuses(with_init).values()]
+    assert (with_init["phase"], states) == ("Failed", [["terminated"], ["waiting"], ["waiting"]])
+
+
+@pytest.mark.parametrize("health", [Health(live=False), Health(started=False, live=False)])
+@pytest.mark.parametrize(("policy", "phase"), [("OnFailure", "Running"), ("Never", "Succeeded")])
+def test_a_probe_kill_restarts_a_container_that_exits_with_zero(health, policy, phase) -> None:
+    obj = pod(restartPolicy=policy)
+    kill = decide(obj, ObservedPod((running(),), {"main-0": health}))
+    exited, restarts = after(kill, ended(code=0)), policy != "Never"
+    assert ("will be restarted" in kill.actions[0].message) == restarts
+    assert decide(obj, exited).starts_containers == restarts
+    assert status(obj, exited)["phase"] == phase
+
+
+def test_a_probe_that_kills_the_last_container_for_good_also_stops_the_sidecars() -> None:
+    obj = pod(init=[sidecar("a"), sidecar("b")], restartPolicy="Never")
+    observed = ObservedPod((ended("a"), running("b"), running()), {"main-0": Health(live=False)})
+    kills = decide(obj, observed).actions
+    assert [(kill.name, kill.may_signal) for kill in kills] == [("b", False), ("main", True)]
+
+
+def test_a_new_image_restarts_the_container_without_back_off_under_any_policy() -> None:
+    obj = pod(restartPolicy="Never")
+    first = decide(obj, ObservedPod())
+    obj["spec"]["containers"][0]["image"] = "y"
+    kill = decide(obj, after(first, running()))
+    assert kill.actions[0].message == "Container main definition changed, will be restarted"
+    exited = replace(after(kill, ended()), backoffs={"main": Backoff(300, NOW_S)})
+    (entry,) = status(obj, exited)["containerStatuses"]
+    assert (entry["image"], [*entry["state"]]) == ("x", ["waiting"])
+    replaced = after(decide(obj, exited), ended(), running(attempt=1))
+    assert started_names(decide(obj, exited)) == ["main"]
+    assert decide(obj, replaced).actions == ()
+    assert status(obj, replaced)["containerStatuses"][0]["image"] == "y"
+
+
+def test_a_new_image_restarts_a_sidecar_but_not_an_init_container() -> None:
+    obj = pod(init=[sidecar("side"), {"name": "step", "image": "x"}])
+    both = running("side"), running("step")
+    first = decide(obj, healthy(*both))
+    for container in obj["spec"]["initContainers"]:
+        container["image"] = "y"
+    assert [kill.name for kill in decide(obj, after(first, *both)).actions] == ["side"]
+
+
+def test_all_containers_share_one_deadline_which_can_only_move_closer() -> None:
+    obj = deleted(pod(init=[sidecar("a"), sidecar("b")]), 15)
+    first = decide(obj, healthy(running("a"), running("b"), running()))
+    assert [kill.may_signal for kill in first.actions] == [False, False, True]
+
+    def kills(after_s: float) -> list[tuple[float, bool]]:
+        decision = decide(obj, after(first, running("a"), running("b"), ended()), NOW_S + after_s)
+        return [(kill.grace_s, kill.may_signal) for kill in decision.actions]
+
+    assert kills(10) == [(5, False), (5, True)]
+    assert kills(15) == [(0, True), (0, True)]
+    deleted(obj, 1)
+    assert kills(10) == [(1, False), (1, True)]
+
+
+def test_a_restart_of_all_includes_a_late_sibling_whose_exit_triggers_no_second_restart() -> None:
+    obj = pod("main", "other", init=[{"name": "i1"}], restartPolicy="Never")
+    for container, code in zip(obj["spec"]["containers"], (42, 137), strict=True):
+        container |= {"restartPolicy": "Never", "restartPolicyRules": [all_again(code)]}
+    earlier = ended("i1", 0), ended("main", 42)
+    late = replace(running("other"), started_at_s=NOW_S + 1)
+    kill = decide(obj, after(decide(obj, healthy(earlier[0])), *earlier, late), NOW_S + 1)
+    assert [(each.name, each.grace_s) for each in kill.actions] == [("other", 0)]
+    again = decide(obj, after(kill, *earlier, ended("other", 137)), NOW_S + 2)
+    assert (started_names(again), again.intent.generation) == (["i1"], 1)
+
+
+def test_a_new_sandbox_repeats_initialization_but_not_completed_work() -> None:
+    obj = pod("main", "done", init=[{"name": "i1"}], restartPolicy="OnFailure")
+    old = ended("i1", 0), ended("done", 0), ended("main", 137)
+    intent = recovery.recover_intent(obj, healthy(*old)).with_next_generation()
+    first = decide(obj, healthy(*old).with_intent(intent))
+    assert started_names(first) == ["i1"]
+    assert started_names(decide(obj, after(first, *old, ended("i1", 0, 1)))) == ["main"]
+
+
+def test_the_phase_is_not_terminal_while_a_sidecar_outlives_a_failed_init_container() -> None:
+    obj = pod(init=[sidecar("side"), {"name": "step"}], restartPolicy="Never")
+    assert status(obj, healthy(running("side"), ended("step")))["phase"] == "Pending"
+    assert status(obj, healthy(ended("side"), ended("step")))["phase"] == "Failed"
+
+
+def test_statuses_are_sorted_by_name_and_share_the_space_for_messages() -> None:
+    containers = [replace(ended(name), message="m" * 4096) for name in "dcba"]
+    entries = status(pod(*"dcba"), healthy(*containers))["containerStatuses"]
+    sizes = [(entry["name"], len(entry["state"]["terminated"]["message"])) for entry in entries]
+    assert sizes == [(name, 3072) for name in "abcd"]

@@ -328,6 +328,8 @@ class DockerRuntime(ManagedRuntime):
                 container_id, command, StreamOptions(stdout=True, stderr=True)
             )
         except RuntimeFailure as error:
+            if isinstance(cause := error.__cause__, EngineError) and not cause.status:
+                raise cause from None
             return ExecResult(CANNOT_START, error.message.encode()[:output_bytes_max])
 
         async def read(source: Any) -> None:
