@@ -34,6 +34,8 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.option("--peer", type=_FILE, help="The kubeconfig of a disposable Kubernetes 1.36 cluster.")
 @click.option("--api-peer", type=_FILE, help="The kubeconfig of a peer without controllers.")
 @click.option("--e2e", type=_FILE, help="The e2e.test executable of Kubernetes 1.36.")
+@click.option("--node-tests", type=_FILE, help="An executable of the API-only e2e_node tests.")
+@click.option("--registries", type=_FILE, help="Registry settings for pulling the e2e images.")
 @click.option("--images", type=_DIRECTORY, help="Archives of the e2e images, instead of pulls.")
 @click.option("--go-test", "go_tests", type=_FILE, multiple=True,
               help="A Go test executable that uses envtest. It runs in its directory.")  # fmt: skip

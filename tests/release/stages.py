@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from shlex import quote
+from shlex import join, quote
 
 import capabilities
 from fresh_host.system import ACCOUNTS
@@ -42,6 +42,8 @@ class Inputs:
     go_tests: Sequence[str]
     histories: str | None
     api_peer: str | None = None
+    node_tests: str | None = None
+    registries: str | None = None
 
 
 def stages(inputs: Inputs, commit: str) -> list[Stage]:
@@ -149,9 +151,11 @@ def _versions() -> list[Stage]:
 
 
 def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
-    conformance = (
-        f"tests/release/conformance.sh {quote(inputs.e2e or '')} {quote(inputs.images or '')}"
-    )
+    def suite(name: str, executable: str | None, option: str, passed: str) -> Stage:
+        arguments = join([name, executable or "", inputs.images or "", inputs.registries or ""])
+        step = Step(f"tests/release/upstream.sh {arguments}", rf"\b{passed} Passed \| 0 Failed")
+        return Stage(name, [step], needs_root if executable else f"needs {option}")
+
     assets = "KUBEBUILDER_ASSETS=$(.venv/bin/raykube envtest path); export KUBEBUILDER_ASSETS"
     go_tests = [
         Step(f"{assets}; cd {quote(os.path.dirname(path))}; {quote(path)} -test.v", "--- PASS")
@@ -162,11 +166,10 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         f"RAYKUBE_HISTORIES={quote(inputs.histories or '')} ",
     )
     return [
-        Stage(
-            "conformance",
-            [Step(conformance, r"\b446 Passed \| 0 Failed")],
-            needs_root if inputs.e2e else "needs --e2e",
-        ),
+        suite("conformance", inputs.e2e, "--e2e", "446"),
+        suite("node", inputs.node_tests, "--node-tests", "148"),
+        # Many of these tests skip themselves, depending on the host.
+        suite("e2e", inputs.e2e, "--e2e", r"\d{3,}"),
         Stage("go-tests", go_tests, "" if go_tests else "needs --go-test"),
         Stage("histories", [histories], "" if inputs.histories else "needs --histories"),
     ]

@@ -1,0 +1,45 @@
+#!/usr/bin/env bash
+# upstream.sh SUITE EXECUTABLE IMAGE_DIRECTORY REGISTRIES [GINKGO_OPTION...]: run one of Kubernetes'
+# suites on a temporary cluster. SUITE is conformance, node or e2e. If IMAGE_DIRECTORY is "", the
+# nodes pull the test images. REGISTRIES is a file for `raykube up --registries`, or "". With ginkgo
+# on the PATH, the tests that are not marked as serial run in parallel.
+set -euo pipefail
+suite=$1 executable=$2 images=$3 registries=$4
+shift 4
+. tests/release/cluster.sh
+up=(raykube up --host-files never ${registries:+--registries "$registries"})
+options=(--no-color --timeout=8h)
+arguments=(--kubeconfig "$KUBECONFIG" --provider skeleton)
+case $suite in
+conformance)
+  "${up[@]}" --nodes 2
+  options+=('--focus=\[Conformance\]')
+  ;;
+node)
+  # These tests assign their pods to one node, and authenticate only with a token.
+  "${up[@]}" --nodes 1
+  kubectl create serviceaccount tests
+  kubectl create clusterrolebinding tests --clusterrole cluster-admin --serviceaccount default:tests
+  arguments+=(--node-name node-0 --bearer-token "$(kubectl create token tests --duration 8h)")
+  options+=('--label-filter=!Serial')
+  ;;
+e2e)
+  "${up[@]}" --nodes 3 --node-network own --node-label=topology.kubernetes.io/zone={a@node-0,b@node-1,c@node-2}
+  # This is kind's filter, without the conformance tests and those that need SSH or a cloud.
+  options+=('--label-filter=Feature: isEmpty && !Slow && !Disruptive && !Flaky && !Conformance')
+  options+=('--skip=Provider:|SSH|crictl')
+  ;;
+*)
+  echo "unknown suite $suite: choose conformance, node or e2e" >&2
+  exit 2
+  ;;
+esac
+[ -z "$images" ] || raykube images load "$images"/*
+options+=("$@")
+run=("$executable" "${options[@]/--/--ginkgo.}")
+! command -v ginkgo >/dev/null || run=(ginkgo --procs 8 "${options[@]}" "$executable" --)
+status=0
+"${run[@]}" "${arguments[@]}" || status=$?
+# The cluster's logs are deleted on exit, so show what they say about unexpected exceptions.
+grep -r -m 3 -B 1 -A 40 '^Traceback' "$RAYKUBE_HOME/$RAYKUBE_NAME/logs" | tail -c 40000 || true
+exit "$status"
