@@ -127,9 +127,11 @@ def _rule(entry: Object, number: int) -> Rule:
 def parse(values: Mapping[str, Any]) -> Behaviour:
     """Parse a behaviour. Raises BehaviourError for unknown keys and invalid values."""
     _known(values, _KEYS)
-    spans = {key: span(values.get(key, 0), key) for key in ("start", "ready", "stop")}
+    start, ready, stop = (span(values.get(key, 0), key) for key in ("start", "ready", "stop"))
     return Behaviour(
-        **spans,
+        start,
+        ready,
+        stop,
         exit=_exit(_part(values, "exit", {"after", "code", "share", "attempts"})),
         fail_start=_start_error(
             _part(values, "failStart", {"reason", "message", "share", "attempts"})

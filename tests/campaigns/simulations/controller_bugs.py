@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock
 
 from campaigns.patching import Patch, replace, several
+from campaigns.simulations import kubelet_bugs
 from cluster.apiserver.handlers import eviction
 from cluster.client import informers, leader_election, reflector, term
 from cluster.controllers import pods
@@ -157,6 +158,7 @@ def _all_old_at_once(original: Any) -> Any:
 
 
 PLANTED: dict[str, Patch] = {
+    **kubelet_bugs.PLANTED,
     "expectations off": replace(Expectations, "satisfied", _always),
     "deletes on a stale cache": several(
         replace(Expectations, "expect_deletions", _nothing),
