@@ -204,7 +204,7 @@ class _ServiceRecords:
             case []:
                 return _answer(self._hosts, type_)
             case ["_tcp" | "_udp" | "_sctp" as protocol]:
-                # NXDOMAIN would tell a resolver that no name below this one exists (RFC 8020).
+                # NXDOMAIN would mean that no name below this one exists (RFC 8020).
                 return Answer(bool(self._hosts_with("", protocol)), type_)
             case [label]:
                 return _answer(self._endpoints.get(label, ()), type_)

@@ -452,7 +452,7 @@ class PodRunner:
         except NotYet:
             self._fail(action.name, "ContainerCreating", "", self._inputs.waited_in_vain())
         except ConfigError as error:
-            self._failed(action.name, "CreateContainerConfigError", str(error))
+            self._failed(action, "CreateContainerConfigError", str(error))
         except ImageNotReady as error:
             self._fail(action.name, error.reason, error.message, error.retry_s)
             self.wake()
@@ -461,7 +461,7 @@ class PodRunner:
             self._event("Warning", "FailedCreatePodSandBox", str(error))
             self._fail(action.name, "ContainerCreating", "")
         except RuntimeFailure as error:
-            self._failed(action.name, error.reason, error.message)
+            self._failed(action, error.reason, error.message)
         else:
             self._failures.pop(action.name, None)
             await self._after_start(started)
@@ -480,10 +480,12 @@ class PodRunner:
         self._failures.pop(name, None)
         self.wake()
 
-    def _failed(self, name: str, reason: str, message: str) -> None:
-        self._event("Warning", "Failed", f"Error: {message}", name)
-        if not self.containers(name) or reason.startswith("Create"):
-            self._fail(name, reason, message)
+    def _failed(self, action: Start, reason: str, message: str) -> None:
+        """Report a failed start. If it left an exited container, the restart back-off applies."""
+        self._event("Warning", "Failed", f"Error: {message}", action.name)
+        has_exited = any(each.attempt == action.attempt for each in self.containers(action.name))
+        if not has_exited or reason.startswith("Create"):
+            self._fail(action.name, reason, message)
 
     def _fail(self, name: str, reason: str, message: str, delay_s: float | None = None) -> None:
         delay_s = self._node.limits.initial_s if delay_s is None else delay_s

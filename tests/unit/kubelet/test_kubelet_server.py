@@ -30,7 +30,14 @@ class Pods:
         self.log = log
 
     def pod_objects(self) -> list[dict[str, Any]]:
-        return [{"metadata": {"name": "p", "namespace": "ns", "uid": "u"}}]
+        state = {} if self.running else {"waiting": {"reason": "CrashLoopBackOff"}}
+        return [
+            {
+                "metadata": {"name": "p", "namespace": "ns", "uid": "u"},
+                "spec": {"containers": [{"name": "main"}]},
+                "status": {"containerStatuses": [{"name": "main", "state": state}]},
+            }
+        ]
 
     def container_attempts(self, namespace: str, pod: str, name: str) -> list[Container] | None:
         if (namespace, pod, name) != ("ns", "p", "main"):
@@ -212,3 +219,16 @@ def test_logs_of_a_waiting_container_name_the_reason(reason: str | None, shown: 
     statuses = [{"name": "c", "state": {"waiting": {"reason": reason}}}] if reason else []
     pod = {"metadata": {"namespace": "n", "name": "p"}, "status": {"containerStatuses": statuses}}
     assert waiting_reason([pod], "n/p", "c") == shown
+
+
+def test_a_container_in_back_off_is_not_running_and_its_last_log_is_the_previous(rig: Rig) -> None:
+    async def running() -> list[Any]:
+        return json.loads((await rig.get("/runningpods/"))[1])["items"]
+
+    async def test() -> None:
+        assert (await running())[0]["spec"]["containers"][0]["name"] == "main"
+        rig.pods.running = False
+        assert await running() == []
+        assert await rig.get("/containerLogs/ns/p/main?previous=true") == (200, b"one\n")
+
+    run(rig, test())

@@ -105,3 +105,13 @@ def test_after_a_power_cut_pods_initialize_again_and_no_job_runs_twice(rig: Rig,
         assert status(rig, "job")["state"]["terminated"]["reason"] == "ContainerStatusUnknown"
 
     run(rig, test)
+
+
+def test_a_pod_that_was_force_deleted_before_its_node_saw_it_fails(rig: Rig) -> None:
+    deleted = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}
+
+    async def test() -> None:
+        rig.create("a", *IDLE, metadata=deleted | {"finalizers": ["example.com/kept"]})
+        await rig.until_phase("a", "Failed")
+
+    run(rig, test)

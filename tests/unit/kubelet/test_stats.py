@@ -50,6 +50,7 @@ def test_the_summary_has_the_upstream_fields() -> None:
     assert found["node"]["nodeName"] == "node-1"
     assert found["node"]["cpu"]["usageCoreNanoSeconds"] == 5 * 10**9
     assert found["node"]["memory"]["workingSetBytes"] == 60 << 20
+    assert found["node"]["memory"].keys() >= found["pods"][0]["memory"].keys()
     assert found["node"]["fs"]["inodesUsed"] == 15
     (pod,) = found["pods"]
     assert pod["podRef"] == {"name": 'p"1', "namespace": "ns", "uid": "u"}
