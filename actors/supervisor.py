@@ -175,6 +175,12 @@ class Supervisor:
         charge.is_restarting = True
         await charge.handle.stop()
 
+    def record_earlier_exit(self, name: str, cause: str) -> None:
+        """Publish the cause of an exit that happened while no supervisor was running."""
+        if (charge := self._charges.get(name)) and not charge.state.last_error:
+            charge.state.last_error = cause
+            self._publisher.changed()
+
     def spec(self, name: str) -> ActorSpec:
         return self._charge(name).spec
 

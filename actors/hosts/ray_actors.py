@@ -7,6 +7,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Mapping
+from operator import itemgetter
 from typing import Any
 
 import ray
@@ -14,7 +15,7 @@ from ray.exceptions import RayError
 
 from actors.component import ActorSpec, Health
 from actors.errors import ActorError, HostUnavailable, MachineAway
-from actors.hosts import ray_cluster, ray_process
+from actors.hosts import ray_cluster, ray_process, ray_version
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.local_probes import ProbeClient
 from actors.hosts.ray_calls import call_actor
@@ -164,6 +165,16 @@ class RayHost:
             raise
         finally:
             placing.cancel()
+
+
+def killed_for_memory() -> list[str]:
+    """Return the actors of this job that Ray's memory monitor was the last to kill. This blocks."""
+    if not ray_version.is_known(ray.__version__):
+        return []
+    job = ray.JobID.from_hex(ray.get_runtime_context().get_job_id())
+    dead = ray._private.state.actors(job_id=job, actor_state_name="DEAD").values()
+    causes = {each["Name"]: each["DeathCause"] for each in sorted(dead, key=itemgetter("EndTime"))}
+    return [name for name, cause in causes.items() if cause.HasField("oom_context")]
 
 
 async def _look_for(pin: str) -> None:

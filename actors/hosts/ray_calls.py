@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import ray
-from ray.exceptions import RayError, RayTaskError
+from ray.exceptions import OutOfMemoryError, RayError, RayTaskError
 
 from actors import component
 from actors.errors import ActorError, ComponentFailed, HostUnavailable
-from actors.hosts import ray_cluster
+from actors.hosts import ray_cluster, ray_memory
 from actors.hosts.helper_programs import prepare_process
 from actors.hosts.ray_connection import summary
 from actors.placement import Machine
@@ -27,6 +27,8 @@ async def call_actor(method: Any, *arguments: Any) -> Any:
         cause = getattr(error, "cause", None)
         if isinstance(cause, ActorError):
             raise cause from error
+        if isinstance(error, OutOfMemoryError):
+            raise ComponentFailed(ray_memory.KILLED) from error
         raise ComponentFailed(summary(error)) from error
 
 

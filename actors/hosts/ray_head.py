@@ -23,19 +23,22 @@ from pathlib import Path
 
 from actors import state_files
 from actors.errors import HostUnavailable
-from actors.hosts import ray_lean, ray_version, ray_worker
+from actors.hosts import ray_cloud_probe, ray_lean, ray_version, ray_worker
 
 MARKER = "RAYKUBE_CLUSTER_FOLDER"
 TOKEN_FILE = "ray-token"
 _RECORD, _DIRECTORY = "ray.json", "run"
 _GCS = "/core/src/ray/gcs/gcs_server"
 
-# By default, Ray runs workers at nice 15 and as the first victims of the OOM killer, and spends 15
-# % of a core on statistics that raykube does not use.
-SETTINGS = {
+# By default, Ray runs workers at nice 15, and kills them first when memory is short.
+_PROTECTED_WORKERS = {
     "RAY_worker_niceness": "0",
     "RAY_worker_oom_score_adjustment": "0",
     "RAY_memory_monitor_refresh_ms": "0",
+}
+# Ray would spend 15 % of a core on statistics that raykube does not use. Emulated hosts share these
+# settings, so none of them may protect a component.
+SETTINGS = {
     "RAY_enable_worker_prestart": "0",
     "RAY_prestart_worker_first_driver": "0",
     "RAY_event_stats": "0",
@@ -85,7 +88,7 @@ class RayHead:
 
 def client_environment(folder: str) -> dict[str, str]:
     """Return the environment that a driver needs to connect to the cluster's private head."""
-    return SETTINGS | token_environment(folder) | {MARKER: folder}
+    return SETTINGS | _PROTECTED_WORKERS | token_environment(folder) | {MARKER: folder}
 
 
 def token_environment(directory: str) -> dict[str, str]:
@@ -183,7 +186,7 @@ def _is_lean() -> bool:
 
 def _profile(preload: Sequence[str]) -> dict[str, str]:
     if not _is_lean():
-        return {}
+        return {"RAY_START_HOOK": ray_cloud_probe.HOOK}
     return {"RAY_START_HOOK": ray_lean.HOOK, ray_worker.PRELOAD: ",".join(preload)}
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 import ray
 
 from actors import syscalls
-from actors.hosts import ray_version
+from actors.hosts import ray_memory, ray_version
 
 _is_finalizing = sys.is_finalizing
 
@@ -82,6 +82,14 @@ def hold_session_files() -> None:
     with contextlib.suppress(OSError):
         session = os.open(f"{_option('temp-dir')}/session_latest", os.O_RDONLY | os.O_DIRECTORY)
         fcntl.flock(session, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+
+def export_memory_settings() -> None:
+    """Add to the environment what the head's `--system-config` says about the memory monitor."""
+    if ray_version.is_known(ray.__version__):
+        config = ray._private.state.state.get_system_config()
+        names = config.keys() & ray_memory.SETTINGS.keys()
+        os.environ.update({f"RAY_{name}": str(config[name]) for name in names})
 
 
 def session_facts() -> dict[str, str]:

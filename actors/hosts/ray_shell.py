@@ -67,6 +67,8 @@ class ActorShell:
         priority.raise_own(self._spec.kind)
         log.info("%s starts as process %d", self._spec.name, os.getpid())
         spec = self._spec
+        if spec.kind == "node":
+            await asyncio.to_thread(ray_process.export_memory_settings)
         self._group = ChildGroup(spec) if spec.launcher else ComponentGroup(spec, seams_for(spec))
         facts = await self._group.start()
         await self._probes.start()

@@ -19,9 +19,9 @@ from actors import added, component, control, discovery, files, overrides, repli
 from actors.component import ActorSpec
 from actors.errors import ActorError, HostUnavailable
 from actors.fencing import Fence, Term, Verdict
-from actors.hosts import priority, ray_head, ray_process, ray_takeover
+from actors.hosts import priority, ray_head, ray_memory, ray_process, ray_takeover
 from actors.hosts.helper_programs import prepare_process
-from actors.hosts.ray_actors import RayHost
+from actors.hosts.ray_actors import RayHost, killed_for_memory
 from actors.hosts.ray_calls import ask
 from actors.hosts.ray_connection import namespace
 from actors.hosts.ray_process import Place
@@ -103,9 +103,16 @@ class SupervisorShell:
             self._fence.start()
             self._tasks.run("step down", self._step_down(self._fence))
         await self._supervisor.start()
+        if self._plan.term is not None:  # A private head has no memory monitor.
+            self._tasks.run("earlier exits", self._record_memory_kills())
         if self._plan.term is None:
             idle = partial(ray_process.when_idle, partial(time.sleep, _SUPERVISOR_DELAY_S))
             asyncio.get_running_loop().call_later(2.0, idle)  # Do not delay the call of `ready`.
+
+    async def _record_memory_kills(self) -> None:
+        """Ask Ray which actors it has killed, because its monitor kills the supervisor first."""
+        for name in await asyncio.to_thread(killed_for_memory):
+            self._supervisor.record_earlier_exit(name, ray_memory.KILLED)
 
     @property
     def _may_act(self) -> bool:

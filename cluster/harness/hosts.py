@@ -23,7 +23,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from actors.hosts import package, ray_head, ray_lean
+from actors.hosts import package, ray_cloud_probe, ray_head, ray_lean
 from actors.hosts.ray_head import SETTINGS
 from actors.injection import emulated_host
 from cluster.harness import host_boot, host_login, host_profiles
@@ -257,6 +257,7 @@ class Hosts:
         for directory in (disk, disk / "home"):
             directory.mkdir(parents=True, exist_ok=True)
             self._give_to_user(directory)
+        ray_cloud_probe.write_config((self.shared if self.profile.is_batch_job else disk) / "home")
         for name in host_boot.TEMPORARY:
             shutil.rmtree(system / name, ignore_errors=True)
             (system / name).mkdir(parents=True, exist_ok=True)
@@ -338,6 +339,8 @@ class Hosts:
             options += [f"--object-manager-port={objects}", f"--node-manager-port={node}"]
         wiring = json.dumps([self._switch, f"v{number}", self.disk]) if self.profile.is_root else ""
         environment = self.environment | {emulated_host.VARIABLE: wiring}
+        if number == 1 and not self.profile.has_own_system and number not in self._pythons:
+            environment.setdefault("RAY_START_HOOK", ray_cloud_probe.HOOK)
         if number == 1 and self._dashboard:
             # A killed dashboard leaves a directory in TMPDIR, which may be the real host's.
             environment = {"RAY_TMPDIR": tempfile.gettempdir(), **environment, "TMPDIR": self.disk}
@@ -353,6 +356,8 @@ class Hosts:
                 stdout=output,
                 stderr=subprocess.STDOUT,
                 timeout=START_TIMEOUT_S,
+                # Linux shares CPU time by session, so niceness then counts only within the host.
+                start_new_session=True,
                 check=False,
             )
         if done.returncode:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from actors.component import Config
+from actors.hosts import ray_memory
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, EventRecorder
@@ -106,6 +107,7 @@ def evictions(
         period_s=config["eviction_period_s"],
         transition_s=config["eviction_transition_s"],
         grace_max_s=config["eviction_grace_max_s"],
+        ray_kept_free_bytes=ray_memory.kept_free_bytes(node_usage.memory()[0], os.environ),
     )
     observe = config["observe"] or (lambda: measurements.signals(data_dir))
     return EvictionManager(seams, settings, data_dir, runtime, runners, observe, report, make_room)

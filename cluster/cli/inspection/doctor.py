@@ -177,4 +177,6 @@ def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
     for (message, remedy), where in pod_networks.limitations(cluster).items():
         yield Finding("warning", subject, f"{where}{message}", remedy)
     if remedy := startup.cgroup_remedy(cluster):
-        yield Finding("warning", subject, "pods have no CPU and memory limits", remedy)
+        yield Finding(
+            "warning", subject, "pods have no CPU limits, and only sampled memory limits", remedy
+        )

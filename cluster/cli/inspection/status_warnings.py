@@ -1,10 +1,11 @@
-"""Warnings in `raykube status` about lost hosts and an unreachable Ray head."""
+"""Warnings in `raykube status` about lost hosts, memory and an unreachable Ray head."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from actors.hosts import ray_memory
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec
 from cluster.lifecycle.directory import state
@@ -20,6 +21,11 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
             "`raykube start` once Ray runs on all hosts again"
         )
     yield from away(picture)
+    if killed := [name for name in picture if picture[name].get("last_error") == ray_memory.KILLED]:
+        yield (
+            f"Cause of the last restart of {', '.join(sorted(killed))}: {ray_memory.KILLED}.\n"
+            "  let Ray's tasks declare their `memory`, or stop other programs on that host"
+        )
 
 
 def away(picture: Mapping[str, Any]) -> Iterator[str]:

@@ -45,7 +45,9 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
     for (message, remedy), where in pod_networks.limitations(cluster).items():
         progress.warn(f"{where}{message}\n  remedy: {remedy}")
     if remedy := startup.cgroup_remedy(cluster):
-        progress.say(f"warning: pods have no CPU and memory limits\n  remedy: {remedy}")
+        progress.say(
+            f"warning: pods have no CPU limits, and only sampled memory limits\n  remedy: {remedy}"
+        )
     _report_host(cluster, progress)
     if not target:
         progress.say(f"Set kubectl's current context to {kubeconfig.context_name(cluster.name)}")

@@ -25,8 +25,12 @@ def memory(mount: str = MOUNT) -> Memory | None:
     if not limit or limit >= _NO_LIMIT_BYTES:
         return None
     used = _number(mount, "memory.current") or _number(v1, "memory.usage_in_bytes")
-    cold = _stat(mount, "inactive_file") or _stat(v1, "total_inactive_file")
-    return Memory(limit, max(0, limit - max(0, used - cold)))
+    # Like Ray's memory monitor and MemAvailable, this counts the active page cache as available.
+    cache = sum(
+        _stat(mount, name) or _stat(v1, f"total_{name}")
+        for name in ("inactive_file", "active_file")
+    )
+    return Memory(limit, max(0, limit - max(0, used - cache)))
 
 
 def cpu_milli(mount: str = MOUNT) -> int | None:

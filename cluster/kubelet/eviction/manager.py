@@ -7,12 +7,13 @@ import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Protocol
 
 from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.kubelet.eviction import local_storage, measurements, ranking
+from cluster.kubelet.eviction import local_storage, measurements, ranking, ray_margin
 from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.pressure import Pressure
 from cluster.kubelet.eviction.ranking import Candidate
@@ -55,6 +56,8 @@ class Settings:
     transition_s: float = 300.0
     grace_max_s: float = 30.0
     """The maximum grace period for evictions under a soft threshold."""
+    ray_kept_free_bytes: int | None = None
+    """The available memory below which Ray kills its workers, if it does."""
 
 
 class EvictionManager:
@@ -85,6 +88,9 @@ class EvictionManager:
 
     def start(self) -> None:
         self._tasks.keep("eviction", self._run)
+        if (kept_free_bytes := self._settings.ray_kept_free_bytes) is not None:
+            watch = partial(self._watch_memory, ray_margin.threshold(kept_free_bytes))
+            self._tasks.keep("eviction ahead of Ray", watch)
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -122,16 +128,42 @@ class EvictionManager:
         found = await asyncio.to_thread(self._observe)
         now_s = self._seams.clock.now()
         self._pressure = self._pressure.after(found, self._settings.thresholds, now_s)
-        if self.conditions != self._told:
-            log.warning("node pressure conditions: %s", sorted(self.conditions) or "none")
-            self._told = self.conditions
-            await self._on_conditions()
+        await self._report_conditions()
         candidates = await self._candidates()
         if any(runner.is_ending and not runner.is_over for runner in self._runners()):
             return  # Wait until the last eviction has freed its resources.
         due = self._pressure.due(now_s)
         if due is not None and not await self._made_room(due):
             self._evict_one(candidates, due, found[due.signal])
+
+    async def _report_conditions(self) -> None:
+        if self.conditions != self._told:
+            log.warning("node pressure conditions: %s", sorted(self.conditions) or "none")
+            self._told = self.conditions
+            await self._on_conditions()
+
+    async def _watch_memory(self, threshold: Threshold) -> None:
+        """Evict for memory alone. A regular pass is too rare, and waits for disks and the API."""
+        while True:
+            memory = measurements.memory()
+            headroom_bytes = memory.available - threshold.limit(memory.capacity)
+            if headroom_bytes < 0:
+                await self._evict_for_memory(threshold, memory)
+            await self._seams.clock.sleep(ray_margin.delay_s(headroom_bytes))
+
+    async def _evict_for_memory(self, threshold: Threshold, memory: SignalValue) -> None:
+        if any(runner.is_ending and not runner.is_over for runner in self._runners()):
+            return
+        usage = await self._runtime.usage()
+        candidates = [
+            measurements.candidate(runner.pod, self._usages(runner, usage), DiskFootprint(), {})
+            for runner in self._runners()
+            if not runner.is_over and not ranking.is_critical(runner.pod)
+        ]
+        if ray_margin.are_to_blame(candidates):
+            self._evict_one(candidates, threshold, memory)
+            self._pressure = self._pressure.observed(threshold, self._seams.clock.now())
+            self._tasks.run("pressure report", self._report_conditions())
 
     async def _made_room(self, due: Threshold) -> bool:
         """Reclaim unused images and containers, and return whether that relieved disk pressure."""

@@ -31,6 +31,11 @@ def signals(data_dir: str, image_dir: str = "") -> dict[str, SignalValue]:
     return found | disk.signals(data_dir, image_dir)
 
 
+def memory() -> SignalValue:
+    total_bytes, available_bytes = node_usage.memory()
+    return SignalValue(available_bytes, total_bytes)
+
+
 def _threads() -> int:
     with open("/proc/loadavg", encoding="utf-8") as file:
         return int(file.read().split()[3].partition("/")[2])

@@ -34,6 +34,10 @@ class Pressure:
         seen = dict(self.seen) | {CONDITIONS[each.signal]: now_s for each in met}
         return Pressure(since, seen)
 
+    def observed(self, threshold: Threshold, now_s: float) -> Pressure:
+        """Record that a threshold was met between two passes."""
+        return Pressure(self.since, {**self.seen, CONDITIONS[threshold.signal]: now_s})
+
     def conditions(self, now_s: float, transition_s: float) -> frozenset[str]:
         """Return the conditions that were true in the last `transition_s`, to prevent flapping."""
         now = {CONDITIONS[each.signal] for each in self.since}

@@ -35,6 +35,7 @@ from cluster.kubelet.runtimes import (
     executors,
     host_system,
     isolation,
+    memory_limits,
     pod_directories,
     pod_ipc,
     process_usage,
@@ -463,8 +464,10 @@ class ProcessRuntime:
         try:
             if tree is not None:
                 tree.create(path, container_limits(spec.resources))
+            elif spec.resources.memory_limit_bytes:
+                memory_limits.write(folder, spec.resources.memory_limit_bytes)
         except OSError as error:
-            raise RuntimeFailure("CreateContainerError", f"control group: {error}") from None
+            raise RuntimeFailure("CreateContainerError", f"failed to set limits: {error}") from None
 
     def _host_files(self, spec: ContainerSpec, kind: str) -> dict[str, Any]:
         if spec.name == _PROBE_NAME:
@@ -498,15 +501,29 @@ class ProcessRuntime:
             raise RuntimeFailure("CreateContainerError", text) from None
 
     async def resize(self, container_id: str, wanted: Resources) -> None:
-        path = self._group_of.get(container_id)
-        if self._groups is None or not path:
-            return
-        limit, usage = wanted.memory_limit_bytes, self._groups.usage(path)
-        if limit and usage is not None and usage.working_set_bytes > limit:
-            name, used = self._known[container_id].name, usage.working_set_bytes
+        path, limit = self._group_of.get(container_id), wanted.memory_limit_bytes
+        if self._groups is not None and path:
+            usage = self._groups.usage(path) or Usage()
+            self._check_new_limit(container_id, limit, usage.working_set_bytes)
+            self._groups.limit(path, container_limits(wanted))
+        elif folder := self._folders.get(container_id):
+            used = await asyncio.to_thread(memory_limits.excess_usage, folder, limit)
+            self._check_new_limit(container_id, limit, used)
+            had_limit = memory_limits.read(folder)
+            memory_limits.write(folder, limit)
+            if not had_limit:
+                self._limit_memory(container_id, folder)
+
+    def _check_new_limit(self, container_id: str, limit: int, used: int) -> None:
+        if limit and used > limit:
+            name = self._known[container_id].name
             text = f'container "{name}" memory limit ({limit}) below current usage ({used})'
             raise OSError(errno.EBUSY, f"attempting to set {text}")
-        self._groups.limit(path, container_limits(wanted))
+
+    def _limit_memory(self, container_id: str, folder: str) -> None:
+        if memory_limits.read(folder):
+            wait, kill = partial(self.wait, container_id), partial(self.kill, container_id)
+            self._tasks.run("memory limit", memory_limits.enforce(folder, wait, kill), container_id)
 
     def _started(self, folder: str, error: str) -> Container:
         container = records.load(folder)
@@ -545,6 +562,7 @@ class ProcessRuntime:
         self._ended[container_id] = asyncio.Event()
         if container.running:
             self._watch(container_id, folder)
+            self._limit_memory(container_id, folder)
         else:
             self._remove_group(container_id)
             self._ended[container_id].set()

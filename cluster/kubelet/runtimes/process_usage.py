@@ -6,12 +6,15 @@ started by exec are not descendants and are not counted.
 
 from __future__ import annotations
 
+import contextlib
 import os
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes import launcher, records
 from cluster.kubelet.runtimes.base import Usage
 
 _TICK_NS = 10**9 // os.sysconf("SC_CLK_TCK")
@@ -63,6 +66,17 @@ def of_tree(shim: int) -> Usage:
     parts = [*filter(None, map(_read, descendants(shim)))]
     top = _read(shim)
     return _total(parts, top.reaped_ticks if top else 0)
+
+
+def unreclaimable_bytes(shim: int) -> int:
+    """Sum the anonymous and shared memory of a shim's descendants, counting each page once."""
+    kibibytes = 0
+    for pid in descendants(shim):
+        with contextlib.suppress(OSError):  # An unreadable process must not get a container killed.
+            if launcher.BOOT.encode() not in Path(f"/proc/{pid}/cmdline").read_bytes():
+                rollup = Path(f"/proc/{pid}/smaps_rollup").read_bytes()
+                kibibytes += sum(map(int, re.findall(rb"Pss_(?:Anon|Shmem): +(\d+)", rollup)))
+    return kibibytes << 10
 
 
 def of_process(pid: int) -> Usage:

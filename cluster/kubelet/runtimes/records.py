@@ -20,6 +20,7 @@ from actors import state_files
 from cluster.kubelet.runtimes.base import Container, User
 from cluster.kubelet.runtimes.helpers import linux
 
+MEMORY = "memory.json"
 UNKNOWN_EXIT_CODE = 137
 UNKNOWN = "ContainerStatusUnknown"
 
@@ -104,7 +105,10 @@ def load(folder: str) -> Container | None:
     ended = read_json(folder, "exit.json")
     if ended is None and Process(process["pid"], process["start_ticks"]).is_alive():
         return common
-    return _ended(common, ended or read_json(folder, "exit.json"))
+    container = _ended(common, ended or read_json(folder, "exit.json"))
+    if container.exit_code and (read_json(folder, MEMORY) or {}).get("is_exceeded"):
+        return replace(container, reason="OOMKilled")
+    return container
 
 
 def _user_of(folder: str) -> User | None:

@@ -8,7 +8,15 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.eviction import disk, local_storage, measurements, ranking, thresholds
+from actors.hosts import ray_memory
+from cluster.kubelet.eviction import (
+    disk,
+    local_storage,
+    measurements,
+    ranking,
+    ray_margin,
+    thresholds,
+)
 from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.pressure import Pressure
@@ -202,3 +210,26 @@ def test_the_node_reports_pressure_with_its_transition_time() -> None:
     assert second["MemoryPressure"]["reason"] == "KubeletHasInsufficientMemory"
     since = {name: c["lastTransitionTime"] for name, c in second.items()}
     assert since["MemoryPressure"] > since["DiskPressure"] == since["Ready"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ({}, 50),
+        ({"RAY_memory_usage_threshold": "0.8"}, 200),
+        ({"RAY_min_memory_free_bytes": "10"}, 10),
+        ({"RAY_min_memory_free_bytes": "500"}, 50),
+        ({"RAY_memory_monitor_refresh_ms": "0"}, None),
+    ],
+)
+def test_rays_threshold_is_the_later_of_its_two_settings(
+    settings: dict[str, str], expected: int | None
+) -> None:
+    assert ray_memory.kept_free_bytes(1000, settings | {"RAY_RAYLET_PID": "1"}) == expected
+    assert ray_memory.kept_free_bytes(1000, settings) is None
+
+
+def test_pods_within_their_requests_are_not_evicted_for_the_memory_of_ray_tasks() -> None:
+    modest = [candidate(pod("db", {"memory": "8Gi"}), 4 << 30), candidate(pod("web"), 1 << 20)]
+    assert not ray_margin.are_to_blame(modest)
+    assert ray_margin.are_to_blame([*modest, candidate(pod("greedy"), 1 << 30)])

@@ -12,6 +12,7 @@ import sys
 import time
 import uuid
 from collections.abc import Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ import uvloop
 from patience import comes_true, seconds
 
 from cluster.kubelet.runtimes import host_mounts, records
-from cluster.kubelet.runtimes.base import Container, ContainerSpec, Mount, RuntimeFailure
+from cluster.kubelet.runtimes.base import Container, ContainerSpec, Mount, Resources, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.process import ProcessRuntime
@@ -109,6 +110,27 @@ def test_containers_are_isolated_if_the_nodes_path_has_no_system_directory(
         runtime = await runtime_at(data_dir, isolation)
         container = await run_to_end(runtime, spec(data_dir, "sh", "-c", "exit 3", env={}))
         assert (runtime.isolation, container.exit_code) == (isolation, 3)
+
+    in_test(test())
+
+
+def test_without_cgroups_only_a_container_over_its_memory_limit_is_killed(
+    data_dir: str, isolation: str
+) -> None:
+    forks = "import os, time; x = b'x' * 40_000_000; os.fork(); os.fork(); print(); time.sleep(1e6)"
+
+    async def test() -> None:
+        runtime = await runtime_at(data_dir, isolation)
+        program = partial(spec, data_dir, sys.executable, "-uc", forks)
+        within = program(resources=Resources(memory_limit_bytes=100 << 20))
+        await runtime.run(within)
+        await comes_true(lambda: len(log_lines(within)) == 4)
+        limit = Resources(memory_limit_bytes=20 << 20)
+        killed = await run_to_end(runtime, program(name="over", container_id="2", resources=limit))
+        assert (killed.exit_code, killed.reason) == (137, "OOMKilled")
+        assert runtime.containers(within.pod_uid)[0].running, "forks share their pages"
+        with pytest.raises(OSError, match="below current usage"):
+            await runtime.resize(within.container_id, limit)
 
     in_test(test())
 

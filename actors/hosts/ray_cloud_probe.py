@@ -1,0 +1,41 @@
+"""Keeps a Ray head from querying the metadata addresses of clouds.
+
+Ray's dashboard process does so unless it finds a cluster config in its home directory, even if both
+the dashboard and usage statistics are disabled. A lean head does not start that process.
+"""
+
+from __future__ import annotations
+
+import os
+import site
+import sys
+from pathlib import Path
+from typing import Any
+
+HOOK = f"{__name__}.give_own_home"
+"""The RAY_START_HOOK for a head with `--temp-dir` whose home directory is the user's."""
+
+
+def write_config(home: Path) -> None:
+    home.mkdir(parents=True, exist_ok=True)
+    (home / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n", encoding="utf-8")
+
+
+def give_own_home(ray_params: Any, _head: bool) -> None:
+    """Start only the dashboard process with another home, because workers need the real one."""
+    node_class = getattr(sys.modules.get("ray._private.node"), "Node", None)
+    start = getattr(node_class, "start_api_server", None)
+    if node_class is None or start is None or not ray_params.temp_dir:
+        return
+
+    def start_with_config(*arguments: Any, **options: Any) -> Any:
+        write_config(home := Path(ray_params.temp_dir, "home"))
+        original = dict(os.environ)
+        os.environ.update(HOME=str(home), PYTHONUSERBASE=site.getuserbase())
+        try:
+            return start(*arguments, **options)
+        finally:
+            del os.environ["HOME"], os.environ["PYTHONUSERBASE"]
+            os.environ.update(original)
+
+    node_class.start_api_server = start_with_config
