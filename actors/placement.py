@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+ZONE = "ray.io/availability-zone"
+
 
 @dataclass(frozen=True)
 class Machine:
@@ -28,6 +30,18 @@ class Machine:
         if self.address:
             return f"address={self.address}"
         return f"host={self.host}" if self.host else f"ray.io/node-id={self.node_id}"
+
+    @property
+    def is_head(self) -> bool:
+        return "node:__internal_head__" in self.resources
+
+    @property
+    def is_spot(self) -> bool:
+        return self.labels.get("ray.io/market-type", "").lower() in ("spot", "preemptible")
+
+    @property
+    def zone(self) -> str:
+        return self.labels.get(ZONE, "")
 
     @classmethod
     def pinned(cls, pin: str) -> Machine:

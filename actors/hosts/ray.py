@@ -9,7 +9,14 @@ started also refer to `ActorShell`, `SupervisorShell`, `Plan` and `_call_by_name
 """
 
 from actors.hosts.ray_calls import _call_by_name, ask, ask_apart, ask_each, follow
-from actors.hosts.ray_connection import connect, disconnect, machines, namespace, own_machine
+from actors.hosts.ray_connection import (
+    connect,
+    disconnect,
+    drain_deadlines,
+    machines,
+    namespace,
+    own_machine,
+)
 from actors.hosts.ray_launch import (
     ask_supervisor,
     end_actor,
@@ -35,6 +42,7 @@ __all__ = [
     "ask_supervisor",
     "connect",
     "disconnect",
+    "drain_deadlines",
     "end_actor",
     "end_namespace",
     "end_supervisor",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import signal
 import threading
 import warnings
@@ -75,6 +76,12 @@ def machines() -> list[Machine]:
         for node in ray.nodes()
         if node["Alive"]
     ]
+
+
+def drain_deadlines() -> dict[str, float]:
+    """Return the Unix time at which each draining host will be gone, by its node ID."""
+    deadlines_ms = ray._private.state.state.get_draining_nodes()
+    return {node_id: at_ms / 1000 or math.inf for node_id, at_ms in deadlines_ms.items()}
 
 
 def own_machine(found: Sequence[Machine]) -> Machine:

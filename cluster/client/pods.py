@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cluster.client.rest import Client
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -32,9 +33,20 @@ async def is_gone(client: Client, pod: Object) -> bool:
     return bool(found["metadata"]["uid"] != metadata["uid"])
 
 
-async def evict(client: Client, name: str, namespace: str) -> None:
+def must_be_evicted(pod: Object) -> bool:
+    """Return whether a drain must evict this pod.
+
+    DaemonSet pods and static pods would be recreated, so they are stopped with their node instead.
+    """
+    owner = meta.controller_of(pod) or {}
+    return owner.get("kind") not in ("DaemonSet", "Node")
+
+
+async def evict(client: Client, name: str, namespace: str, options: Object | None = None) -> None:
     """Evict a pod. Raises ApiError, with code 429 if a PodDisruptionBudget forbids it."""
-    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+    eviction: Object = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+    if options:
+        eviction["deleteOptions"] = options
     await client.create("pods", eviction, namespace, subresource="eviction", name=name)
 
 

@@ -62,7 +62,7 @@ class ClusterSpec:
     `NAME@ADDRESS:USUAL_PORT`. Clusters that predate port allocation use the default ports.
     """
     moved: dict[str, str] = field(default_factory=dict)
-    """The `Machine.pin` of the new host of each store member that was moved, by member name."""
+    """The host selectors of the members and API servers that are not on their default hosts."""
     schedulers: int = 2
     controller_managers: int = 2
     """Number of replicas in each group."""

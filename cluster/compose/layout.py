@@ -175,28 +175,29 @@ def _machines(
 
     Store members stay with their hosts. Other actors avoid hosts that are unavailable.
     """
+    machines = hosts_for(cluster, kind, machines)
+    pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
+    defaults = zip(pins, spread(count, machines), strict=True)
+    found = [_moved(pin, machines) if pin else machine for pin, machine in defaults]
+    if kind in KINDS:
+        return found
+    present = [machine for machine in machines if not machine.away] or machines
+    return [m if m in present else present[i % len(present)] for i, m in enumerate(found)]
+
+
+def hosts_for(cluster: ClusterSpec, kind: str, machines: Sequence[Machine]) -> Sequence[Machine]:
+    """Return the hosts that can run actors of a kind."""
     if cluster.node_namespaces and kind in ("api-server", "controller-manager"):
         # These components reach kubelets and pods through a node on their own host.
         hosts = spread(cluster.nodes + len(cluster.removed_nodes), machines)
         with_nodes = [hosts[index] for index in cluster.node_indices]
         if not all(machine.away for machine in with_nodes):
-            machines = [machine for machine in machines if machine in with_nodes]
-    found = spread(count, machines)
-    if kind in KINDS:
-        pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
-        return [_moved(pin, machines) if pin else m for pin, m in zip(pins, found, strict=True)]
-    present = [machine for machine in machines if not machine.away] or machines
-    return [m if m in present else present[i % len(present)] for i, m in enumerate(found)]
-
-
-def least_used(taken: Sequence[Machine], live: Sequence[Machine]) -> Machine:
-    """Return the live host with the fewest store members, given the host of each member."""
-    pins = [machine.pin for machine in taken]
-    return min(live, key=lambda each: (pins.count(each.pin), each.address))
+            return [machine for machine in machines if machine in with_nodes]
+    return machines
 
 
 def _moved(pin: str, machines: Sequence[Machine]) -> Machine:
-    """Return the host to which a store member was moved.
+    """Return the host to which an actor was moved.
 
     `pin` selects the host, which need not be in `machines`.
     """

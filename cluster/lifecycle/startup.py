@@ -18,6 +18,7 @@ from actors.hosts import ray_head, ray_lean
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
+from cluster.compose import control_plane_hosts
 from cluster.compose.store_access import KINDS, MAIN
 from cluster.kubelet.cgroups import detection
 from cluster.lifecycle import component_settings, installation, intents, repairs, supervisors
@@ -109,7 +110,7 @@ def _launch(
     hosts = pod_networks.probe(cluster, there, is_private=address == cluster.ray_address)
     cluster = pod_networks.settled(cluster, hosts, fallbacks, is_new=is_new)
     if is_new:
-        cluster = shared_hosts.new(cluster, used, own)
+        cluster = control_plane_hosts.assign(shared_hosts.new(cluster, used, own), used)
     cluster = shared_hosts.with_ports(cluster, used, is_new=is_new)
     if not ray_host.has_actors(cluster.name, "api-server-"):  # Adopted servers keep their ports.
         cluster = localhost_port.assign(cluster, used, progress)

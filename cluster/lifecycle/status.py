@@ -11,7 +11,7 @@ from typing import Any
 from actors import control, discovery
 from actors.errors import ActorError, HostUnavailable
 from actors.supervision import Phase
-from cluster.compose import ClusterSpec, copies
+from cluster.compose import ClusterSpec, control_plane_hosts, copies
 from cluster.lifecycle import installation, intents, repairs
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.errors import ClusterStopped
@@ -100,6 +100,19 @@ def problems(
             if repairs.needs_recovery(members):
                 hint += ". If most members are lost for good, run `raykube store recover`"
             yield text, hint
+
+
+def fatal_hosts(picture: Mapping[str, Any]) -> Iterator[str]:
+    """Name each host whose loss would stop a cluster that spans several hosts."""
+    hosts = {name: entry.get("host", "").partition("=")[2] for name, entry in picture.items()}
+    if len({*hosts.values()} - {""}) < 2:
+        return
+    members = {name: host for name, host in hosts.items() if picture[name]["kind"] == "store"}
+    for host, names in control_plane_hosts.fatal_hosts(members).items():
+        yield (
+            f"The store would not survive the loss of {host}, which has {', '.join(names)}. "
+            "Keep backups elsewhere (--backup-dir), or create the cluster on three durable hosts."
+        )
 
 
 def reminders(cluster: ClusterSpec, *, is_running: bool) -> Iterator[tuple[str, str]]:

@@ -151,6 +151,8 @@ cluster_roles:
     - create,delete networking.k8s.io ipaddresses
     - create storage.k8s.io csidrivers,storageclasses
     - get,patch,delete core nodes
+    - create core pods/eviction
+    - delete core pods
   system:kube-dns:
     - list,watch core endpoints,services
   system:persistent-volume-provisioner:

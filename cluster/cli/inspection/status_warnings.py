@@ -8,6 +8,7 @@ from typing import Any
 from actors.hosts import ray_memory
 from actors.supervision import Phase
 from cluster.compose import ClusterSpec
+from cluster.lifecycle import status
 from cluster.lifecycle.directory import state
 
 
@@ -21,6 +22,7 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
             "`raykube start` once Ray runs on all hosts again"
         )
     yield from away(picture)
+    yield from status.fatal_hosts(picture)
     if killed := [name for name in picture if picture[name].get("last_error") == ray_memory.KILLED]:
         yield (
             f"Cause of the last restart of {', '.join(sorted(killed))}: {ray_memory.KILLED}.\n"

@@ -11,7 +11,7 @@ from actors.hosts import python_environment
 from cluster.cli.options import PROGRAM
 from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec
-from cluster.lifecycle import host_check, start, startup
+from cluster.lifecycle import host_check, start, startup, status
 from cluster.lifecycle.directory import kubeconfig
 from cluster.lifecycle.errors import NotReady
 from cluster.lifecycle.hosts import host_selection, pod_networks, reexec
@@ -49,6 +49,8 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
             f"warning: pods have no CPU limits, and only sampled memory limits\n  remedy: {remedy}"
         )
     _report_host(cluster, progress)
+    for risk in status.fatal_hosts(startup.components(cluster.folder)):
+        progress.say(risk)
     if not target:
         progress.say(f"Set kubectl's current context to {kubeconfig.context_name(cluster.name)}")
     progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")

@@ -286,21 +286,12 @@ def configured(node: Object, labels: Sequence[Label], taints: Sequence[Taint]) -
     return node | {"metadata": metadata, "spec": node["spec"] | {"taints": [*by_key.values()]}}
 
 
-def must_be_evicted(pod: Object) -> bool:
-    """Return whether a drain must evict this pod.
-
-    DaemonSet pods and static pods would be recreated, so they are stopped with their node instead.
-    """
-    owner = meta.controller_of(pod) or {}
-    return owner.get("kind") not in ("DaemonSet", "Node")
-
-
 async def _drain(client: Client, names: Sequence[str], deadline: Deadline) -> None:
     """Cordon the nodes and evict their pods, within the pods' disruption budgets."""
     for node in names:
         if await client.find("nodes", node):
             await client.patch("nodes", node, {"spec": {"unschedulable": True}})
-    while remaining := [pod for pod in await _pods_on(client, names) if must_be_evicted(pod)]:
+    while remaining := [pod for pod in await _pods_on(client, names) if pods.must_be_evicted(pod)]:
         reasons = [f"\n  {meta.key(pod)}: {await _evict(client, pod)}" for pod in remaining]
         if deadline.left_s() == 0:
             raise NotReady(

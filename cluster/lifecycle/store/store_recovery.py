@@ -20,7 +20,7 @@ from actors.placement import Machine, find
 from actors.seams.disk import SystemDisk
 from cluster import compose
 from cluster.compose import ClusterSpec
-from cluster.compose.layout import least_used
+from cluster.compose.control_plane_hosts import best_host
 from cluster.compose.store_access import MAIN, StoreGroup
 from cluster.lifecycle import intents
 from cluster.lifecycle.errors import StoreLost
@@ -132,7 +132,7 @@ def _relocated(
     hosts = [host for host in (*used, *later) if not host.away]
     for member in members:
         if not directories.is_reachable(member.name):
-            taken.append(least_used(taken, hosts))
+            taken.append(best_host(taken, hosts))
             cluster = replace(cluster, moved=cluster.moved | {member.name: taken[-1].pin})
     return shared_hosts.with_ports(cluster, used, is_new=False, later=later)
 

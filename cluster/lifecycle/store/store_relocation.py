@@ -13,7 +13,7 @@ from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
 from cluster.compose import ClusterSpec, store_access
-from cluster.compose.layout import least_used
+from cluster.compose.control_plane_hosts import best_host
 from cluster.lifecycle import startup, supervisors
 from cluster.lifecycle.directory import client_files, clusters, host_records, key_files
 from cluster.lifecycle.errors import LifecycleError
@@ -81,7 +81,7 @@ def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSp
     used = host_records.return_to(known, live)
     members = compose.layout(cluster, used).members_of(store_access.group_of(member))
     standing = [each for each in members if each.name != member]
-    target = least_used([each.machine for each in standing], live)
+    target = best_host([each.machine for each in standing], live)
     cluster = replace(cluster, moved=cluster.moved | {member: target.pin})
     plan = planned(cluster, used, live, target)
     client_files.save_members(cluster, plan)

@@ -9,7 +9,7 @@ import pytest
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli.inspection import logs, status_warnings
-from cluster.compose.layout import least_used
+from cluster.compose.control_plane_hosts import best_host
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import forwarding, host_selection, shared_hosts
@@ -48,8 +48,8 @@ def test_a_log_is_read_from_its_end(tmp_path: Path) -> None:
 
 
 def test_a_member_moves_to_the_host_with_the_fewest_members() -> None:
-    assert least_used([A, B], [A, B, C]) == C
-    assert least_used([A, B], [B, A]) == A
+    assert best_host([A, B], [A, B, C]) == C
+    assert best_host([A, B], [B, A]) == A
 
 
 def test_a_moved_member_is_planned_on_its_new_host_and_the_others_stay() -> None:

@@ -13,6 +13,7 @@ from cluster.cloud.interface import LoadBalancers, Provider
 from cluster.cloud.providers.local import Addresses
 from cluster.cloud.providers.ray import scaling
 from cluster.cloud.providers.ray.autoscaler import RayAutoscaler
+from cluster.cloud.providers.ray.draining import HostDrains
 from cluster.cloud.providers.ray.hosts import Hosts
 from cluster.cloud.providers.ray.instances import RayInstances
 from cluster.cloud.providers.ray.joining import MachineNodes
@@ -31,7 +32,9 @@ def provider(context: Context) -> Provider:
     balancers: LoadBalancers = Hosts(instances, context.informers.of("services").list)
     if pool:
         balancers = Addresses(context.client, Pool(pool))
-    controllers: list[type[Controller]] = [RayAutoscaler] if spec["max_nodes"] else []
+    controllers: list[type[Controller]] = [HostDrains]
+    if spec["max_nodes"]:
+        controllers.append(RayAutoscaler)
     if spec["each_machine"]:
         controllers.append(MachineNodes)
     return Provider("ray", instances, balancers, controllers=controllers)

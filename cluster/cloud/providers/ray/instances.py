@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 
-from actors.placement import Machine, find
+from actors.placement import ZONE, Machine, find
 from cluster.cloud.controllers.instances import PROVIDED_IP
 from cluster.cloud.interface import CloudError, InstanceMetadata, Object
 from cluster.kubelet.host.node_object import tunnel_host
 
 SCHEME = "ray://"
-ZONE, REGION = "ray.io/availability-zone", "ray.io/availability-region"
+REGION = "ray.io/availability-region"
 GROUP = "ray.io/node-group"
 _NOT_TOLD = ("ray.io/node-id", ZONE, REGION, GROUP)
 
@@ -78,7 +78,7 @@ class RayInstances:
             SCHEME + machine.node_id,
             _addresses(node, machine),
             labels.get(GROUP, ""),
-            labels.get(ZONE, ""),
+            machine.zone,
             labels.get(REGION, ""),
             {key: value for key, value in labels.items() if key not in _NOT_TOLD},
         )

@@ -1,0 +1,86 @@
+"""Drains the nodes of a host for which Ray has a notice, such as a spot host's preemption."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+
+from cluster.client import pods
+from cluster.cloud.interface import CloudContext, Object
+from cluster.cloud.providers.ray.controller import MachinesController
+from cluster.controllers.framework import Watch
+from cluster.machinery import meta
+from cluster.machinery.status import ApiError
+
+CORDONED_FOR = "raykube.dev/cordoned-for"
+"""Annotates a node that this controller has cordoned, with the Ray node ID of its host."""
+LAST_S = 15.0
+"""This long before the deadline, budgets no longer count, because the pod is lost in any case."""
+_MARGIN_S = 2.0
+
+
+def grace_period_s(pod: Object, left_s: float) -> int:
+    """Shorten a pod's grace period, so that the kubelet confirms its exit before the deadline."""
+    own_s = pod["spec"].get("terminationGracePeriodSeconds", 30)
+    return int(min(own_s, max(1.0, left_s - _MARGIN_S)))
+
+
+class HostDrains(MachinesController):
+    name = "host-drains"
+    look_s = 2.0
+
+    def __init__(self, context: CloudContext) -> None:
+        super().__init__(context)
+        self._nodes = self.informers.of("nodes")
+
+    def watches(self) -> Sequence[Watch]:
+        return [Watch("nodes", lambda _node: ())]
+
+    async def look(self) -> None:
+        from actors.hosts import ray as ray_host
+
+        deadlines = await asyncio.to_thread(ray_host.drain_deadlines)
+        nodes = [node for node in self._nodes.list() if deadlines or _cordoned_for(node)]
+        live = await self._instances.live() if nodes else ()
+        draining = {}
+        # All nodes are cordoned first, so that no replacement pod lands on another of them.
+        for node in nodes:
+            if (host := self._instances.among(node, live)) is None:
+                continue
+            if host.node_id in deadlines:
+                draining[meta.name(node)] = deadlines[host.node_id]
+                if not node["spec"].get("unschedulable"):
+                    await self._set_cordon(node, host.node_id)
+                    self.events.event(node, "Warning", "HostDraining", "Ray is draining the host")
+            elif _cordoned_for(node) not in ("", host.node_id):  # Ray has restarted on the host.
+                await self._set_cordon(node, None)
+        for name, deadline_s in draining.items():
+            listed = await self.client.list("pods", field_selector=f"spec.nodeName={name}")
+            for pod in filter(pods.must_be_evicted, listed["items"]):
+                if not pod["metadata"].get("deletionTimestamp"):
+                    await self._evict(pod, deadline_s - self.clock.wall())
+
+    async def _set_cordon(self, node: Object, node_id: str | None) -> None:
+        metadata = {"annotations": {CORDONED_FOR: node_id}}
+        patch = {"metadata": metadata, "spec": {"unschedulable": node_id is not None}}
+        await self.client.patch("nodes", meta.name(node), patch)
+
+    async def _evict(self, pod: Object, left_s: float) -> None:
+        name, namespace, uid = meta.name(pod), meta.namespace(pod), pod["metadata"]["uid"]
+        grace_s = grace_period_s(pod, left_s)
+        try:
+            options = {"gracePeriodSeconds": grace_s, "preconditions": {"uid": uid}}
+            await pods.evict(self.client, name, namespace, options)
+        except ApiError as refusal:
+            if refusal.code not in (404, 409):
+                self.events.event(pod, "Warning", "FailedEviction", f"the host drains: {refusal}")
+            if left_s <= LAST_S:
+                with contextlib.suppress(ApiError):  # One pod must not hold up the others.
+                    await self.client.delete(
+                        "pods", name, namespace, grace_period_s=grace_s, uid=uid
+                    )
+
+
+def _cordoned_for(node: Object) -> str:
+    return str((node["metadata"].get("annotations") or {}).get(CORDONED_FOR, ""))
