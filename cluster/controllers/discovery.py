@@ -69,19 +69,19 @@ async def served(client: Client) -> ServedResources:
     return ServedResources(tuple(found), failed)
 
 
-async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
-    """Return the resource for a kind, using discovery if it is not built in.
+async def of_reference(client: Client, reference: Object) -> Resource:
+    """Return the resource for a reference's group and kind, even if its version is not served.
 
-    Raises a 404 ApiError if the kind is not served.
+    Raises a 404 ApiError if no version serves the kind.
     """
-    known = resources.for_kind(api_version, kind)
-    if known is not None:
-        return known
-    answer = await _get(client, f"/apis/{api_version}")
-    found = [r for r in _listed(api_version, answer.get("resources") or ()) if r.kind == kind]
-    if not found:
-        raise failure(404, "NotFound", f"no matches for kind {api_version} {kind}")
-    return found[0]
+    api_version, kind = reference.get("apiVersion") or "v1", reference["kind"]
+    if built_in := resources.for_kind(api_version, kind):
+        return built_in
+    group, version = meta.group_version(api_version)
+    matches = [r for r in (await served(client)).resources if (r.group, r.kind) == (group, kind)]
+    if not matches:
+        raise failure(404, "NotFound", f'no matches for kind "{kind}" in group "{group}"')
+    return next((r for r in matches if r.version == version), matches[0])
 
 
 async def _one_by_one(client: Client, groups: Object) -> ServedResources:

@@ -6,18 +6,20 @@ that something may have changed, and every decision is based on the current stat
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.client import Client, EventRecorder, Informers, WorkQueue
+from cluster.client import Client, ClientError, EventRecorder, Informers, WorkQueue
 from cluster.client.workers import Counts, Workers
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
+from cluster.machinery.status import ApiError
 
 
 @dataclass(frozen=True, init=False)
@@ -103,6 +105,24 @@ class Controller:
         yield prometheus.sample("controller_reconcile_errors_total", labels, self.metrics.failed)
 
 
+@contextlib.asynccontextmanager
+async def then_write_status(
+    write: Callable[[Exception | None], Awaitable[None]],
+) -> AsyncIterator[None]:
+    """Write an object's status after the actions in the block, even if one of them fails.
+
+    `write` receives the action's error, which is then raised again. Unlike a `finally` clause, this
+    does not write after a cancellation.
+    """
+    try:
+        yield
+    except Exception as error:
+        with contextlib.suppress(ApiError, ClientError):  # The retry writes the status again.
+            await write(error)
+        raise
+    await write(None)
+
+
 class Runner:
     """Runs one controller until cancelled."""
 
@@ -143,8 +163,26 @@ class Runner:
         )  # fmt: skip
 
     async def _reconcile(self, key: str) -> float | None:
-        result = await self._controller.reconcile(key)
+        try:
+            result = await self._controller.reconcile(key)
+        except Exception as error:
+            if not isinstance(error, ApiError | ClientError):
+                self._report_bug(key, error)
+            raise
         return None if result is None else result.requeue_after_s
+
+    def _report_bug(self, key: str, error: Exception) -> None:
+        """Record a Warning event on the watched object that `key` or `PREFIX:key` names."""
+        controller = self._controller
+        message = (
+            f"the {controller.name} controller failed and will retry; its log has the traceback: "
+            f"{type(error).__name__}: {error}"
+        )
+        for watch in self._watches:
+            cache = controller.informers.of(watch.resource)
+            if obj := cache.get(key) or cache.get(key.partition(":")[2]):
+                controller.events.event(obj, "Warning", "ReconcileError", message)
+                return
 
     def _all_keys(self) -> Iterator[str]:
         for watch in self._watches:

@@ -61,9 +61,9 @@ def min_ready_s(owner: Object) -> float:
 def available_in_s(pod: Object, min_ready_s: float, now_s: float) -> float | None:
     """Return the time until a ready pod becomes available.
 
-    Returns None if the pod is already available or is not ready.
+    Returns None if the pod is already available, is not ready, or has no transition time.
     """
-    if not is_ready(pod) or is_available(pod, min_ready_s, now_s):
+    if not ready_since_s(pod) or is_available(pod, min_ready_s, now_s):
         return None
     return max(0.0, ready_since_s(pod) + min_ready_s - now_s)
 
@@ -72,9 +72,33 @@ def node_name(pod: Object) -> str:
     return str((pod.get("spec") or {}).get("nodeName") or "")
 
 
-def restarts(pod: Object) -> int:
-    statuses = (pod.get("status") or {}).get("containerStatuses") or ()
-    return max((int(status.get("restartCount") or 0) for status in statuses), default=0)
+def sidecars(pod: Object) -> list[Object]:
+    containers = (pod.get("spec") or {}).get("initContainers") or ()
+    return [each for each in containers if each.get("restartPolicy") == "Always"]
+
+
+def container_statuses(pod: Object) -> tuple[list[Object], list[Object]]:
+    """Return the statuses of a pod's regular containers and of its sidecars."""
+    status, names = pod.get("status") or {}, {each["name"] for each in sidecars(pod)}
+    of_sidecars = [s for s in status.get("initContainerStatuses") or () if s["name"] in names]
+    return status.get("containerStatuses") or [], of_sidecars
+
+
+def progress(pod: Object) -> tuple[Any, ...]:
+    """Return a sort key that puts the pods that have done the least work first."""
+    created_s = meta.parse_time(pod["metadata"]["creationTimestamp"])
+    return _stage(pod), -(ready_since_s(pod) or math.inf), _stability(pod), -created_s
+
+
+def _stage(pod: Object) -> tuple[bool, int, bool]:
+    return bool(node_name(pod)), {"Pending": 0, "Unknown": 1}.get(phase(pod), 2), is_ready(pod)
+
+
+def _stability(pod: Object) -> list[int]:
+    return [
+        -max((int(status.get("restartCount") or 0) for status in statuses), default=0)
+        for statuses in container_statuses(pod)
+    ]
 
 
 def to_delete(
@@ -105,14 +129,12 @@ def _cost(
     ready_s = ready_since_s(pod)
     created_s = meta.parse_time(pod["metadata"]["creationTimestamp"])
     return (
-        bool(node_name(pod)),
-        {"Pending": 0, "Unknown": 1}.get(phase(pod), 2),
-        is_ready(pod),
+        _stage(pod),
         is_available(pod, min_ready_s, now_s),
         deletion_cost(pod),
         -crowd.get(node_name(pod), 0),
         _age_rank(ready_s, now_s) if is_ready(pod) else 0,
-        -restarts(pod),
+        _stability(pod),
         _age_rank(created_s, now_s),
         pod["metadata"].get("uid", ""),
     )
@@ -125,6 +147,9 @@ def deletion_cost(pod: Object) -> int:
 
 
 def _age_rank(since_s: float, now_s: float) -> float:
-    """Rank an age logarithmically, so that similar ages tie and other criteria decide."""
+    """Rank an age logarithmically, so that similar ages tie and other criteria decide.
+
+    Upstream's ranks change at powers of two in nanoseconds.
+    """
     age_s = now_s - since_s
-    return math.floor(math.log2(age_s)) if since_s and age_s >= 1 else -1.0
+    return math.floor(math.log2(age_s * 1e9)) if since_s and age_s >= 1 else -1.0

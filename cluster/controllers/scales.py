@@ -1,4 +1,4 @@
-"""Reads the scale subresource of any kind, including custom resources."""
+"""Reads and writes the scale subresource of any kind, including custom resources."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
 
 LIMIT = 1000
+CONFLICT_RETRIES = 4
 
 
 class Scales:
@@ -25,8 +26,8 @@ class Scales:
 
         Raises a 404 if the kind or the object does not exist, or the kind has no scale subresource.
         """
-        kind = reference["apiVersion"], reference["kind"]
-        resource = self._known.get(kind) or await discovery.of_kind(self._client, *kind)
+        kind = reference.get("apiVersion", ""), reference["kind"]
+        resource = self._known.get(kind) or await discovery.of_reference(self._client, reference)
         target = path(resource, namespace, reference["name"], "scale")
         answer = await self._client.raw("GET", target)
         scale = json_codec.decode(answer.body)
@@ -37,3 +38,15 @@ class Scales:
             self._known.clear()
         self._known[kind] = resource
         return resource, scale
+
+    async def resize(self, reference: Object, namespace: str, replicas: int) -> None:
+        """Set the desired replicas, and retry if the object changes concurrently."""
+        for attempt in range(CONFLICT_RETRIES + 1):
+            resource, scale = await self.get(reference, namespace)
+            resized = {**scale, "spec": {"replicas": replicas}}
+            try:
+                await self._client.update(resource, resized, subresource="scale")
+                return
+            except ApiError as error:
+                if error.code != 409 or attempt == CONFLICT_RETRIES:
+                    raise

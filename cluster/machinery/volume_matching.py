@@ -76,12 +76,20 @@ def mismatch(volume: Object, claim: Object) -> str | None:
 
 
 def match(claim: Object, volumes: Iterable[Object]) -> Object | None:
-    """Return a volume reserved for the claim, or else the smallest suitable free one."""
+    """Return a volume reserved for the claim, or else the best suitable free one.
+
+    Fewer access modes are better, and then a smaller size.
+    """
     selector = selector_of(claim)
     suitable = [volume for volume in volumes if suits(volume, claim, selector)]
     return min(
         suitable,
-        key=lambda v: (not is_bound_to(v, claim), size_of(v), meta.name(v)),
+        key=lambda v: (
+            not is_bound_to(v, claim),
+            len(v["spec"].get("accessModes") or ()),
+            size_of(v),
+            meta.name(v),
+        ),
         default=None,
     )
 

@@ -80,6 +80,11 @@ class World:
         """One-shot callbacks that run in the middle of a controller's work."""
         self.endpoints: list[str] = []
         """The endpoints of the store members, if these are real."""
+        self.manager_settings: dict[str, Any] = {
+            "election": ELECTION,
+            "node_grace_s": NODE_GRACE_S,
+            "gone_node_grace_s": 10.0,
+        }
         self._running: list[Any] = []
         self.started_servers: dict[str, ApiServer] = {}
         """The most recently started API server of each host."""
@@ -161,10 +166,7 @@ class World:
 
     async def _start_manager(self, name: str, seams: Seams) -> None:
         manager = ControllerManager()
-        config = {
-            "name": name, "client": self.client_config(MANAGER), "election": ELECTION,
-            "node_grace_s": NODE_GRACE_S, "gone_node_grace_s": 10.0,
-        }  # fmt: skip
+        config = {"name": name, "client": self.client_config(MANAGER), **self.manager_settings}
         await manager.start(seams, config)
         self._running.append(manager)
 

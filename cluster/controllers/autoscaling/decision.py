@@ -119,7 +119,7 @@ def by_target(
         return (current if tolerance.holds(ratio) else math.ceil(ratio * len(used))), usage
     if ratio < 1:
         used |= {name: weights[name] * missing_percent // 100 for name in groups.missing}
-    else:
+    elif ratio > 1:
         used |= dict.fromkeys(groups.missing, 0)
     if up_with_unready:
         used |= dict.fromkeys(groups.unready, 0)
@@ -134,7 +134,9 @@ def by_target(
 
 def _usage(used: Mapping[str, int], weights: Mapping[str, int]) -> int:
     total = sum(weights[name] for name in used)
-    return sum(used.values()) * 100 // total if total else 0
+    if not total:
+        raise ValueError("utilization is undefined because the pods' requests are zero")
+    return sum(used.values()) * 100 // total
 
 
 def by_value(
@@ -167,6 +169,11 @@ class Memory:
     recommended: list[tuple[float, int]] = field(default_factory=list)
     changes: list[tuple[float, int]] = field(default_factory=list)
 
+    @classmethod
+    def starting_at(cls, replicas: int, now_s: float) -> Memory:
+        """Start the stabilization windows at the current size, as after a change of leader."""
+        return cls(recommended=[(now_s, replicas)])
+
     def forget_before(self, at_s: float) -> None:
         self.recommended = [each for each in self.recommended if each[0] >= at_s]
         self.changes = [each for each in self.changes if each[0] >= at_s]
@@ -184,7 +191,7 @@ class LimitedReplicas:
 def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float) -> LimitedReplicas:
     """Apply the stabilization windows, the scaling policies, minReplicas and maxReplicas."""
     behaviour = spec.get("behavior") or {}
-    stable = _stabilize(behaviour, current, wanted, memory, now_s)
+    stable = _stabilize(spec.get("behavior"), current, wanted, memory, now_s)
     low, high = int(spec.get("minReplicas", 1)), int(spec["maxReplicas"])
     result, reason = stable, ""
     if stable > current:
@@ -206,14 +213,17 @@ def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float)
     return LimitedReplicas(result, reason, stable != wanted)
 
 
-def _stabilize(behaviour: Object, current: int, wanted: int, memory: Memory, now_s: float) -> int:
+def _stabilize(
+    behaviour: Object | None, current: int, wanted: int, memory: Memory, now_s: float
+) -> int:
     """Apply the stabilization windows to a recommendation.
 
     A scale-up is limited to the lowest recommendation in its window, and a scale-down to the
-    highest.
+    highest. Without a `behavior`, the highest recommendation applies in both directions.
     """
+    rules = behaviour or {}
     windows = {
-        name: float((behaviour.get(name) or {}).get("stabilizationWindowSeconds", default))
+        name: float((rules.get(name) or {}).get("stabilizationWindowSeconds", default))
         for name, default in STABILIZATION_S.items()
     }
     memory.forget_before(now_s - 3600)
@@ -224,7 +234,7 @@ def _stabilize(behaviour: Object, current: int, wanted: int, memory: Memory, now
         if at_s > now_s - windows["scaleDown"]:
             most = max(most, replicas)
     memory.recommended.append((now_s, wanted))
-    return min(max(current, least), most)
+    return most if behaviour is None else min(max(current, least), most)
 
 
 def _bound(
@@ -250,8 +260,8 @@ def _bound(
         if policy["type"] == "Pods":
             bounds.append(before + sign * value)
         elif sign > 0:
-            bounds.append(math.ceil(before * (100 + value) / 100))
+            bounds.append(math.ceil(before * (1 + value / 100)))
         else:
-            bounds.append(before * (100 - value) // 100)
+            bounds.append(int(before * (1 - value / 100)))
     furthest = max if (select == "Max") == (sign > 0) else min
     return furthest(bounds)

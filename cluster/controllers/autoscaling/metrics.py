@@ -8,11 +8,13 @@ from typing import Protocol
 from urllib.parse import quote, urlencode
 
 from cluster.client import Client
-from cluster.machinery import meta, quantity, selectors
+from cluster.controllers import discovery
+from cluster.machinery import durations, meta, quantity, selectors
 from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
 
 WINDOW_S = 60.0
+CUSTOM = "/apis/custom.metrics.k8s.io"
 
 
 class MetricsError(Exception):
@@ -41,7 +43,7 @@ class Metrics(Protocol):
         """Return a custom metric by pod name."""
         ...
 
-    async def described(self, namespace: str, plural: str, name: str, metric: Object) -> int:
+    async def described(self, namespace: str, reference: Object, metric: Object) -> int:
         """Return a custom metric of one object."""
         ...
 
@@ -82,8 +84,13 @@ class MetricsClient:
             for item in found
         }
 
-    async def described(self, namespace: str, plural: str, name: str, metric: Object) -> int:
-        found = await self._custom(namespace, f"{plural}/{quote(name)}", metric, "")
+    async def described(self, namespace: str, reference: Object, metric: Object) -> int:
+        resource = (await discovery.of_reference(self._client, reference)).group_resource
+        # An autoscaler can read only its own namespace's metrics, whatever the reference names.
+        subject = (
+            "metrics" if resource == "namespaces" else f"{resource}/{quote(reference['name'])}"
+        )
+        found = await self._custom(namespace, subject, metric, "")
         return quantity.milli(found[0]["value"])
 
     async def external(self, namespace: str, metric: Object) -> int:
@@ -98,7 +105,7 @@ class MetricsClient:
     async def _custom(
         self, namespace: str, what: str, metric: Object, selector: str
     ) -> list[Object]:
-        base = f"/apis/custom.metrics.k8s.io/v1beta2/namespaces/{quote(namespace)}"
+        base = f"{CUSTOM}/{await self._custom_version()}/namespaces/{quote(namespace)}"
         query = {"labelSelector": selector, "metricLabelSelector": _labels(metric)}
         given = urlencode({name: text for name, text in query.items() if text})
         found = await self._get(f"{base}/{what}/{quote(metric['name'], safe='')}?{given}")
@@ -106,6 +113,14 @@ class MetricsClient:
         if not items:
             raise MetricsError("no metrics returned from custom metrics API")
         return items
+
+    async def _custom_version(self) -> str:
+        """Return the version of the custom metrics API that the adapter prefers."""
+        group = await self._get(CUSTOM)
+        for entry in (group.get("preferredVersion") or {}, *(group.get("versions") or ())):
+            if entry.get("version") in ("v1beta2", "v1beta1"):
+                return str(entry["version"])
+        raise MetricsError(f"{CUSTOM} serves neither v1beta1 nor v1beta2: check the adapter")
 
     async def _get(self, target: str) -> Object:
         answer = await self._client.raw("GET", target)
@@ -128,8 +143,7 @@ def _time(item: Object) -> float:
 
 def _window(item: Object) -> float:
     """Parse a sample's window, a Go duration such as "30s" or "1m0s"."""
-    minutes, _, seconds = str(item.get("window") or "").rpartition("m")
     try:
-        return float(minutes or 0) * 60 + float(seconds.rstrip("s") or 0) or WINDOW_S
+        return durations.seconds(item.get("window") or "")
     except ValueError:
         return WINDOW_S

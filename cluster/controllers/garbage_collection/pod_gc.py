@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from cluster.client.pods import remove_now
+from cluster.client.pods import patch_status, remove_now
 from cluster.controllers import pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.nodes import taints
 from cluster.controllers.nodes.node_lifecycle import index_by_node
-from cluster.controllers.nodes.taint_eviction import mark_disrupted
+from cluster.controllers.nodes.taint_eviction import disruption_condition
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -62,14 +62,14 @@ class PodGarbageCollector(Controller):
         name = pods.node_name(pod)
         if not name:
             if pods.is_deleting(pod):
-                await self._delete(pod, "")
+                await self._delete(pod)
             return None
         node = self.informers.of("nodes").get(name)
         if node is None:
             return await self._on_missing_node(pod, name)
         self._missing_since_s.pop(name, None)
         if pods.is_deleting(pod) and _out_of_service(node):
-            await self._delete(pod, "PodGC: node is out of service")
+            await self._delete(pod)
         return None
 
     async def _collect_finished(self) -> Result | None:
@@ -78,7 +78,7 @@ class PodGarbageCollector(Controller):
             return Result(wait_s)
         self._collected_s = self.clock.now()
         for pod in surplus(self._pods.by_index("finished", ""), self._finished_kept):
-            await self._delete(pod, "")
+            await self._delete(pod)
         return None
 
     async def _on_missing_node(self, pod: Object, name: str) -> Result | None:
@@ -94,15 +94,23 @@ class PodGarbageCollector(Controller):
             await self._delete(pod, "PodGC: node no longer exists")
         return None
 
-    async def _delete(self, pod: Object, why: str) -> None:
+    async def _delete(self, pod: Object, disruption: str = "") -> None:
         """Delete a pod without a grace period, because no kubelet is left to stop it."""
         try:
-            if why and not pods.is_terminated(pod):
-                await mark_disrupted(self.context, pod, "DeletionByPodGC", why)
+            if not pods.is_terminated(pod):
+                await self._mark_failed(pod, disruption)
             await remove_now(self.client, pod)
         except ApiError as error:
             if error.code not in (404, 409):
                 raise
+
+    async def _mark_failed(self, pod: Object, disruption: str) -> None:
+        """Set the final phase, for which a Job may be waiting before it replaces the pod."""
+        status = {"phase": "Failed", **meta.observed_generation(pod)}
+        if disruption:
+            now_s = self.clock.wall()
+            status["conditions"] = [disruption_condition(pod, "DeletionByPodGC", disruption, now_s)]
+        await patch_status(self.client, pod, status)
 
 
 def surplus(finished: Iterable[Object], kept: int) -> list[Object]:

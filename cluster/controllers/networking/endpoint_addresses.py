@@ -27,6 +27,14 @@ def is_headless(service: Object) -> bool:
     return (service.get("spec") or {}).get("clusterIP") == "None"
 
 
+def inherited_labels(service: Object) -> dict[str, str]:
+    """Return the labels that Endpoints and EndpointSlices take from their Service."""
+    labels = {**(service["metadata"].get("labels") or {}), HEADLESS: ""}
+    if not is_headless(service):
+        del labels[HEADLESS]
+    return labels
+
+
 def selects(service: Object, pod: Object) -> bool:
     selector = selectors.from_labels(service["spec"].get("selector"))
     return selector.matches(pod["metadata"].get("labels"))
@@ -69,8 +77,7 @@ def _target(port: Object, pod: Object) -> int | None:
     if isinstance(target, int):
         return target
     spec = pod.get("spec") or {}
-    sidecars = [c for c in spec.get("initContainers") or () if c.get("restartPolicy") == "Always"]
-    for container in [*(spec.get("containers") or ()), *sidecars]:
+    for container in [*(spec.get("containers") or ()), *pods.sidecars(pod)]:
         for offered in container.get("ports") or ():
             same_protocol = offered.get("protocol", "TCP") == port.get("protocol", "TCP")
             if offered.get("name") == target and same_protocol:
@@ -101,10 +108,8 @@ def hostname(service: Object, pod: Object) -> str:
 
 
 def group(service: Object, members: Sequence[Object]) -> dict[PortSet, list[Object]]:
-    """Group pods by their resolved ports. Pods with none of the Service's ports are omitted."""
+    """Group pods by their resolved ports. A pod may have none of the Service's ports."""
     groups: dict[PortSet, list[Object]] = {}
     for pod in members:
-        ports = ports_of(service, pod)
-        if ports or not service["spec"].get("ports"):
-            groups.setdefault(ports, []).append(pod)
+        groups.setdefault(ports_of(service, pod), []).append(pod)
     return groups

@@ -34,7 +34,7 @@ class EndpointsController(ServiceController):
         current = self.informers.of("endpoints").get(key)
         if service is None:
             await self._delete(current)
-        elif addresses.has_own_endpoints(service) and not pods.is_deleting(service):
+        elif addresses.has_own_endpoints(service):
             await self._write(wanted(service, self.members(service)), current)
         return None
 
@@ -66,14 +66,14 @@ class EndpointsController(ServiceController):
 
 def wanted(service: Object, members: Sequence[Object]) -> Object:
     """Return the desired Endpoints of a Service."""
-    labels = {**(service["metadata"].get("labels") or {}), MANAGED_BY: "endpoint-controller"}
-    if addresses.is_headless(service):
-        labels[addresses.HEADLESS] = ""
+    labels = addresses.inherited_labels(service) | {MANAGED_BY: "endpoint-controller"}
     metadata = {k: service["metadata"][k] for k in ("name", "namespace")}
     every = service["spec"].get("publishNotReadyAddresses", False)
     members = addresses.with_address(members, addresses.families(service)[0])
     members = [pod for pod in members if every or not pods.is_deleting(pod)]
     groups = addresses.group(service, members)
+    if service["spec"].get("ports"):
+        groups.pop((), None)  # Only EndpointSlices list pods that have none of the ports.
     subsets = [_subset(service, ports, group) for ports, group in sorted(groups.items())]
     found: Object = {
         "apiVersion": "v1",

@@ -11,6 +11,7 @@ from cluster.controllers.networking import slices as slices
 from cluster.controllers.networking import topology_hints
 from cluster.controllers.networking.services import ServiceController
 from cluster.controllers.networking.slices import MANAGED_BY, SERVICE_NAME, SLICES
+from cluster.controllers.nodes.node_lifecycle import index_by_node
 from cluster.machinery import ip_families, meta
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
@@ -30,6 +31,8 @@ class EndpointSliceController(ServiceController):
         self._slices = self.informers.indexed(SLICES, "service", _keys_of_slice)
         self._nodes = self.informers.of("nodes")
         self._by_zones = self.informers.indexed("services", "topology hints", _if_auto)
+        self._pods.add_index("node", index_by_node)
+        self._nodes.subscribe(self._on_node)
 
     def watches(self) -> Sequence[Watch]:
         return [
@@ -42,17 +45,32 @@ class EndpointSliceController(ServiceController):
     async def reconcile(self, key: str) -> Result | None:
         service = self._services.get(key)
         current = {s["metadata"]["name"]: s for s in self._slices.by_index("service", key)}
-        if service is None or pods.is_deleting(service):
+        if service is None:
             new: list[Object] = []
         elif addresses.has_own_endpoints(service):
             members = self.members(service)
+            if not service["spec"].get("publishNotReadyAddresses"):
+                members = [pod for pod in members if not self._has_lost_node(pod)]
             new = wanted(service, members, current, self._zones(members))
             if topology_hints.is_auto(service):
                 self._add_hints(service, new)
+            if pods.is_deleting(service):  # The garbage collector would delete new slices again.
+                new = [item for item in new if meta.name(item) in current]
         else:
             return None
         await slices.replace(self.client, new, current.values())
         return None
+
+    def _on_node(self, kind: str, old: Object | None, new: Object | None) -> None:
+        """Enqueue the Services of a node's pods if the node was added, deleted or rezoned."""
+        if old is None or new is None or meta.zone(old) != meta.zone(new):
+            for pod in self._pods.by_index("node", meta.name(new or old or {})):
+                for key in self.keys_of_pod(pod):
+                    self.queue.add(key)
+
+    def _has_lost_node(self, pod: Object) -> bool:
+        name = pods.node_name(pod)
+        return bool(name) and self._nodes.get(name) is None
 
     def _zones(self, members: Iterable[Object]) -> dict[str, str]:
         names = {pods.node_name(pod) for pod in members}
@@ -147,10 +165,8 @@ def _slice(
     name: str,
     endpoints: list[Object],
 ) -> Object:
-    labels = {**(service["metadata"].get("labels") or {})}
+    labels = addresses.inherited_labels(service)
     labels |= {SERVICE_NAME: service["metadata"]["name"], MANAGED_BY: MANAGER}
-    if addresses.is_headless(service):
-        labels[addresses.HEADLESS] = ""
     return {
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",

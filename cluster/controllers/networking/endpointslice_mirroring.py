@@ -19,6 +19,10 @@ MANAGER = "endpointslicemirroring-controller.k8s.io"
 _keys_of_slice = slices.keys_of_slice(MANAGER)
 SKIP_MIRROR = "endpointslice.kubernetes.io/skip-mirror"
 LEADER = "control-plane.alpha.kubernetes.io/leader"
+NOT_MIRRORED = (
+    "endpoints.kubernetes.io/last-change-trigger-time",
+    "kubectl.kubernetes.io/last-applied-configuration",
+)
 MAX_PER_SUBSET = 1000
 
 
@@ -52,7 +56,7 @@ def mirrored(endpoints: Object, service: Object) -> list[Object]:
     labels = endpoints["metadata"].get("labels") or {}
     annotations = endpoints["metadata"].get("annotations") or {}
     skipped = labels.get(SKIP_MIRROR) == "true" or LEADER in annotations
-    going = any(obj["metadata"].get("deletionTimestamp") for obj in (endpoints, service))
+    going = endpoints["metadata"].get("deletionTimestamp")
     if skipped or going or (service.get("spec") or {}).get("selector"):
         return []
     by_name: dict[str, Object] = {}
@@ -63,7 +67,9 @@ def mirrored(endpoints: Object, service: Object) -> list[Object]:
                 made = _slice(endpoints, subset.get("ports") or [], family, found)
                 same_ports = by_name.setdefault(made["metadata"]["name"], made)
                 if same_ports is not made:
-                    same_ports["endpoints"] += found
+                    same_ports["endpoints"] += [
+                        e for e in found if e not in same_ports["endpoints"]
+                    ]
     return list(by_name.values())
 
 
@@ -91,6 +97,7 @@ def _endpoint(address: Object, ready: bool) -> Object:
 def _slice(endpoints: Object, ports: list[Object], family: str, found: list[Object]) -> Object:
     metadata = endpoints["metadata"]
     text = f"{family} {sorted(map(repr, map(_port, ports)))}"
+    annotations = metadata.get("annotations") or {}
     labels = {**(metadata.get("labels") or {})}
     labels |= {SERVICE_NAME: metadata["name"], MANAGED_BY: MANAGER}
     return {
@@ -101,6 +108,7 @@ def _slice(endpoints: Object, ports: list[Object], family: str, found: list[Obje
             "generateName": f"{metadata['name']}-",
             "namespace": metadata["namespace"],
             "labels": labels,
+            "annotations": {k: v for k, v in annotations.items() if k not in NOT_MIRRORED},
             "ownerReferences": [meta.owner_reference(endpoints)],
         },
         "addressType": family,

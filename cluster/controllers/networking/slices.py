@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Iterable, Sequence
 
 from cluster.client import Client
@@ -50,12 +49,13 @@ async def _write(client: Client, new: Object, current: Object | None) -> None:
         except ApiError as error:
             if not is_ending(error):
                 raise
-    elif _content(current) != _content(new):
-        changed = copy.deepcopy(current) | {part: new[part] for part in ("endpoints", "ports")}
-        changed["metadata"]["labels"] = new["metadata"]["labels"]
-        await client.update(SLICES, changed)
+        return
+    owned = {k: new["metadata"][k] for k in ("labels", "annotations") if k in new["metadata"]}
+    content = {part: new[part] for part in ("endpoints", "ports")}
+    if not (_has(current, content) and _has(current["metadata"], owned)):
+        await client.update(SLICES, current | content | {"metadata": current["metadata"] | owned})
 
 
-def _content(item: Object) -> Object:
-    labels = item["metadata"].get("labels")
-    return {"labels": labels, **{part: item.get(part) or [] for part in ("endpoints", "ports")}}
+def _has(obj: Object, fields: Object) -> bool:
+    """Whether an object has these values. An absent field equals an empty one."""
+    return all((obj.get(name) or None) == (value or None) for name, value in fields.items())

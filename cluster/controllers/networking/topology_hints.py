@@ -13,8 +13,8 @@ from math import ceil
 from cluster.machinery import meta, quantity
 from cluster.machinery.meta import Object
 
-MODES = ("service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints")
-"""The second annotation is the deprecated name."""
+MODES = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
+"""The first annotation is deprecated, but has precedence."""
 _LEAST = 1 / 1.2
 """A zone's endpoints may be overloaded by at most 20 %."""
 _CONTROL_PLANE = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
@@ -38,9 +38,10 @@ def shares(nodes: Iterable[Object]) -> dict[str, float]:
     for node in nodes:
         if _counts(node):
             allocatable = (node.get("status") or {}).get("allocatable") or {}
-            cores[meta.zone(node)] += quantity.milli(allocatable.get("cpu") or 0)
-    if "" in cores or not all(cores.values()):
-        raise NoHints("a node has no zone or no allocatable CPU")
+            milli = quantity.milli(allocatable.get("cpu") or 0)
+            if not milli or not meta.zone(node):
+                raise NoHints("a node has no zone or no allocatable CPU")
+            cores[meta.zone(node)] += milli
     if len(cores) < 2:
         raise NoHints("all ready nodes are in one zone")
     return {zone: count / cores.total() for zone, count in cores.items()}

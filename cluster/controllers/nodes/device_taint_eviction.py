@@ -60,7 +60,7 @@ class DeviceTaintEvictionController(Controller):
 
     def _due_s(self, pod: Object) -> float | None:
         times = [
-            taints.evict_at_s({"spec": result}, self._taints(result), self.clock.wall(), None)
+            taints.evict_at_s(_as_pod(result), self._taints(result), self.clock.wall(), None)
             for claim in self._claims.by_index("user", meta.key(pod))
             if any(user["uid"] == pod["metadata"]["uid"] for user in _reserved(claim))
             for result in claim_devices.results(claim)
@@ -104,3 +104,10 @@ def _reserved(claim: Object) -> Sequence[Object]:
 
 def _users(claim: Object) -> Iterable[str]:
     return [f"{meta.namespace(claim)}/{user['name']}" for user in _reserved(claim)]
+
+
+def _as_pod(result: Object) -> Object:
+    """Return a pod with an allocation's NoExecute tolerations: the unlimited, then the shortest."""
+    tolerations = [t for t in result.get("tolerations") or () if t.get("effect") == "NoExecute"]
+    tolerations.sort(key=lambda toleration: toleration.get("tolerationSeconds", float("-inf")))
+    return {"spec": {"tolerations": tolerations}}

@@ -98,7 +98,7 @@ class NodeLifecycleController(Controller):
         self._asking_since_s.pop(key, None)
         if silent_s > self._grace_s:
             node = await self._mark_unknown(node)
-        await self._write_taints(node)
+        await self._write_taints_and_labels(node)
         if meta.condition_is(node, "Ready", "Unknown"):
             await self._mark_pods(node)
         left_s = self._grace_s - silent_s + 0.05
@@ -138,19 +138,20 @@ class NodeLifecycleController(Controller):
         self.events.event(_as_reference(node), "Normal", "NodeNotReady", message)
         return changed
 
-    async def _write_taints(self, node: Object) -> None:
+    async def _write_taints_and_labels(self, node: Object) -> None:
         new = taints.wanted(node, self.clock.wall(), self._may_evict(node))
-        if new == ((node.get("spec") or {}).get("taints") or []):
+        labels = _outdated_beta_labels(node)
+        if not labels and new == ((node.get("spec") or {}).get("taints") or []):
             return
         metadata = node["metadata"]
         patch = {
-            "metadata": {"resourceVersion": metadata["resourceVersion"]},
+            "metadata": {"resourceVersion": metadata["resourceVersion"], "labels": labels},
             "spec": {"taints": new},
         }
         await self.client.patch("nodes", metadata["name"], patch)
 
     def _may_evict(self, node: Object) -> bool:
-        if meta.condition_is(node, "Ready", "True"):
+        if meta.condition(node, "Ready") is None or meta.condition_is(node, "Ready"):
             return False
         now_s = self.clock.now()
         self._evictions.count(self.informers.of("nodes").list, now_s)
@@ -177,6 +178,15 @@ class NodeLifecycleController(Controller):
 
 def index_by_node(pod: Object) -> Iterable[str]:
     return [pods.node_name(pod)] if pods.node_name(pod) else []
+
+
+def _outdated_beta_labels(node: Object) -> dict[str, str]:
+    """Return the corrections to the deprecated labels, which old manifests still select."""
+    labels = node["metadata"].get("labels") or {}
+    stable = (key for key in ("kubernetes.io/os", "kubernetes.io/arch") if key in labels)
+    return {
+        f"beta.{key}": labels[key] for key in stable if labels.get(f"beta.{key}") != labels[key]
+    }
 
 
 def _as_reference(node: Object) -> Object:

@@ -20,12 +20,17 @@ NODES_PER_S, NODES_PER_S_IF_UNHEALTHY = 0.1, 0.01
 UNHEALTHY_FRACTION, UNHEALTHY_MIN = 0.55, 3
 SMALL_ZONE = 50
 COUNTED_FOR_S = 1.0
+EXCLUDED = "node.kubernetes.io/exclude-disruption"
 
 
 def zone_of(node: Object) -> Zone:
     labels = node["metadata"].get("labels") or {}
-    region, zone = (f"topology.kubernetes.io/{name}" for name in ("region", "zone"))
-    return labels.get(region, ""), labels.get(zone, "")
+    region, zone = (
+        labels.get(f"failure-domain.beta.kubernetes.io/{name}")
+        or labels.get(f"topology.kubernetes.io/{name}", "")
+        for name in ("region", "zone")
+    )
+    return region, zone
 
 
 def nodes_per_s(ready: int, not_ready: int) -> float:
@@ -55,6 +60,8 @@ class Evictions:
         self._ready.clear()
         self._not_ready.clear()
         for node in nodes():
+            if EXCLUDED in (node["metadata"].get("labels") or {}):
+                continue
             ready = meta.condition_is(node, "Ready", "True")
             (self._ready if ready else self._not_ready)[zone_of(node)] += 1
 
@@ -68,7 +75,8 @@ class Evictions:
     def grant(self, node: Object, now_s: float) -> bool:
         zone = zone_of(node)
         rate = nodes_per_s(self._ready[zone], self._not_ready[zone])
-        if self.stopped or (now_s - self._last_s.get(zone, float("-inf"))) * rate < 1:
+        waited_s = now_s - self._last_s.get(zone, float("-inf"))
+        if self.stopped or rate == 0 or waited_s * rate < 1:
             return False
         self._last_s[zone] = now_s
         return True

@@ -56,7 +56,7 @@ class TaintEvictionController(Controller):
         return None
 
     def _due_s(self, key: str, pod: Object) -> float | None:
-        if pods.is_deleting(pod) or pods.is_terminated(pod):
+        if pods.is_deleting(pod):
             return None
         node = self.informers.of("nodes").get(pods.node_name(pod)) or {}
         present = (node.get("spec") or {}).get("taints") or []
@@ -95,12 +95,16 @@ async def evict(controller: Controller, pod: Object, event: str, manager: str) -
 
 async def mark_disrupted(context: Context, pod: Object, reason: str, message: str) -> None:
     """Add the DisruptionTarget condition to a pod that is about to be deleted."""
-    condition = {
+    condition = disruption_condition(pod, reason, message, context.seams.clock.wall())
+    await patch_status(context.client, pod, {"conditions": [condition]})
+
+
+def disruption_condition(pod: Object, reason: str, message: str, now_s: float) -> Object:
+    return {
         "type": "DisruptionTarget",
         "status": "True",
         "reason": reason,
         "message": message,
-        "lastTransitionTime": meta.format_time(context.seams.clock.wall()),
+        "lastTransitionTime": meta.format_time(now_s),
         **meta.observed_generation(pod),
     }
-    await patch_status(context.client, pod, {"conditions": [condition]})

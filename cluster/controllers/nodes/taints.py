@@ -40,9 +40,11 @@ def wanted(node: Object, now_s: float, evicting: bool) -> list[Object]:
     kept = [t for t in current if not _is_ours(t) or (t["key"], t["effect"]) in due]
     present = {(t["key"], t["effect"]) for t in kept}
     added = [{"key": key, "effect": effect} for key, effect in sorted(due - present)]
+    # A node that alternates between not ready and unreachable must not postpone its evictions.
+    evicting_since = next((t.get("timeAdded") for t in current if _evicts(t)), None)
     for taint in added:
-        if taint["effect"] == "NoExecute" or taint["key"] != UNSCHEDULABLE:
-            taint["timeAdded"] = meta.format_time(now_s)
+        inherited = evicting_since if _evicts(taint) else None
+        taint["timeAdded"] = inherited or meta.format_time(now_s)
     return [*kept, *added]
 
 
@@ -59,7 +61,11 @@ def _due(node: Object) -> Iterable[tuple[str, str]]:
 
 def is_evicting(node: Object) -> bool:
     present = (node.get("spec") or {}).get("taints") or ()
-    return any(taint["key"] in _EVICTING and taint["effect"] == "NoExecute" for taint in present)
+    return any(map(_evicts, present))
+
+
+def _evicts(taint: Object) -> bool:
+    return bool(taint["key"] in _EVICTING and taint["effect"] == "NoExecute")
 
 
 def _is_ours(taint: Object) -> bool:
@@ -75,26 +81,26 @@ def evict_at_s(
     `seen_s` is the start time for taints without `timeAdded`, such as those added by kubectl.
     `limit_s` limits how long not-ready and unreachable nodes are tolerated.
     """
+    # A pod that arrives on a tainted node gets its whole toleration time.
+    scheduled = (meta.condition(pod, "PodScheduled") or {}).get("lastTransitionTime")
+    arrived = scheduled or (pod.get("metadata") or {}).get("creationTimestamp")
+    arrived_s = meta.parse_time(arrived) if arrived else 0.0
     times = []
     for taint in taints:
         if taint["effect"] == "NoExecute":
             since_s = meta.parse_time(taint["timeAdded"]) if taint.get("timeAdded") else seen_s
             stay_s = _stay_s(pod, taint, limit_s)
-            times += [since_s + stay_s] if stay_s is not None else []
+            times += [max(since_s, arrived_s) + stay_s] if stay_s is not None else []
     return min(times, default=None)
 
 
 def _stay_s(pod: Object, taint: Object, limit_s: float | None) -> float | None:
-    """Return how long a pod tolerates a taint: the shortest time of its matching tolerations."""
+    """Return how long a pod tolerates a taint. Only the first matching toleration counts."""
     tolerations = (pod.get("spec") or {}).get("tolerations") or ()
-    matching = [t for t in tolerations if tolerates(t, taint)]
-    if not matching:
+    toleration = next((t for t in tolerations if tolerates(t, taint)), None)
+    if toleration is None:
         return 0.0
-    limits = [
-        max(0.0, float(t["tolerationSeconds"]))
-        for t in matching
-        if t.get("tolerationSeconds") is not None
-    ]
-    if limits and limit_s is not None and taint["key"] in _EVICTING:
-        limits.append(limit_s)
-    return min(limits, default=None)
+    if toleration.get("tolerationSeconds") is None:
+        return None
+    stay_s = max(0.0, float(toleration["tolerationSeconds"]))
+    return min(stay_s, limit_s) if limit_s is not None and _evicts(taint) else stay_s

@@ -75,7 +75,7 @@ class DisruptionController(Controller):
             self.events.event(budget, "Warning", "UnmanagedPods", _unmanaged(selector))
         now_s = self.clock.wall()
         try:
-            find = self._finder(await self._custom(mine))
+            find = self._finder(await self._custom(mine) if counts_replicas(budget) else {})
             status, again_s = status_of(budget, mine, find, now_s)
         except (LookupError, ApiError) as error:
             message = f"Failed to calculate the number of expected pods: {error}"
@@ -193,15 +193,15 @@ def expected_scale(mine: Iterable[Object], find: Find) -> int:
     scales: dict[str, int] = {}
     for pod in mine:
         reference = meta.controller_of(pod)
-        while reference is not None:
-            owner = find(reference, meta.namespace(pod))
-            if owner is None:
-                break
-            above = meta.controller_of(owner)
-            if above is None or above["kind"] != "Deployment":
-                scales[owner["metadata"]["uid"]] = int(owner["spec"].get("replicas", 1))
-                break
-            reference = above
+        if reference is None:
+            continue
+        owner = find(reference, meta.namespace(pod))
+        if owner is None:
+            raise LookupError(f"the controller of pod {meta.name(pod)} does not exist")
+        above = meta.controller_of(owner)
+        if above is not None and _resource_of(above) == "deployments.apps":
+            owner = find(above, meta.namespace(pod)) or owner
+        scales[owner["metadata"]["uid"]] = int(owner["spec"].get("replicas") or 0)
     return sum(scales.values())
 
 
@@ -213,7 +213,9 @@ def expected(budget: Object, mine: Sequence[Object], find: Find) -> tuple[int, i
     if spec.get("maxUnavailable") is not None:
         total = expected_scale(mine, find)
         return total, max(0, total - intstr.resolve(spec["maxUnavailable"], total, True))
-    least = spec.get("minAvailable", 1)
+    least = spec.get("minAvailable")
+    if least is None:
+        return 0, 0  # A budget without expected pods allows no eviction.
     total = expected_scale(mine, find) if intstr.is_percent(least) else len(mine)
     return total, intstr.resolve(least, total, True)
 

@@ -62,6 +62,7 @@ class AttachDetach(Controller):
             Watch("pods", lambda pod: _nodes_of(pod) if claims_of(pod) else ()),
             Watch("nodes"),
             Watch(CLAIMS, self._nodes_of_claim),
+            Watch(VOLUMES, self._nodes_of_volume),
             Watch(ATTACHMENTS, self._nodes_of_attachment),
             Watch(DRIVERS, lambda _: [meta.name(node) for node in self._nodes.list()]),
         ]
@@ -69,6 +70,11 @@ class AttachDetach(Controller):
     def _nodes_of_claim(self, claim: Object) -> Iterable[str]:
         users = self._pods.by_index("claim", meta.key(claim))
         return {node for pod in users for node in _nodes_of(pod)}
+
+    def _nodes_of_volume(self, volume: Object) -> Iterable[str]:
+        reference = volume["spec"].get("claimRef") or {}
+        claim = self._claims.get(f"{reference.get('namespace')}/{reference.get('name')}")
+        return self._nodes_of_claim(claim) if claim else ()
 
     def _nodes_of_attachment(self, attachment: Object) -> Iterable[str]:
         """Yield an attachment's node and the nodes that wait for its volume."""
@@ -180,11 +186,11 @@ class AttachDetach(Controller):
         since_s = self._unwanted_since.setdefault(name, self.clock.now())
         if node is None or self._unique_name(attachment) not in _in_use(node):
             return 0.0
-        if meta.condition_is(node, "Ready"):
-            return _RETRY_S
         taints = (node.get("spec") or {}).get("taints") or ()
         if any(taint["key"] == OUT_OF_SERVICE for taint in taints):
             return 0.0
+        if meta.condition_is(node, "Ready"):
+            return _RETRY_S
         return max(0.0, since_s + self._force_after_s - self.clock.now())
 
     def _unique_name(self, attachment: Object) -> str:

@@ -6,8 +6,8 @@ import copy
 from collections.abc import Iterable, Sequence
 
 from cluster.controllers import pods
-from cluster.controllers.framework import Controller, Result, Watch
-from cluster.controllers.workloads import adoption
+from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.storage.volume_protection import claims_of
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -19,11 +19,19 @@ class EphemeralVolumeController(Controller):
     name = "ephemeral-volume"
     account = "ephemeral-volume-controller"
 
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._pods = self.informers.indexed("pods", "claim", claims_of)
+
     def watches(self) -> Sequence[Watch]:
-        return [Watch("pods", _that_need_claims), Watch(CLAIMS, adoption.owner_of("Pod"))]
+        return [Watch("pods", _that_need_claims), Watch(CLAIMS, self._keys_of_claim)]
+
+    def _keys_of_claim(self, claim: Object) -> Iterable[str]:
+        """Return the pods that need a claim of this name, whichever pod owns the current one."""
+        return map(meta.key, self._pods.by_index("claim", meta.key(claim)))
 
     async def reconcile(self, key: str) -> Result | None:
-        pod = self.informers.of("pods").get(key)
+        pod = self._pods.get(key)
         if pod is None or pods.is_deleting(pod) or pods.is_terminated(pod):
             return None
         for claim in claims(pod):
@@ -44,7 +52,7 @@ class EphemeralVolumeController(Controller):
                     self._refuse(pod, claim)
                 return
             message = f"ephemeral volume {claim['metadata']['name']}: {error}"
-            self.events.event(pod, "Warning", "FailedCreate", message)
+            self.events.event(pod, "Warning", "FailedBinding", message)
             raise
 
     def _refuse(self, pod: Object, claim: Object) -> None:
@@ -53,7 +61,7 @@ class EphemeralVolumeController(Controller):
         """
         name = claim["metadata"]["name"]
         message = f"PVC {name} was not created for pod {meta.key(pod)} (pod is not owner)"
-        self.events.event(pod, "Warning", "FailedCreate", message)
+        self.events.event(pod, "Warning", "FailedBinding", message)
 
 
 def claims(pod: Object) -> list[Object]:

@@ -17,7 +17,7 @@ ATTRIBUTES_FINALIZER = "kubernetes.io/vac-protection"
 
 
 class ClaimProtection(Controller):
-    """Keeps a claim's finalizer while any unfinished pod uses the claim."""
+    """Keeps a claim's finalizer while any scheduled pod uses the claim."""
 
     name = "persistentvolumeclaim-protection"
     account = "pvc-protection-controller"
@@ -33,12 +33,12 @@ class ClaimProtection(Controller):
         claim = self.informers.of(CLAIMS).get(key)
         if claim is None:
             return None
-        used = any(map(_uses, self._pods.by_index("claim", key)))
+        used = any(_uses(pod, claim) for pod in self._pods.by_index("claim", key))
         if pods.is_deleting(claim) and not used:
             # The cache may not have a pod that was just created.
             namespace = meta.namespace(claim)
             every = (await self.client.list("pods", namespace))["items"]
-            used = any(_uses(pod) and key in claims_of(pod) for pod in every)
+            used = any(key in claims_of(pod) and _uses(pod, claim) for pod in every)
         await _keep(self, CLAIMS, claim, CLAIM_FINALIZER, used)
         return None
 
@@ -116,10 +116,13 @@ def claims_of(pod: Object) -> Iterable[str]:
     return [f"{metadata['namespace']}/{name}" for name in names]
 
 
-def _uses(pod: Object) -> bool:
-    """Whether a pod counts as using its claims.
-
-    Finished pods and deleted unscheduled pods do not.
-    """
-    waits = pods.is_deleting(pod) and not pods.node_name(pod)
-    return not pods.is_terminated(pod) and not waits
+def _uses(pod: Object, claim: Object) -> bool:
+    """Whether a pod that names a claim keeps it from being deleted. Finished pods do."""
+    if not pods.node_name(pod):
+        return False
+    sources = (volume.get("persistentVolumeClaim") or {} for volume in pod["spec"]["volumes"])
+    if any(source.get("claimName") == meta.name(claim) for source in sources):
+        return True
+    # A stopped pod may be waiting for the deletion of its own ephemeral claim.
+    is_stopped = pod["metadata"].get("deletionGracePeriodSeconds") == 0
+    return not is_stopped and (meta.controller_of(claim) or {}).get("uid") == pod["metadata"]["uid"]

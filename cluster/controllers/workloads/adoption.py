@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from cluster.client import Client, Informer
 from cluster.machinery import meta, selectors
@@ -46,9 +46,16 @@ def selector_of(owner: Object) -> selectors.LabelSelector:
 
 
 async def claim(
-    client: Client, owner: Object, children: Iterable[Object], resource: str
+    client: Client,
+    owner: Object,
+    children: Iterable[Object],
+    resource: str,
+    finalizers: Sequence[str] = (),
 ) -> list[Object]:
-    """Adopt matching orphans, release children that no longer match, and return the children."""
+    """Adopt matching orphans, release children that no longer match, and return the children.
+
+    Adopted children get the `finalizers`.
+    """
     selector = selector_of(owner)
     deleting = bool(owner["metadata"].get("deletionTimestamp"))
     mine: list[Object] = []
@@ -67,7 +74,7 @@ async def claim(
             if not checked:
                 await _still_there(client, owner)
                 checked = True
-            if adopted := await _adopt(client, owner, child, resource):
+            if adopted := await _adopt(client, owner, child, resource, finalizers):
                 mine.append(adopted)
     return mine
 
@@ -92,9 +99,13 @@ def resource_for(obj: Object) -> Resource:
     return resource
 
 
-async def _adopt(client: Client, owner: Object, child: Object, resource: str) -> Object | None:
+async def _adopt(
+    client: Client, owner: Object, child: Object, resource: str, finalizers: Sequence[str]
+) -> Object | None:
     references = [meta.owner_reference(owner)]
     patch = {"metadata": {"ownerReferences": references, "uid": child["metadata"]["uid"]}}
+    if finalizers:
+        patch["metadata"]["finalizers"] = list(finalizers)
     return await _patch(client, child, patch, resource)
 
 

@@ -31,6 +31,15 @@ def corrected(
     return None if ours == right else [*others, *right]
 
 
+def awaits_collection(claim: Object, owner: Object, ordinal: int) -> bool:
+    """Whether a scale-down handed the claim to this ordinal's pod, to be deleted with that pod."""
+    policy = owner["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
+    owners = {(r["kind"], r["name"]) for r in claim["metadata"].get("ownerReferences") or ()}
+    return (
+        policy.get("whenScaled") == "Delete" and ("Pod", f"{meta.name(owner)}-{ordinal}") in owners
+    )
+
+
 def _is_of(reference: Object, objects: Sequence[Object]) -> bool:
     named = reference.get("apiVersion"), reference.get("kind"), reference.get("name")
     return any(named == (o["apiVersion"], o["kind"], o["metadata"]["name"]) for o in objects)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, tzinfo
-from zoneinfo import ZoneInfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.framework import Context, Controller, Result, Watch, then_write_status
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.job_view import is_finished
 from cluster.machinery import cron, cron_times, meta
@@ -39,19 +39,14 @@ class CronJobController(Controller):
             return None
         jobs = list(self._jobs.by_index("controller", cronjob["metadata"]["uid"]))
         status = copy.deepcopy(cronjob.get("status") or {})
-        await self._follow(cronjob, status, jobs)
-        failure, again = None, None
-        try:
-            again = await self._run(cronjob, status)
-        except Exception as error:
-            failure = error
-        await self._clean(cronjob, jobs)
+        async with then_write_status(lambda _: self._write_status(cronjob, status)):
+            await self._follow(cronjob, status, jobs)
+            await self._clean(cronjob, jobs)  # This may free the quota that the next Job needs.
+            return await self._run(cronjob, status)
+
+    async def _write_status(self, cronjob: Object, status: Object) -> None:
         if _plain(status) != _plain(cronjob.get("status") or {}):
-            new = {**cronjob, "status": status}
-            await self.client.update(CRONJOBS, new, subresource="status")
-        if failure is not None:
-            raise failure
-        return again
+            await self.client.update(CRONJOBS, {**cronjob, "status": status}, subresource="status")
 
     async def _follow(self, cronjob: Object, status: Object, jobs: Iterable[Object]) -> None:
         """Remove finished and missing Jobs from the list of active Jobs."""
@@ -89,6 +84,10 @@ class CronJobController(Controller):
             return None
         try:
             schedule, zone = cron.parse(spec["schedule"]), zone_of(spec)
+        except ZoneInfoNotFoundError:
+            message = f"unknown timeZone {spec['timeZone']!r}: install tzdata on the manager's host"
+            self.events.event(cronjob, "Warning", "UnknownTimeZone", message)
+            return None
         except (ValueError, OSError) as error:
             message = f"unparseable schedule: {spec['schedule']!r}: {error}"
             self.events.event(cronjob, "Warning", "UnparseableSchedule", message)
@@ -120,6 +119,9 @@ class CronJobController(Controller):
             message = f"Missed scheduled time to start a job: {when}"
             self.events.event(cronjob, "Warning", "MissSchedule", message)
             return
+        new = job_of(cronjob, due_s, zone)
+        if any(reference["name"] == meta.name(new) for reference in status["active"]):
+            return
         policy = spec.get("concurrencyPolicy")
         if policy == "Forbid" and status["active"]:
             message = (
@@ -132,7 +134,7 @@ class CronJobController(Controller):
             for reference in status["active"]:
                 await self._delete(cronjob, reference["name"], reference["uid"])
             status["active"] = []
-        job = await self._create(cronjob, job_of(cronjob, due_s, zone))
+        job = await self._create(cronjob, new)
         if job is not None:
             status["active"] = [*status["active"], _reference(job)]
         status["lastScheduleTime"] = meta.format_time(due_s)
@@ -161,7 +163,11 @@ class CronJobController(Controller):
         if cronjob["metadata"].get("deletionTimestamp"):
             return
         for job in beyond_history(cronjob, jobs):
-            await self._delete(cronjob, job["metadata"]["name"], job["metadata"]["uid"])
+            try:
+                await self._delete(cronjob, job["metadata"]["name"], job["metadata"]["uid"])
+            except ApiError as error:  # An old Job must not block the next run.
+                message = f"failed to delete job {meta.name(job)}: {error}"
+                self.events.event(cronjob, "Warning", "FailedDelete", message)
 
     async def _delete(self, cronjob: Object, name: str, uid: str) -> None:
         try:
@@ -176,7 +182,7 @@ class CronJobController(Controller):
 
 
 def zone_of(spec: Object) -> tzinfo:
-    """Return the schedule's time zone (default UTC). Raises ValueError or OSError if unknown."""
+    """Return the schedule's time zone (default UTC). Raises ZoneInfoNotFoundError."""
     name = spec.get("timeZone")
     return ZoneInfo(name) if name else UTC
 

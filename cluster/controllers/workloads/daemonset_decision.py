@@ -31,7 +31,10 @@ class PodChanges:
 
 
 def tolerations(spec: Object) -> list[Object]:
-    """Return the template's tolerations plus those that every daemon pod gets."""
+    """Return the template's tolerations plus those that every daemon pod gets.
+
+    If the template has one of these with a time limit, the limit is removed.
+    """
     added = [
         {"key": key, "operator": "Exists", "effect": "NoExecute"}
         for key in (taints.NOT_READY, taints.UNREACHABLE)
@@ -41,8 +44,11 @@ def tolerations(spec: Object) -> list[Object]:
         {"key": f"node.kubernetes.io/{name}", "operator": "Exists", "effect": "NoSchedule"}
         for name in names
     ]
-    given = spec.get("tolerations") or []
-    return [*given, *(each for each in added if each not in given)]
+    own = []
+    for toleration in spec.get("tolerations") or ():
+        unlimited = {key: value for key, value in toleration.items() if key != "tolerationSeconds"}
+        own.append(unlimited if unlimited in added else toleration)
+    return [*own, *(each for each in added if each not in own)]
 
 
 def should_run(owner: Object, node: Object) -> tuple[bool, bool]:
@@ -91,6 +97,10 @@ def is_updated(pod: Object, digest: str) -> bool:
     return (pod["metadata"].get("labels") or {}).get(HASH) == digest
 
 
+def is_rolling(owner: Object) -> bool:
+    return (owner["spec"].get("updateStrategy") or {}).get("type") != "OnDelete"
+
+
 def limits(owner: Object, desired: int) -> tuple[int, int]:
     """Return maxSurge and maxUnavailable, both rounded up and never both 0."""
     rolling = (owner["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}
@@ -107,19 +117,24 @@ def placement(
     During a surge update, a node may have two pods.
     """
     changes = PodChanges()
-    surges = limits(owner, len(nodes))[0] > 0
+    surges = is_rolling(owner) and limits(owner, len(nodes))[0] > 0
     for node in nodes:
         here = by_node.get(node["metadata"]["name"], ())
         run, stay = should_run(owner, node)
-        if run and not here:
+        # With a surge, a replacement does not wait for a terminating pod.
+        is_occupied = any(map(pods.is_active, here)) if surges else bool(here)
+        if run and not is_occupied:
             changes.create.append(node["metadata"]["name"])
-        elif stay:
+        if stay:
             changes.delete += _surplus(owner, here, digest, surges, now_s)
         else:
             changes.delete += [pod for pod in here if not pods.is_deleting(pod)]
     known = {node["metadata"]["name"] for node in nodes}
     for name, stray in by_node.items():
-        changes.delete += [p for p in stray if name not in known and not pods.node_name(p)]
+        if name not in known:
+            changes.delete += [
+                p for p in stray if not pods.node_name(p) and not pods.is_deleting(p)
+            ]
     return changes
 
 
@@ -140,12 +155,15 @@ def _surplus(
 def update(
     owner: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now_s: float
 ) -> PodChanges:
-    """Plan the next step of a rolling update within its limits."""
+    """Plan the next step of a rolling update within its limits.
+
+    Pods that may stay on a node, but could not be created there, take part too.
+    """
     wanted = [n["metadata"]["name"] for n in nodes if should_run(owner, n)[0]]
     surge, unavailable = limits(owner, len(wanted))
-    pairs = {name: _pair(by_node.get(name, ()), digest) for name in wanted}
+    pairs = {name: _pair(by_node.get(name, ()), digest) for name in (*wanted, *by_node)}
     if surge:
-        return _surging(owner, pairs, surge, now_s)
+        return _surging(owner, pairs, set(wanted), surge, now_s)
     return _replacing(owner, pairs, unavailable, now_s)
 
 
@@ -185,25 +203,29 @@ def _replacing(
 
 
 def _surging(
-    owner: Object, pairs: Mapping[str, Pair | None], limit: int, now_s: float
+    owner: Object, pairs: Mapping[str, Pair | None], eligible: set[str], limit: int, now_s: float
 ) -> PodChanges:
-    changes, surging, candidates = PodChanges(), 0, []
+    changes, surging, available = PodChanges(), 0, 0
+    candidates: list[str] = []
+    retiring: list[Object] = []
     for name, pair in pairs.items():
-        if pair is None:
-            surging += 1
-            continue
-        new, old = pair
+        surging += pair is None
+        new, old = pair or (None, None)
+        serving = old or new
+        is_available = serving is not None and _available(owner, serving, now_s)
+        available += is_available
         if old is None:
             continue
-        if new is None and not _available(owner, old, now_s):
-            changes.create.append(name)
+        if new is None and name in eligible:
+            (candidates if is_available else changes.create).append(name)
         elif new is None:
-            candidates.append(name)
-        elif not _available(owner, old, now_s) or _available(owner, new, now_s):
+            (retiring if is_available else changes.delete).append(old)
+        elif _available(owner, new, now_s):
             changes.delete.append(old)
         else:
             surging += 1
     changes.create += candidates[: max(0, limit - surging)]
+    changes.delete += retiring[: max(0, available - len(eligible))]
     return changes
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from cluster.controllers import pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.namespaces import is_ending
 from cluster.controllers.removal import remove
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads import deployment_facts as facts
@@ -90,12 +91,22 @@ class DeploymentController(Controller):
 
     async def _roll(self, deployment: Object, sets: list[Object]) -> Result | None:
         paused = bool(deployment["spec"].get("paused"))
+        if not paused and facts.annotation(deployment, facts.ROLLBACK_TO).isdecimal():
+            await self._roll_back(deployment, sets)
+            return None
         if paused or rollout.is_scaling(deployment, sets):
             await self._only_scale(deployment, sets, paused)
             return None
         if facts.is_rolling(deployment):
             return await self._rolling_update(deployment, sets)
         return await self._recreate(deployment, sets)
+
+    async def _roll_back(self, deployment: Object, sets: list[Object]) -> None:
+        target = facts.rollback_target(deployment, sets)
+        await self.client.update(DEPLOYMENTS, facts.rolled_back(deployment, target))
+        if target is None:
+            message = "cannot roll back to an unknown revision: see kubectl rollout history"
+            self.events.event(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message)
 
     async def _only_scale(self, deployment: Object, sets: list[Object], paused: bool) -> None:
         new = facts.find_new(deployment, sets)
@@ -128,6 +139,9 @@ class DeploymentController(Controller):
 
     async def _recreate(self, deployment: Object, sets: list[Object]) -> Result | None:
         new = facts.find_new(deployment, sets)
+        if new is not None:
+            new = await self._refresh(deployment, new, sets)
+            sets = _replaced(sets, new)
         old = facts.find_old(new, sets)
         if shrinking := facts.active(old):
             for item in shrinking:
@@ -143,7 +157,8 @@ class DeploymentController(Controller):
 
     def _has_running_pods(self, item: Object) -> bool:
         children = self._pods.by_index("controller", item["metadata"]["uid"])
-        return any(not pods.is_terminated(pod) for pod in children)
+        # The pod cache may lag behind the ReplicaSet's status.
+        return facts.counted(item, "replicas") > 0 or not all(map(pods.is_terminated, children))
 
     async def _ensure_new(self, deployment: Object, sets: Sequence[Object]) -> Object:
         found = facts.find_new(deployment, sets)
@@ -224,7 +239,7 @@ class DeploymentController(Controller):
     async def _note_failure(self, deployment: Object, error: ApiError) -> None:
         message = f"Failed to create new replica set: {error}"
         self.events.event(deployment, "Warning", "ReplicaSetCreateError", message)
-        if statuses.deadline_s(deployment) is None or error.code == 403:
+        if statuses.deadline_s(deployment) is None or is_ending(error):
             return
         status = copy.deepcopy(deployment.get("status") or {})
         reason = "ReplicaSetCreateError"

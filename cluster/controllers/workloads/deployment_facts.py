@@ -19,9 +19,12 @@ REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED = "deployment.kubernetes.io/desired-replicas"
 MAXIMUM = "deployment.kubernetes.io/max-replicas"
+ROLLBACK_TO = "deprecated.deployment.rollback.to"
+HISTORY_LENGTH_MAX = 2000
+NAME_LENGTH_MAX = 253
 _OWN_ANNOTATIONS = {
     "kubectl.kubernetes.io/last-applied-configuration",
-    "deprecated.deployment.rollback.to",
+    ROLLBACK_TO,
     REVISION,
     REVISION_HISTORY,
     DESIRED,
@@ -78,15 +81,18 @@ def same_template(one: Object, other: Object) -> bool:
 
 
 def _comparable(owner: Object) -> Any:
-    return plain(equality.normal_template(template_without_hash(owner)))
+    return comparable_template(template_without_hash(owner))
 
 
-def plain(value: Any) -> Any:
-    """Remove nulls and empty maps and lists, which are equivalent to absent fields."""
+def comparable_template(template: Object) -> Object:
+    """Normalize a pod template. Empty structs stay: `namespaceSelector: {}` has a meaning."""
+    return equality.normal_template(_without_unset(template))
+
+
+def _without_unset(value: Any) -> Any:
     if isinstance(value, Mapping):
-        items = {key: plain(item) for key, item in value.items()}
-        return {k: v for k, v in items.items() if v is not None and v not in ({}, [])}
-    return [plain(item) for item in value] if isinstance(value, list) else value
+        return {key: _without_unset(item) for key, item in value.items() if item not in (None, [])}
+    return [_without_unset(item) for item in value] if isinstance(value, list) else value
 
 
 def template_hash(deployment: Object) -> str:
@@ -133,8 +139,31 @@ def with_revision(annotations: Mapping[str, str], number: int) -> dict[str, str]
         return result
     if old:
         history = result.get(REVISION_HISTORY, "")
-        result[REVISION_HISTORY] = f"{history},{old}" if history else old
+        history = f"{history},{old}" if history else old
+        if len(history) > HISTORY_LENGTH_MAX:
+            history = history[-HISTORY_LENGTH_MAX - 1 :].partition(",")[2]
+        result[REVISION_HISTORY] = history
     return result | {REVISION: str(number)}
+
+
+def rollback_target(deployment: Object, sets: Sequence[Object]) -> Object | None:
+    """Return the ReplicaSet that the rollback annotation names. 0 is the previous revision."""
+    number = int(annotation(deployment, ROLLBACK_TO))
+    if number == 0:
+        return sorted(sets, key=revision)[-2] if len(sets) > 1 else None
+    return next((each for each in sets if revision(each) == number), None)
+
+
+def rolled_back(deployment: Object, target: Object | None) -> Object:
+    """Return the Deployment without its rollback annotation, and with the target's template."""
+    changed = copy.deepcopy(deployment)
+    annotations = changed["metadata"]["annotations"]
+    del annotations[ROLLBACK_TO]
+    if target is not None and not same_template(deployment, target):
+        own = {key: text for key, text in annotations.items() if key in _OWN_ANNOTATIONS}
+        changed["metadata"]["annotations"] = copied_annotations(target, own)
+        changed["spec"]["template"] = template_without_hash(target)
+    return changed
 
 
 def size_annotations(deployment: Object) -> dict[str, str]:
@@ -163,7 +192,7 @@ def new_replica_set(deployment: Object, replicas: int, number: int) -> Object:
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
-            "name": f"{metadata['name']}-{digest}",
+            "name": f"{metadata['name'][: NAME_LENGTH_MAX - len(digest) - 1]}-{digest}",
             "namespace": metadata["namespace"],
             "labels": dict(template["metadata"]["labels"]),
             "annotations": annotations | size_annotations(deployment),

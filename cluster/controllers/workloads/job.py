@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from cluster.controllers import pods
-from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.framework import Context, Controller, Result, Watch, then_write_status
 from cluster.controllers.workloads import job_indexes, job_status
 from cluster.controllers.workloads.job_view import (
     FINALIZER,
@@ -24,7 +24,13 @@ from cluster.controllers.workloads.job_view import (
     is_suspended,
     is_tracked,
 )
-from cluster.controllers.workloads.pod_control import BURST, PodControl, pod_of, raise_first
+from cluster.controllers.workloads.pod_control import (
+    BURST,
+    PREFIX_LENGTH_MAX,
+    PodControl,
+    pod_of,
+    raise_first,
+)
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -104,23 +110,28 @@ class JobController(Controller):
 
     async def _sync(self, key: str, job: Object) -> Result | None:
         fresh = self._control.expected.satisfied(key)
-        mine = await self._control.claim(job, self._control.candidates(job))
+        mine = await self._control.claim(job, self._control.candidates(job), [FINALIZER])
         view = View(job, mine, self._untracked)
         now_s = self.clock.wall()
-        status = job_status.begin(job, now_s)
         self._note_failures(key, view)
-        end, again, failure = view.end(now_s), None, None
-        # Count pending deletions as done, because the cache shows them only later.
-        active, terminating = list(view.active), len(view.terminating)
-        if end is not None and fresh:
-            await self._control.delete(key, job, active, whatever_they_do=True)
-            terminating += len(active)
-            active = []
-        elif fresh and not pods.is_deleting(job):
-            try:
+        end, again = view.end(now_s), None
+        # A Job cannot finish while the deletion of its pods fails.
+        async with then_write_status(
+            lambda error: self._write_status(key, view, None if error else end, fresh)
+        ):
+            if end is not None and fresh:
+                await self._control.delete(key, job, view.active, whatever_they_do=True)
+            elif fresh and not pods.is_deleting(job):
                 again = await self._manage(key, view, now_s)
-            except Exception as error:
-                failure = error
+        return _sooner(again, view.deadline_in_s(now_s) if end is None else None)
+
+    async def _write_status(self, key: str, view: View, end: End | None, fresh: bool) -> None:
+        job, now_s = view.job, self.clock.wall()
+        status = job_status.begin(job, now_s)
+        active, terminating = view.active, len(view.terminating)
+        if end is not None and fresh:
+            # The active pods were just deleted, which the cache shows only later.
+            active, terminating = [], terminating + len(active)
         if end is None and fresh and view.is_complete(len(view.active)):
             end = End(
                 "SuccessCriteriaMet",
@@ -133,9 +144,6 @@ class JobController(Controller):
         status["ready"] = sum(map(pods.is_ready, active))
         status["terminating"] = terminating
         await self._count(key, view, status, end, fresh)
-        if failure is not None:
-            raise failure
-        return _sooner(again, view.deadline_in_s(now_s) if end is None else None)
 
     def _note_failures(self, key: str, view: View) -> None:
         """Update the failure count. A success resets it, as in upstream's back-off store."""
@@ -156,7 +164,7 @@ class JobController(Controller):
 
         Deleted pods do not count as failures.
         """
-        surplus = view.active if is_suspended(view.job) else view.surplus(now_s)
+        surplus = view.active if is_suspended(view.job) else view.surplus()
         if surplus:
             await self._remove(key, view.job, surplus[:BURST])
             return None
@@ -185,24 +193,25 @@ class JobController(Controller):
             names = self._control.names(prefix, count)
             await self._control.create(key, view.job, [_pod(view.job, name) for name in names])
             return None
-        waits = {index: view.index_wait_s(index, now_s) for index in view.free_indexes()}
-        due = [index for index, wait_s in waits.items() if wait_s <= 0][:count]
+        waits = {index: view.index_wait_s(index, now_s) for index in view.free_indexes()[:count]}
+        due = [index for index, wait_s in waits.items() if wait_s <= 0]
         new = [self._indexed_pod(view, index) for index in due]
         await self._control.create(key, view.job, new)
         later = [wait_s for wait_s in waits.values() if wait_s > 0]
-        return Result(min(later)) if later and len(due) < count else None
+        return Result(min(later)) if later else None
 
     def _indexed_pod(self, view: View, index: int) -> Object:
-        base = f"{view.job['metadata']['name']}-{index}"
-        pod = _pod(view.job, self._control.name(f"{base}-"))
+        name, suffix = meta.name(view.job), f"-{index}-"
+        prefix = name[: PREFIX_LENGTH_MAX - len(suffix)] + suffix
+        pod = _pod(view.job, self._control.name(prefix))
         metadata = pod["metadata"]
-        metadata["generateName"] = f"{base}-"
+        metadata["generateName"] = prefix
         marks = {job_indexes.INDEX: str(index)}
         metadata["labels"] = metadata.get("labels", {}) | marks
         if view.per_index:
             marks |= view.index_annotations(index)
         metadata["annotations"] = metadata.get("annotations", {}) | marks
-        pod["spec"].setdefault("hostname", base)
+        pod["spec"]["hostname"] = f"{name}-{index}"
         _add_index_variable(pod["spec"])
         return pod
 
@@ -229,6 +238,8 @@ class JobController(Controller):
         finished = end is not None and complete and fresh and job_status.may_finish(status)
         if finished and end is not None:
             job_status.put(status, end.final, end.reason, end.message, now_s)
+            if view.completions != 0:  # A suspension cleared the time, which validation requires.
+                status.setdefault("startTime", meta.format_time(now_s))
             if end.final == "Complete":
                 status["completionTime"] = meta.format_time(now_s)
         await self._write(key, job, status)
@@ -323,13 +334,14 @@ def _job_of(pod: Object) -> list[str]:
 
 def _pod(job: Object, name: str) -> Object:
     pod = pod_of(job, name)
-    pod["metadata"]["finalizers"] = [*pod["metadata"].get("finalizers", ()), FINALIZER]
+    if not is_tracked(pod):
+        pod["metadata"]["finalizers"] = [*meta.finalizers(pod), FINALIZER]
     return pod
 
 
 def _add_index_variable(spec: Object) -> None:
     """Add JOB_COMPLETION_INDEX to the containers that do not set it themselves."""
-    source = {"fieldRef": {"fieldPath": f"metadata.annotations['{job_indexes.INDEX}']"}}
+    source = {"fieldRef": {"fieldPath": f"metadata.labels['{job_indexes.INDEX}']"}}
     for container in (*(spec.get("initContainers") or ()), *spec["containers"]):
         given = container.get("env") or []
         if not any(each["name"] == "JOB_COMPLETION_INDEX" for each in given):

@@ -117,4 +117,4 @@ def _is_met(rule: Object, succeeded: Iterable[int], completions: int) -> bool:
         required = job_indexes.parse(rule["succeededIndexes"], completions)
         done &= required
         needed = len(required) if needed is None else needed
-    return needed is not None and len(done) >= int(needed)
+    return bool(done) and needed is not None and len(done) >= int(needed)

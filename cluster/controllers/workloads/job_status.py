@@ -58,6 +58,7 @@ def count(view: View, status: Object, end: End | None) -> tuple[list[Object], bo
     if view.indexed:
         done = view.counted_indexes | new_indexes
         status["succeeded"] = len(done)
+        status.pop("completedIndexes", None)
         if done:
             status["completedIndexes"] = job_indexes.text_of(done)
         if view.per_index:
@@ -110,7 +111,9 @@ def note_suspension(job: Object, status: Object, now_s: float) -> str:
         return ""
     word = "Suspended" if suspended else "Resumed"
     put(status, "Suspended", f"Job{word}", f"Job {word.lower()}", now_s, suspended)
-    if not suspended:
+    if suspended:
+        status.pop("startTime", None)
+    else:
         status["startTime"] = meta.format_time(now_s)
     return word
 

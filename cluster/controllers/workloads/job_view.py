@@ -222,20 +222,19 @@ class View:
             return len(self.active) if self.succeeded else self.parallelism
         return max(0, min(self.completions - self.succeeded, self.parallelism))
 
-    def surplus(self, now_s: float) -> list[Object]:
+    def surplus(self) -> list[Object]:
         """Return the surplus pods to delete, starting with those that have a duplicate or invalid
         index.
         """
         extra, rest, seen = [], [], set[int]()
-        for pod in sorted(self.active, key=lambda p: p["metadata"]["creationTimestamp"]):
+        for pod in sorted(self.active, key=pods.progress, reverse=True):
             index = self.index(pod) if self.indexed else None
             if self.indexed and (index is None or index in seen):
                 extra.append(pod)
             else:
                 rest.append(pod)
                 seen |= {index} if index is not None else set()
-        count = len(self.active) - self.wanted - len(extra)
-        return extra + (pods.to_delete(rest, rest, count, now_s) if count > 0 else [])
+        return extra + rest[self.wanted :]
 
     @property
     def missing(self) -> int:
@@ -274,17 +273,20 @@ def backoff_s(failures: int) -> float:
 
 def finished_s(pod: Object) -> float:
     """Return when a pod finished, from its containers, its Ready condition or its deletion."""
-    status = pod.get("status") or {}
+    containers, sidecars = pods.container_statuses(pod)
     ends = [
         (each.get("state") or {}).get("terminated", {}).get("finishedAt")
-        for each in status.get("containerStatuses") or ()
+        for each in (*containers, *sidecars)
     ]
     if ends and all(ends):
         return max(map(meta.parse_time, ends))
     ready = meta.condition(pod, "Ready") or {}
+    if ready.get("status") == "False" and ready.get("lastTransitionTime"):
+        return meta.parse_time(ready["lastTransitionTime"])
     metadata = pod["metadata"]
-    known = ready.get("lastTransitionTime") or metadata.get("deletionTimestamp")
-    return meta.parse_time(known or metadata["creationTimestamp"])
+    if deadline := metadata.get("deletionTimestamp"):
+        return meta.parse_time(deadline) - int(metadata.get("deletionGracePeriodSeconds") or 0)
+    return meta.parse_time(metadata["creationTimestamp"])
 
 
 def _uid(pod: Object) -> str:

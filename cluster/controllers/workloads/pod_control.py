@@ -20,6 +20,7 @@ from cluster.machinery.status import ApiError
 
 ATTEMPTS = 3
 """How many times to try creating a pod when there is no response."""
+PREFIX_LENGTH_MAX = 58
 BURST = 500
 """The most pods created or deleted in one pass, like upstream's burstReplicas."""
 
@@ -75,16 +76,20 @@ class PodControl:
     def candidates(self, owner: Object) -> list[Object]:
         return adoption.candidates(self.pods, owner)
 
-    async def claim(self, owner: Object, candidates: Iterable[Object]) -> list[Object]:
+    async def claim(
+        self, owner: Object, candidates: Iterable[Object], finalizers: Sequence[str] = ()
+    ) -> list[Object]:
         """Adopt and release pods by their labels, and return the owner's pods."""
-        return await adoption.claim(self._controller.client, owner, candidates, "pods")
+        return await adoption.claim(self._controller.client, owner, candidates, "pods", finalizers)
 
     def name(self, prefix: str) -> str:
         """Generate a pod name as the API server would.
 
         Choosing it here makes creation safe to retry.
         """
-        return prefix[:58] + "".join(self._choose(meta.SUFFIX_LETTERS) for _ in range(5))
+        return prefix[:PREFIX_LENGTH_MAX] + "".join(
+            self._choose(meta.SUFFIX_LETTERS) for _ in range(5)
+        )
 
     def names(self, prefix: str, count: int) -> list[str]:
         found: dict[str, None] = {}
@@ -207,8 +212,11 @@ class PodControl:
                 )  # fmt: skip
             except BaseException as error:
                 self.expected.deleted(key, metadata["uid"])
-                if isinstance(error, ApiError) and error.code in (404, 409):
-                    return
+                if isinstance(error, ApiError):
+                    if error.code in (404, 409):
+                        return
+                    message = f"Error deleting: {error}"
+                    self._controller.events.event(owner, "Warning", "FailedDelete", message)
                 raise
             message = f"Deleted pod: {metadata['name']}"
             self._controller.events.event(owner, "Normal", "SuccessfulDelete", message)

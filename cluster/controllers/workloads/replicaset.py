@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from cluster.controllers import pods
-from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.framework import Context, Controller, Result, Watch, then_write_status
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.pod_control import BURST, PodControl, pod_of, when_available
 from cluster.machinery import meta
@@ -37,15 +37,9 @@ class ReplicaSetController(Controller):
         ready_to_act = self._control.expected.satisfied(key)
         mine = await self._claim(owner)
         active = [pod for pod in mine if pods.is_active(pod)]
-        failure: Exception | None = None
-        if ready_to_act and not pods.is_deleting(owner):
-            try:
+        async with then_write_status(lambda error: self._write_status(owner, mine, error)):
+            if ready_to_act and not pods.is_deleting(owner):
                 await self._manage(key, owner, active)
-            except Exception as error:
-                failure = error
-        await self._write_status(owner, mine, failure)
-        if failure is not None:
-            raise failure
         return when_available(owner, active, self.clock.wall())
 
     async def _claim(self, owner: Object) -> list[Object]:
@@ -67,7 +61,7 @@ class ReplicaSetController(Controller):
     def _related(self, owner: Object) -> list[Object]:
         """Return the active pods of all ReplicaSets with the same owner, usually a Deployment."""
         reference = meta.controller_of(owner)
-        family = self._sets.by_index("controller", reference["uid"]) if reference else [owner]
+        family = self._sets.by_index("controller", reference["uid"]) if reference else []
         return [
             pod
             for member in family

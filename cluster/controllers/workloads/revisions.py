@@ -9,8 +9,8 @@ from typing import Any
 
 from cluster.client import Client
 from cluster.controllers.workloads import adoption
-from cluster.controllers.workloads.deployment_facts import plain
-from cluster.machinery import equality, meta
+from cluster.controllers.workloads.deployment_facts import comparable_template
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -40,6 +40,11 @@ def hash_of(data: Object, collisions: int) -> str:
     return meta.hashed(json.dumps([data, collisions], sort_keys=True), 10)
 
 
+def digest_of(revision: Object) -> str:
+    """Return the hash label of a DaemonSet's revision. An adopted revision may have none."""
+    return str((revision["metadata"].get("labels") or {}).get(HASH) or meta.name(revision))
+
+
 def by_number(revisions: Sequence[Object]) -> list[Object]:
     return sorted(revisions, key=lambda r: (int(r["revision"]), r["metadata"]["name"]))
 
@@ -51,19 +56,21 @@ def same_data(one: Object, other: Object) -> bool:
 
 def _comparable(data: Object) -> Any:
     template = (data.get("spec") or {}).get("template") or {}
-    return plain(equality.normal_template(template))
+    return comparable_template(template)
 
 
 def surplus(owner: Object, revisions: Sequence[Object], live: Collection[str]) -> list[Object]:
     """Return the oldest revisions beyond revisionHistoryLimit, or none if that is negative.
 
-    Revisions whose names are in `live` are not counted.
+    Revisions whose names are in `live` are kept. Only in a DaemonSet do they count
+    towards the limit, apart from the newest.
     """
     limit = int(owner["spec"].get("revisionHistoryLimit", DEFAULT_LIMIT))
     if limit < 0:
         return []
     old = [r for r in by_number(revisions) if r["metadata"]["name"] not in live]
-    return old[: max(0, len(old) - limit)]
+    counted = len(revisions) - 1 if owner.get("kind") == "DaemonSet" else len(old)
+    return old[: max(0, counted - limit)]
 
 
 class History:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.controllers import pods
-from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.framework import Context, Controller, Result, Watch, then_write_status
 from cluster.controllers.workloads import adoption, claim_owners, revisions
 from cluster.controllers.workloads import statefulset_decision as decision
 from cluster.controllers.workloads.pod_control import PodControl, pod_of, when_available
@@ -37,8 +37,13 @@ class StatefulSetController(Controller):
             Watch(STATEFULSETS),
             Watch("pods", self._keys_of_pod),
             Watch(revisions.RESOURCE, adoption.owner_of("StatefulSet")),
-            Watch(CLAIMS, lambda _: ()),
+            Watch(CLAIMS, self._keys_of_claim),
         ]
+
+    def _keys_of_claim(self, claim: Object) -> Iterable[str]:
+        stem = meta.name(claim).rpartition("-")[0]
+        sets = self._sets.by_index("namespace", meta.namespace(claim))
+        return [meta.key(owner) for owner in sets if stem.endswith(f"-{meta.name(owner)}")]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
         """Return the key of the StatefulSet to reconcile when a pod changes.
@@ -62,19 +67,13 @@ class StatefulSetController(Controller):
         update = newest["metadata"]["name"]
         before = (owner.get("status") or {}).get("currentRevision") or update
         current = next((r for r in history if r["metadata"]["name"] == before), newest)
-        failure: Exception | None = None
-        if fresh and not pods.is_deleting(owner):
-            try:
-                await self._act(key, owner, by_ordinal, current, newest)
-            except Exception as error:
-                failure = error
         now_s = self.clock.wall()
         status = decision.status_of(owner, by_ordinal, current["metadata"]["name"], update, now_s)
-        await self._write_status(owner, status)
-        live = {update, status["currentRevision"], *map(decision.revision_of, by_ordinal.values())}
+        async with then_write_status(lambda _: self._write_status(owner, status)):
+            if fresh and not pods.is_deleting(owner):
+                await self._act(key, owner, by_ordinal, current, newest)
+        live = {update, meta.name(current), *map(decision.revision_of, by_ordinal.values())}
         await self._history.truncate(owner, history, live)
-        if failure is not None:
-            raise failure
         return when_available(owner, by_ordinal.values(), now_s)
 
     async def _pods_of(self, owner: Object) -> dict[int, Object]:
@@ -97,11 +96,13 @@ class StatefulSetController(Controller):
         plan = decision.step(owner, by_ordinal, update["metadata"]["name"], now_s)
         for ordinal, pod in by_ordinal.items():
             await self._retain(owner, ordinal, pod)
+            await self._restore_labels(ordinal, pod)
         # Claims are created before their pod, and again whenever the pod is pending.
+        creatable = [n for n in plan.create if not self._waits_for_claims(owner, n)]
         waiting = [n for n, pod in by_ordinal.items() if pods.phase(pod) == "Pending"]
-        for ordinal in [*plan.create, *(n for n in waiting if n in decision.ordinals(owner))]:
+        for ordinal in [*creatable, *(n for n in waiting if n in decision.ordinals(owner))]:
             await self._claim_volumes(owner, ordinal)
-        new = [self._pod(owner, ordinal, current, update) for ordinal in plan.create]
+        new = [self._pod(owner, ordinal, current, update) for ordinal in creatable]
         await self._control.create(key, owner, new)
         await self._control.delete(key, owner, plan.delete)
 
@@ -112,13 +113,29 @@ class StatefulSetController(Controller):
         template = decision.identity(shaped, ordinal, chosen["metadata"]["name"])
         return pod_of(owner, f"{owner['metadata']['name']}-{ordinal}", template)
 
+    async def _restore_labels(self, ordinal: int, pod: Object) -> None:
+        name, metadata = meta.name(pod), pod["metadata"]
+        if pods.is_active(pod) and (metadata.get("labels") or {}).get(decision.POD_NAME) != name:
+            labels = {decision.POD_NAME: name, decision.POD_INDEX: str(ordinal)}
+            patch = {"metadata": {"uid": metadata["uid"], "labels": labels}}
+            await self.client.patch("pods", name, patch, meta.namespace(pod))
+
+    def _waits_for_claims(self, owner: Object, ordinal: int) -> bool:
+        """Whether a new pod must wait, because it would use a claim that is being deleted."""
+        for template in decision.claims(owner, ordinal):
+            claim = self._claims.get(meta.key(template))
+            if claim and pods.is_deleting(claim):
+                message = f"cannot create pod {ordinal} until claim {meta.name(claim)} is deleted"
+                self.events.event(owner, "Warning", "FailedCreate", message)
+                return True
+            if claim and claim_owners.awaits_collection(claim, owner, ordinal):
+                return True
+        return False
+
     async def _claim_volumes(self, owner: Object, ordinal: int) -> None:
         for claim in decision.claims(owner, ordinal):
             name = claim["metadata"]["name"]
-            found = self._claims.get(meta.key(claim))
-            if found is not None:
-                if pods.is_deleting(found):
-                    raise RuntimeError(f"claim {name} of {meta.key(owner)} is being deleted")
+            if self._claims.get(meta.key(claim)) is not None:
                 continue
             wanted = decision.claim_owner(owner, ordinal, None)
             if wanted is not None:

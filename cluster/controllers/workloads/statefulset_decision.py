@@ -124,15 +124,13 @@ def _take_down(owner: Object, by_ordinal: Mapping[int, Object], result: Step, no
     """
     wanted = ordinals(owner)
     condemned = sorted((n for n in by_ordinal if n not in wanted), reverse=True)
-    unhealthy = [n for n in sorted(by_ordinal) if not is_healthy(by_ordinal[n])]
+    unavailable = [n for n in condemned if not _is_available(owner, by_ordinal[n], now_s)]
     for number in condemned:
         pod = by_ordinal[number]
         if is_parallel(owner):
             result.delete += [] if pods.is_deleting(pod) else [pod]
             continue
-        waits = pods.is_deleting(pod) or (
-            not _is_available(owner, pod, now_s) and unhealthy[:1] != [number]
-        )
+        waits = pods.is_deleting(pod) or number in unavailable[:-1]
         result.delete += [] if waits else [pod]
         return True
     return bool(condemned)
@@ -178,6 +176,7 @@ def identity(owner: Object, ordinal: int, revision: str) -> Object:
     labels |= {POD_NAME: name, POD_INDEX: str(ordinal), HASH: revision}
     spec = template.setdefault("spec", {})
     spec["hostname"] = name
+    spec.pop("subdomain", None)
     if owner["spec"].get("serviceName"):
         spec["subdomain"] = owner["spec"]["serviceName"]
     own = [
@@ -234,8 +233,7 @@ def status_of(
         "updatedReplicas": sum(revision_of(pod) == update for pod in staying),
     }
     available = sum(pods.is_available(pod, min_ready_s, now_s) for pod in ready)
-    rolling = strategy(owner).get("type", "RollingUpdate") == "RollingUpdate"
-    if rolling and counts["updatedReplicas"] == counts["readyReplicas"] == len(every):
+    if _is_rolled_out(owner, len(every), counts["updatedReplicas"], len(ready)):
         current = update
         counts["currentReplicas"] = counts["updatedReplicas"]
     status: Object = {
@@ -250,3 +248,9 @@ def status_of(
     if "conditions" in old:
         status["conditions"] = old["conditions"]
     return status
+
+
+def _is_rolled_out(owner: Object, existing: int, updated: int, ready: int) -> bool:
+    """Whether an update is complete. A missing pod may be one that the partition protects."""
+    is_rolling = strategy(owner).get("type", "RollingUpdate") == "RollingUpdate"
+    return bool(is_rolling and existing == updated == ready == len(ordinals(owner)))

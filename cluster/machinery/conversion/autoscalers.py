@@ -129,6 +129,8 @@ def _source(metric: Object) -> str:
 def _flat(metric: Object, part: str, names: tuple[str, ...]) -> Object:
     """Convert a metric to the v1 form, in which the target or current values are not nested."""
     name = _source(metric)
+    if not name:  # The placeholder of an unavailable metric.
+        return metric
     inner = dict(metric.get(name) or {})
     values, identifier = inner.pop(part, None) or {}, inner.pop("metric", None) or {}
     inner |= {flat: values[v] for flat, v in zip(names, _VALUE_NAMES, strict=True) if v in values}
@@ -144,6 +146,8 @@ def _flat(metric: Object, part: str, names: tuple[str, ...]) -> Object:
 def _nested(metric: Object, part: str, names: tuple[str, ...]) -> Object:
     """Convert a metric to v2. This is the inverse of `_flat`."""
     name = _source(metric)
+    if not name:
+        return metric
     inner = dict(metric.get(name) or {})
     values: Object = {}
     for flat, value, type_ in zip(names, _VALUE_NAMES, _TYPES, strict=True):

@@ -171,11 +171,11 @@ def test_not_ready_pods_are_published_where_the_service_asks_for_them():
     assert [a["targetRef"]["name"] for a in subset[0]["addresses"]] == ["bb"]
 
 
-def test_a_pod_without_the_named_port_is_not_an_endpoint():
+def test_a_pod_without_the_named_port_is_only_in_a_slice_without_ports():
     other = pod("a", spec={"containers": [{"name": "c"}]})
     assert endpoints.wanted(service(), [other])["subsets"] == []
     slices = endpointslice.wanted(service(), [other], {})
-    assert [s["endpoints"] for s in slices] == [[]]
+    assert [(len(s["endpoints"]), s["ports"]) for s in slices] == [(1, [])]
 
 
 def test_terminating_pods_stay_in_slices_but_not_in_endpoints():

@@ -33,7 +33,7 @@ def find(reference, namespace):
         ({"minAvailable": "75%"}, 8, 10),
         ({"maxUnavailable": 1}, 9, 10),
         ({"maxUnavailable": "25%"}, 7, 10),
-        ({}, 1, 9),
+        ({}, 0, 0),
     ],
 )
 def test_expected_and_desired_healthy_counts(spec, needed, expected):

@@ -107,7 +107,7 @@ def test_pods_to_run_are_limited_by_the_remaining_completions():
 def test_a_duplicate_pod_of_an_index_is_deleted():
     pods = [make_pod("a", index=0), make_pod("b", index=0), make_pod("c", index=1)]
     view = View(make_job(completionMode="Indexed"), pods, set())
-    assert [p["metadata"]["uid"] for p in view.surplus(NOW_S)] == ["b"]
+    assert [p["metadata"]["uid"] for p in view.surplus()] == ["b"]
     assert view.free_indexes() == [2, 3]
 
 
