@@ -98,6 +98,8 @@ def job(name: str, pick: Randomness) -> Object:
     }  # fmt: skip
     if pick.random() < 0.3:
         spec["ttlSecondsAfterFinished"] = pick.choice([0, 5])
+    if pick.random() < 0.4:
+        spec["podReplacementPolicy"] = "Failed"
     return _object("batch/v1", "Job", name, spec)
 
 
@@ -108,6 +110,23 @@ def cronjob(policy: str, pick: Randomness) -> Object:
         "successfulJobsHistoryLimit": pick.choice([0, 1, 3]),
     }  # fmt: skip
     return _object("batch/v1", "CronJob", "tick", spec)
+
+
+def replica_set(name: str) -> Object:
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": _template(name)}
+    return _object("apps/v1", "ReplicaSet", name, spec)
+
+
+def autoscaler(name: str) -> Object:
+    """Return an autoscaler that gives a ReplicaSet as many pods as `Demand` asks for."""
+    source = {"metric": {"name": "demand"}, "target": {"type": "AverageValue", "averageValue": "1"}}
+    spec = {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": name},
+        "maxReplicas": 5,
+        "metrics": [{"type": "External", "external": source}],
+        "behavior": {"scaleDown": {"stabilizationWindowSeconds": 15}},
+    }
+    return _object("autoscaling/v2", "HorizontalPodAutoscaler", name, spec)
 
 
 def budget(name: str, limits: Object) -> Object:

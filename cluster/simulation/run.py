@@ -21,7 +21,7 @@ from cluster.simulation.nemesis import Nemesis
 from cluster.simulation.schedules import AT_RANDOM, Schedule
 from cluster.simulation.users import Users
 from cluster.simulation.world import ELECTION, NODE_GRACE_S, World
-from cluster.verify import quiet, statefulsets
+from cluster.verify import autoscalers, quiet, statefulsets
 from cluster.verify.elections import Elections
 from cluster.verify.history import History
 from cluster.verify.nodes import Nodes
@@ -122,6 +122,7 @@ class Simulation:
         self.history, self.violations = History(), list[str]()
         self.workloads, self.nodes = Workloads(self.history), Nodes(NODE_GRACE_S)
         self.elections = Elections(ELECTION["renew_s"])
+        self.partitions = statefulsets.Partitions()
         self.revisions = 0
         self.last_write: tuple[float, str] = (0.0, "")
         self.world = kind(loop, seed, self._observe, self._started, self._late)
@@ -138,6 +139,8 @@ class Simulation:
                 self.last_write = now_s, change.key
             wrong = [*self.workloads.check(change), *self.nodes.check(change, self.history)]
             wrong += self.elections.check(change)
+            wrong += self.partitions.check(change, self.history)
+            wrong += autoscalers.check(change, self.history, self.world.demand.samples)
             for text in wrong:
                 self._violated(f"{now_s:.3f} s, revision {revision}: {text}")
 

@@ -18,6 +18,7 @@ SPACE = "default"
 POLICIES = ("Background", "Background", "Foreground", "Orphan")
 DEPLOYMENTS, SETS, DAEMONS = "deployments.apps", "statefulsets.apps", "daemonsets.apps"
 JOBS, CRONJOBS, BUDGETS = "jobs.batch", "cronjobs.batch", "poddisruptionbudgets.policy"
+AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 Action = Callable[[], Awaitable[None]]
 
 
@@ -48,7 +49,8 @@ class Users:
             "deployments": [self._deployment] * 3 + [self._some_pod],
             "statefulsets": [self._stateful_set] * 3 + [self._some_pod],
             "daemonsets": [self._daemon_set] * 2,
-            "jobs": [self._job] * 3,
+            "jobs": [self._job] * 3 + [self._some_pod],
+            "autoscalers": [self._autoscaler, self._some_pod],
             "cronjobs": [self._cronjob],
             "budgets": [self._budget, self._evict, self._evict, self._drain],
             "namespaces": [self._namespace] * 2,
@@ -90,6 +92,8 @@ class Users:
         for deployment in self._history.kinds("Deployment"):
             change: Object = {"paused": False, "template": self._last_template}
             await self._patch(DEPLOYMENTS, deployment, {"spec": change})
+        for autoscaler in self._history.kinds("HorizontalPodAutoscaler"):
+            await self._delete(AUTOSCALERS, autoscaler)  # The demand never stops changing.
         for cronjob in self._history.kinds("CronJob"):
             await self._patch(CRONJOBS, cronjob, {"spec": {"suspend": True}})
         for job in self._history.kinds("Job"):
@@ -196,6 +200,12 @@ class Users:
                 changes: list[Object] = [{"suspend": self._random.random() < 0.5}]
                 changes += [{"parallelism": self._random.randint(0, 4)}]
                 await self._patch(JOBS, job, {"spec": self._random.choice(changes)})
+
+    async def _autoscaler(self) -> None:
+        if self._find("HorizontalPodAutoscaler"):
+            await self._create("replicasets.apps", manifests.replica_set("elastic"))
+        else:
+            await self._create(AUTOSCALERS, manifests.autoscaler("elastic"))
 
     async def _cronjob(self) -> None:
         policy = self._random.choice(["Allow", "Forbid", "Replace"])

@@ -24,6 +24,7 @@ from cluster.apiserver.server import ApiServer
 from cluster.client import Client, ClientConfig
 from cluster.controllers.manager import ControllerManager
 from cluster.scheduler.scheduler import Scheduler
+from cluster.simulation.demand import Demand
 from cluster.simulation.kubelet import Container, Containers, Kubelet
 from cluster.simulation.store import Link, ObservedStore, RemoteStore
 from raftstore.types import Event, Store
@@ -80,10 +81,13 @@ class World:
         """One-shot callbacks that run in the middle of a controller's work."""
         self.endpoints: list[str] = []
         """The endpoints of the store members, if these are real."""
+        self.demand = Demand(loop.time)
         self.manager_settings: dict[str, Any] = {
             "election": ELECTION,
             "node_grace_s": NODE_GRACE_S,
             "gone_node_grace_s": 10.0,
+            "metrics": self.demand,
+            "autoscaling_s": 3.0,
         }
         self._running: list[Any] = []
         self.started_servers: dict[str, ApiServer] = {}

@@ -4,6 +4,7 @@ pod.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
@@ -82,6 +83,44 @@ class StatefulSets:
                 f"{change.key} was deleted while another pod of its StatefulSet was down: "
                 f"{ready} ready pods (+{lost} lost for other reasons), {least} required"
             )
+
+
+class Partitions:
+    """Checks that a pod below the partition gets only a revision that was fully rolled out.
+
+    The check needs a StatefulSet's history from its creation.
+    """
+
+    def __init__(self) -> None:
+        self._reached: dict[tuple[str, str], set[int]] = defaultdict(set)
+        """By the set's UID and a revision: the ordinals that have had this revision."""
+        self._released: dict[str, set[str]] = defaultdict(set)
+        """By the set's UID: its first revision, and those that have reached all of its pods."""
+
+    def check(self, change: Change, history: History) -> Iterator[str]:
+        reference = meta.controller_of(change.obj) or {}
+        if change.kind == "StatefulSet":
+            self._record_release(change, history)
+        elif change.kind == "Pod" and reference.get("kind") == "StatefulSet":
+            uid, number = reference["uid"], ordinal(change.obj)
+            revision = change.obj["metadata"]["labels"]["controller-revision-hash"]
+            self._reached[uid, revision].add(number)
+            specs = history.recent_specs(history.by_uid[uid], change.now_s)
+            is_protected = change.old is None and number < min(map(_first_updated, specs))
+            if is_protected and self._released[uid] and revision not in self._released[uid]:
+                yield f"{change.key} is below the partition, but got the new revision {revision}"
+
+    def _record_release(self, change: Change, history: History) -> None:
+        uid = change.obj["metadata"]["uid"]
+        revision = (change.obj.get("status") or {}).get("currentRevision")
+        size = min(map(replicas, history.recent_specs(change.obj, change.now_s)))
+        if revision and (not self._released[uid] or len(self._reached[uid, revision]) >= size):
+            self._released[uid].add(revision)
+
+
+def _first_updated(spec: Object) -> int:
+    rolling = spec["updateStrategy"].get("rollingUpdate") or {}
+    return first_ordinal(spec) + int(rolling.get("partition") or 0)
 
 
 def same_identity(

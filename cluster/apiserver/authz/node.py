@@ -18,8 +18,9 @@ from cluster.apiserver.authz.attributes import (
     Attributes,
     Decision,
 )
-from cluster.apiserver.authz.node_graph import NodeGraph, Reference, secret_refs
+from cluster.apiserver.authz.node_graph import NodeGraph
 from cluster.apiserver.lookup import Lookup
+from cluster.machinery.pod_references import Reference, secret_refs
 
 PREFIX, GROUP = "system:node:", "system:nodes"
 LEASE_NAMESPACE = "kube-node-lease"

@@ -38,7 +38,7 @@ class BootstrapSigner(Controller):
         found = self.informers.of("configmaps").get(key)
         if found is None or CONTENT not in (found.get("data") or {}):
             return None
-        tokens = [data_of(s) for s in self.informers.of("secrets").list() if is_token(s)]
+        tokens = [data_of(s) for s in self.informers.of("secrets").list() if _is_named_token(s)]
         now_s = self.clock.wall()
         signing = [t for t in tokens if may_sign(t, now_s)]
         changed = copy.deepcopy(found)
@@ -78,6 +78,10 @@ class TokenCleaner(Controller):
 
 def is_token(secret: Object) -> bool:
     return secret.get("type") == TYPE and meta.namespace(secret) == NAMESPACE
+
+
+def _is_named_token(secret: Object) -> bool:
+    return is_token(secret) and meta.name(secret) == PREFIX + data_of(secret).get("token-id", "")
 
 
 def data_of(secret: Object) -> dict[str, str]:

@@ -20,6 +20,7 @@ REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 REVIEWS = "subjectaccessreviews.authorization.k8s.io"
 MAX_S = 365 * 24 * 3600
 DECIDED_KEPT_S, PENDING_KEPT_S = 3600.0, 24 * 3600.0
+REVIEW_AGAIN_S = 30.0
 RECOGNISED = (
     ("selfnodeclient", "self kubelet client certificate"),
     ("nodeclient", "kubelet client certificate"),
@@ -69,7 +70,7 @@ class CertificateApprover(Controller):
             if await self._may(found, subresource):
                 await self._approve(found, f"Auto approving {what} after SubjectAccessReview.")
                 return None
-        return None
+        return Result(REVIEW_AGAIN_S)  # The requester may be granted the permission later.
 
     async def _may(self, request: Object, subresource: str) -> bool:
         spec = request["spec"]
@@ -133,7 +134,7 @@ class CertificateSigner(Controller):
 
 
 class CertificateCleaner(Controller):
-    """Deletes CSRs an hour after they are approved or denied, and pending CSRs after a day."""
+    """Deletes CSRs an hour after they are issued or refused, and other CSRs after a day."""
 
     name = "certificatesigningrequest-cleaner"
     account = "certificate-controller"
@@ -160,13 +161,15 @@ def ends_s(request: Object) -> float:
     """Return the Unix time at which a request may be deleted."""
     status = request.get("status") or {}
     made_s = meta.parse_time(request["metadata"]["creationTimestamp"])
+    approved_s = DECIDED_KEPT_S if status.get("certificate") else PENDING_KEPT_S
+    kept_s = {"Approved": approved_s, "Denied": DECIDED_KEPT_S, "Failed": DECIDED_KEPT_S}
     times = [
-        _changed_s(condition, made_s) + DECIDED_KEPT_S
+        _changed_s(condition, made_s) + kept_s[condition["type"]]
         for condition in status.get("conditions") or ()
-        if condition.get("type") in ("Approved", "Denied", "Failed")
+        if condition.get("type") in kept_s
     ]
     if not status.get("certificate"):
-        return min([*times, made_s + PENDING_KEPT_S])
+        return min(times, default=made_s + PENDING_KEPT_S)
     (certificate, *_) = x509.load_pem_x509_certificates(base64.b64decode(status["certificate"]))
     return min([*times, certificate.not_valid_after_utc.timestamp()])
 

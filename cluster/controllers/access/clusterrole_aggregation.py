@@ -45,5 +45,5 @@ def aggregated(role: Object, roles: Iterable[Object]) -> list[Object]:
             if other["metadata"]["name"] == role["metadata"]["name"]:
                 continue
             if wanted.matches(other["metadata"].get("labels") or {}):
-                rules += [rule for rule in other.get("rules") or () if rule not in rules]
-    return rules
+                rules += other.get("rules") or ()
+    return [rule for number, rule in enumerate(rules) if rule not in rules[:number]]

@@ -1,7 +1,7 @@
 """Invalidates unused legacy service account tokens, and later deletes their Secrets.
 
 This applies only to auto-generated tokens, which are listed in their ServiceAccount, and only if no
-pod mounts them. The API server records the date of each token's last use, and the date on which
+pod uses them. The API server records the date of each token's last use, and the date on which
 tracking began.
 """
 
@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.removal import remove
-from cluster.machinery import meta
+from cluster.machinery import meta, pod_references
 from cluster.machinery.meta import Object
 
 TYPE = "kubernetes.io/service-account-token"
@@ -51,10 +51,10 @@ class LegacyTokenCleaner(Controller):
 
     async def reconcile(self, key: str) -> Result | None:
         secret = self.informers.of("secrets").get(key)
-        if secret is None or secret.get("type") != TYPE or not self._concerns(secret):
+        if secret is None or secret.get("type") != TYPE:
             return None
         now_s = self.clock.wall()
-        if not self._unused(secret, now_s):
+        if not self._unused(secret, now_s) or not self._concerns(secret):
             return Result(LOOK_S)
         labels = secret["metadata"].get("labels") or {}
         since_s = _day_s(labels.get(INVALID_SINCE))
@@ -67,17 +67,16 @@ class LegacyTokenCleaner(Controller):
         return Result(LOOK_S)
 
     def _concerns(self, secret: Object) -> bool:
-        """Whether the Secret is auto-generated and no pod mounts it."""
+        """Whether the Secret is auto-generated and no pod refers to it."""
         namespace, name = meta.namespace(secret), secret["metadata"]["name"]
         account = (secret["metadata"].get("annotations") or {}).get(ACCOUNT, "")
         found = self.informers.of("serviceaccounts").get(f"{namespace}/{account}") or {}
         if name not in [each.get("name") for each in found.get("secrets") or ()]:
             return False
         return not any(
-            (volume.get("secret") or {}).get("secretName") == name
+            ("secrets", namespace, name) in pod_references.references(pod)
             for pod in self.informers.of("pods").list()
             if meta.namespace(pod) == namespace
-            for volume in pod["spec"].get("volumes") or ()
         )
 
     def _unused(self, secret: Object, now_s: float) -> bool:

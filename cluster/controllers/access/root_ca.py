@@ -12,6 +12,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 from cluster.machinery.token_volume import ROOT_CA
 
+DESCRIBED = "kubernetes.io/description"
 DESCRIPTION = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal "
     "endpoints such as the internal service IP or kubernetes.default.svc. No other usage is "
@@ -35,12 +36,15 @@ class RootCaPublisher(Controller):
         current = self.informers.of("configmaps").get(f"{key}/{ROOT_CA}")
         if current is None:
             await self._create(key, data)
-        elif current.get("data") != data:
-            await self.client.update("configmaps", copy.deepcopy(current) | {"data": data})
+            return None
+        changed = copy.deepcopy(current) | {"data": data}
+        changed["metadata"].setdefault("annotations", {}).setdefault(DESCRIBED, DESCRIPTION)
+        if changed != current:
+            await self.client.update("configmaps", changed)
         return None
 
     async def _create(self, namespace: str, data: dict[str, str]) -> None:
-        annotations = {"kubernetes.io/description": DESCRIPTION}
+        annotations = {DESCRIBED: DESCRIPTION}
         metadata = {"name": ROOT_CA, "namespace": namespace, "annotations": annotations}
         bundle = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
         try:

@@ -46,12 +46,14 @@ class ServiceAccountTokens(Controller):
 
     async def reconcile(self, key: str) -> Result | None:
         secret = self.informers.of("secrets").get(key)
+        if secret is None:
+            await self._remove_references(key)
         if secret is None or secret.get("type") != TYPE:
             return None
         annotations = secret["metadata"].get("annotations") or {}
         namespace = meta.namespace(secret)
         account = self.informers.of("serviceaccounts").get(f"{namespace}/{annotations.get(NAME)}")
-        if account is None:
+        if account is None or annotations.get(UID) not in (None, "", account["metadata"]["uid"]):
             account = await self._newest(namespace, annotations.get(NAME) or "")
         uid = "" if account is None else account["metadata"]["uid"]
         if account is None or annotations.get(UID) not in (None, "", uid):
@@ -61,6 +63,15 @@ class ServiceAccountTokens(Controller):
         if wanted != secret:
             await self.client.update("secrets", wanted)
         return None
+
+    async def _remove_references(self, key: str) -> None:
+        """Remove a deleted token from the ServiceAccounts that list it."""
+        namespace, name = meta.split_key(key)
+        for account in self.informers.of("serviceaccounts").list():
+            listed = account.get("secrets") or []
+            kept = [reference for reference in listed if reference.get("name") != name]
+            if meta.namespace(account) == namespace and kept != listed:
+                await self.client.update("serviceaccounts", {**account, "secrets": kept})
 
     async def _newest(self, namespace: str, name: str) -> Object | None:
         return await self.client.find("serviceaccounts", name, namespace) if name else None
@@ -76,13 +87,14 @@ class ServiceAccountTokens(Controller):
                 raise
 
     def _filled(self, secret: Object, account: Object) -> Object:
-        """Return a copy of the Secret with the missing keys added."""
+        """Return a copy of the Secret with the current CA and the missing keys."""
         new = copy.deepcopy(secret)
         new["metadata"]["annotations"][UID] = account["metadata"]["uid"]
         data = new["data"] = dict(secret.get("data") or {})
         namespace = meta.namespace(secret)
-        data.setdefault("ca.crt", _encoded(self.context.config["root_ca"]))
-        data.setdefault("namespace", _encoded(namespace))
+        if root_ca := self.context.config["root_ca"]:
+            data["ca.crt"] = _encoded(root_ca)
+        data["namespace"] = data.get("namespace") or _encoded(namespace)
         if not data.get("token"):
             data["token"] = _encoded(self._key.sign(claims(secret, account)))
         return new

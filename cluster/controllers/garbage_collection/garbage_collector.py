@@ -40,6 +40,10 @@ class UnknownKind(ClientError):
     """An owner's kind is not in discovery, because it is new or was removed. Retry later."""
 
 
+class InvalidOwner(Exception):
+    """A cluster-scoped object names a namespaced owner, which no retry can find."""
+
+
 @dataclass
 class Owners:
     """An object's owner references, grouped by the state of the owners."""
@@ -228,7 +232,13 @@ class GarbageCollector(Controller):
         """
         if not node.owners or node.deleting:
             return True
-        owners = await self._classify(node)
+        try:
+            owners = await self._classify(node)
+        except InvalidOwner as error:
+            kind = {"apiVersion": node.resource.api_version, "kind": node.resource.kind}
+            subject = {**kind, "name": node.name, "uid": node.uid}
+            self.events.event(subject, "Warning", "OwnerRefInvalidNamespace", str(error))
+            return True
         lost = {r["uid"] for r in [*owners.dangling, *owners.waiting]}
         if owners.solid and lost:
             await self._drop_owners(node, lost)
@@ -257,7 +267,9 @@ class GarbageCollector(Controller):
             self._unknown.set()
             raise UnknownKind(f"unknown owner kind {reference['apiVersion']} {reference['kind']}")
         if resource.namespaced and not node.namespace:
-            raise LookupError(f"{node.name}: a cluster-scoped object has a namespaced owner")
+            raise InvalidOwner(
+                f"a {resource.kind} cannot own a cluster-scoped object: remove the reference"
+            )
         namespace = node.namespace if resource.namespaced else ""
         uid, name = reference["uid"], reference["name"]
         known = uid, _full_name(resource), namespace, name

@@ -62,7 +62,7 @@ class ServiceCidrController(Controller):
         if FINALIZER not in meta.finalizers(cidr):
             return None
         others = [c for c in self.informers.of(CIDRS).list() if meta.key(c) != meta.key(cidr)]
-        addresses = self.informers.of(ADDRESSES).list()
+        addresses = [a for a in self.informers.of(ADDRESSES).list() if _is_of_a_service(a)]
         if orphans(cidr, others, addresses):
             await self._tell(cidr, "False", "Terminating", STILL_USED)
             return None
@@ -89,6 +89,11 @@ class ServiceCidrController(Controller):
 
 def networks(cidr: Object) -> list[Network]:
     return [ipaddress.ip_network(text, strict=False) for text in cidr["spec"].get("cidrs") or ()]
+
+
+def _is_of_a_service(address: Object) -> bool:
+    labels = address["metadata"].get("labels") or {}
+    return labels.get("ipaddress.kubernetes.io/managed-by") == "ipallocator.k8s.io"
 
 
 def _overlap(one: Network, other: Network) -> bool:

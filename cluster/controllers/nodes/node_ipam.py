@@ -72,13 +72,19 @@ class NodeIpamController(Controller):
             for each in self._sets:
                 each.release(network)
 
-    async def _assign(self, key: str, node: Object) -> Result | None:
+    def _next_free(self) -> list[Network]:
+        """Return a free CIDR from each network, or none if any network is full."""
         found = [each.allocate() for each in self._sets]
         given = [network for network in found if network is not None]
         for each, network in zip(self._sets, found, strict=True):
             if network is not None:
                 each.release(network)
-        if len(given) < len(found):
+        return given if len(given) == len(found) else []
+
+    async def _assign(self, key: str, node: Object) -> Result | None:
+        # An earlier write may have succeeded, so a retry must not release its CIDRs.
+        given = self._held.get(key) or self._next_free()
+        if not given:
             self._tell(node, "CIDRNotAvailable")
             return Result(RETRY_S)
         self._occupy(key, given)

@@ -20,7 +20,7 @@ CLAIMS = "resourceclaims.resource.k8s.io"
 TEMPLATES = "resourceclaimtemplates.resource.k8s.io"
 POD_CLAIM_NAME = "resource.kubernetes.io/pod-claim-name"
 FINALIZER = "resource.kubernetes.io/delete-protection"
-MAX_BASE_CHARS = 253 - 6
+MAX_BASE_CHARS = 63 - 6
 """The maximum length of a generated name without its suffix."""
 
 
@@ -32,6 +32,7 @@ class ResourceClaimController(Controller):
         super().__init__(context)
         self._claims = self.informers.indexed(CLAIMS, "owner", _owner_uid)
         self._pods = self.informers.indexed("pods", "claim template", _template_keys)
+        self._pods.add_index("bound claim", _claim_keys_if_bound)
 
     def watches(self) -> Sequence[Watch]:
         return [
@@ -52,6 +53,8 @@ class ResourceClaimController(Controller):
 
     def _of_claim(self, claim: Object) -> Iterable[str]:
         yield f"claim:{meta.key(claim)}"
+        for pod in self._pods.by_index("bound claim", meta.key(claim)):
+            yield f"pod:{meta.key(pod)}"
         owner = meta.controller_of(claim)
         if owner is not None and owner["kind"] == "Pod":
             yield f"pod:{meta.namespace(claim)}/{owner['name']}"
@@ -67,6 +70,7 @@ class ResourceClaimController(Controller):
             pod = self._pods.get(name)
             if pod is not None and not pods.is_deleting(pod) and not pods.is_terminated(pod):
                 await self._make(pod)
+                await self._reserve(pod)
         else:
             claim = self._claims.get(name)
             if claim is not None:
@@ -85,6 +89,18 @@ class ResourceClaimController(Controller):
         told = [{"name": name, "resourceClaimName": claim} for name, claim in made.items()]
         if told and told != ((pod.get("status") or {}).get("resourceClaimStatuses") or []):
             await patch_status(self.client, pod, {"resourceClaimStatuses": told})
+
+    async def _reserve(self, pod: Object) -> None:
+        """Reserve the allocated claims of a pod that was bound without the scheduler."""
+        user = {"resource": "pods", "name": meta.name(pod), "uid": pod["metadata"]["uid"]}
+        shared = {each.get("resourceClaimName") for each in pod["spec"].get("resourceClaims") or ()}
+        for claim in filter(None, map(self._claims.get, _claim_keys_if_bound(pod))):
+            status = claim.get("status") or {}
+            users = status.get("reservedFor") or []
+            may_use = meta.name(claim) in shared or _owner_uid(claim) == [user["uid"]]
+            if may_use and status.get("allocation") and user not in users:
+                reserved = {**claim, "status": {**status, "reservedFor": [*users, user]}}
+                await self.client.update(CLAIMS, reserved, subresource="status")
 
     async def _made(self, pod: Object, wanted: Object) -> str:
         """Return the name of a pod's claim for a template, creating the claim if necessary.
@@ -128,7 +144,7 @@ class ResourceClaimController(Controller):
         deleting = bool(claim["metadata"].get("deletionTimestamp"))
         protected = FINALIZER in meta.finalizers(claim)
         allocated = bool((claim.get("status") or {}).get("allocation"))
-        releases = staying != held or (not staying and deleting and allocated)
+        releases = staying != held or (not staying and deleting and allocated and protected)
         if releases:
             claim = await self._release(claim, staying)
         # The scheduler adds the finalizer before it allocates, so keep the finalizer in between.
@@ -151,14 +167,14 @@ class ResourceClaimController(Controller):
             pod = await self.client.find("pods", name, namespace)
         if pod is None:
             return True
-        return pod["metadata"]["uid"] != holder["uid"] or pods.is_terminated(pod)
+        return pod["metadata"]["uid"] != holder["uid"] or _will_not_run(pod)
 
     async def _release(self, claim: Object, staying: list[Object]) -> Object:
         """Remove finished pods from the claim's reservations, and deallocate it if none remain."""
         changed = copy.deepcopy(claim)
         status = changed.setdefault("status", {})
         status["reservedFor"] = staying
-        if not staying:
+        if not staying and FINALIZER in meta.finalizers(claim):  # The scheduler allocated it.
             for part in ("reservedFor", "allocation", "devices"):
                 status.pop(part, None)
         return await self.client.update(CLAIMS, changed, subresource="status")
@@ -175,7 +191,7 @@ class ResourceClaimController(Controller):
         if owner is None or owner["kind"] != "Pod":
             return
         pod = self.informers.of("pods").get(f"{meta.namespace(claim)}/{owner['name']}")
-        if pod is None or pod["metadata"]["uid"] != owner["uid"] or not pods.is_terminated(pod):
+        if pod is None or pod["metadata"]["uid"] != owner["uid"] or not _will_not_run(pod):
             return
         await remove(self.client, CLAIMS, claim)
 
@@ -186,7 +202,7 @@ def claim_of(pod: Object, name: str, template: Object) -> Object:
     The name is deterministic, so that a stale cache cannot cause a second claim.
     """
     given = template["spec"].get("metadata") or {}
-    base = f"{pod['metadata']['name']}-{name}"[:MAX_BASE_CHARS]
+    base = f"{pod['metadata']['name']}-{name}"[:MAX_BASE_CHARS].rstrip(".")
     return {
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaim",
@@ -196,10 +212,19 @@ def claim_of(pod: Object, name: str, template: Object) -> Object:
             "namespace": meta.namespace(pod),
             "labels": dict(given.get("labels") or {}),
             "annotations": {**(given.get("annotations") or {}), POD_CLAIM_NAME: name},
-            "ownerReferences": [meta.owner_reference(pod)],
+            "ownerReferences": [meta.owner_reference(pod) | {"blockOwnerDeletion": False}],
         },
         "spec": copy.deepcopy(template["spec"].get("spec") or {}),
     }
+
+
+def _will_not_run(pod: Object) -> bool:
+    return pods.is_terminated(pod) or (pods.is_deleting(pod) and not pods.node_name(pod))
+
+
+def _claim_keys_if_bound(pod: Object) -> list[str]:
+    names = pod_claims.existing(pod) if pods.node_name(pod) else ()
+    return [f"{meta.namespace(pod)}/{name}" for name in names]
 
 
 def _template_keys(pod: Object) -> set[str]:

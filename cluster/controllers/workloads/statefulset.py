@@ -65,8 +65,7 @@ class StatefulSetController(Controller):
         history = await self._history.of(owner, adoption.candidates(self._revisions, owner))
         newest = await self._history.current(owner, history)
         update = newest["metadata"]["name"]
-        before = (owner.get("status") or {}).get("currentRevision") or update
-        current = next((r for r in history if r["metadata"]["name"] == before), newest)
+        current = await self._current_revision(owner, history) or newest
         now_s = self.clock.wall()
         status = decision.status_of(owner, by_ordinal, current["metadata"]["name"], update, now_s)
         async with then_write_status(lambda _: self._write_status(owner, status)):
@@ -75,6 +74,14 @@ class StatefulSetController(Controller):
         live = {update, meta.name(current), *map(decision.revision_of, by_ordinal.values())}
         await self._history.truncate(owner, history, live)
         return when_available(owner, by_ordinal.values(), now_s)
+
+    async def _current_revision(self, owner: Object, history: Sequence[Object]) -> Object | None:
+        """Return the revision that the status names. A stale cache must not lift a partition."""
+        name = (owner.get("status") or {}).get("currentRevision")
+        if not name:
+            return None
+        cached = next((each for each in history if meta.name(each) == name), None)
+        return cached or await self.client.find(revisions.RESOURCE, name, meta.namespace(owner))
 
     async def _pods_of(self, owner: Object) -> dict[int, Object]:
         """Return the set's pods by ordinal. Only pods with matching names are adopted."""

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from unittest import mock
+
 from cluster.controllers.autoscaling.metrics import Sample
 from cluster.machinery import meta
 
@@ -104,6 +106,8 @@ def test_without_metrics_nothing_is_scaled_and_the_status_says_why(control_plane
         condition = await plane.until(inactive)
         assert (condition["status"], condition["reason"]) == ("False", "FailedGetResourceMetric")
         assert await replicas(plane, 2)()
+        in_v1 = await plane.client.get("autoscaling/v1/horizontalpodautoscalers", "web", "default")
+        assert '[{"type":""}]' in in_v1["metadata"]["annotations"].values()
 
     control_plane(test)
 
@@ -130,5 +134,21 @@ def test_quota_usage_tracks_existing_objects(control_plane, make):
         await plane.until(used("1"))
         await plane.client.delete("pods", "before", "default", grace_period_s=0)
         await plane.until(used("0"))
+
+    control_plane(test)
+
+
+def test_an_unexpected_exception_becomes_a_warning_and_the_status_is_written(control_plane, make):
+    async def test(plane):
+        broken = mock.Mock(resource=mock.AsyncMock(side_effect=KeyError("usage")))
+        await plane.client.create("deployments.apps", make_loaded(make))
+        await plane.client.create(AUTOSCALERS, make_autoscaler())
+        await plane.manager(controllers=["horizontal-pod-autoscaler"], metrics=broken)
+        (event,) = await plane.until(lambda: plane.items("events"))
+        assert (event["type"], event["reason"]) == ("Warning", "ReconcileError")
+        assert event["involvedObject"]["kind"] == "HorizontalPodAutoscaler"
+        assert event["message"].endswith("KeyError: 'usage'")
+        scaler = await plane.client.get(AUTOSCALERS, "web", "default")
+        assert scaler["status"]["currentReplicas"] == 2
 
     control_plane(test)

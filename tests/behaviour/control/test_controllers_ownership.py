@@ -149,3 +149,17 @@ def test_every_namespace_gets_its_service_account_and_the_root_certificate(contr
         await plane.until(furnished)
 
     control_plane(test)
+
+
+def test_a_namespaced_owner_of_a_cluster_scoped_object_is_reported(control_plane, make):
+    async def test(plane):
+        node = make.node("owned")
+        owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "c", "uid": "1"}
+        node["metadata"]["ownerReferences"] = [owner]
+        await plane.client.create("nodes", node)
+        await plane.manager(controllers=["garbage-collector"])
+        (event,) = await plane.until(lambda: plane.items("events"))
+        assert event["reason"] == "OwnerRefInvalidNamespace"
+        assert await plane.client.get("nodes", "owned")
+
+    control_plane(test)

@@ -6,12 +6,16 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from patience import seconds
 
-from campaigns.simulations.controller_bugs import planted
+from campaigns.simulations.controller_bugs import SCENARIO_OF, planted
+from campaigns.simulations.scenarios import Scenario
+from cluster.simulation import run
 from cluster.simulation.run import run_seed
+from cluster.simulation.users import Users
 from cluster.simulation.whole_cluster import WholeCluster
 
 RAYKUBE = [sys.executable, "-c", "from cluster.cli.main import main; main()"]
@@ -88,3 +92,23 @@ def test_a_failure_is_reproduced_with_a_minimal_set_of_faults():
 def test_a_bug_planted_in_controllers_is_found(name):
     with planted(name):
         assert any(run_seed(seed).violations for seed in range(1, 9))
+
+
+@pytest.mark.parametrize("is_planted", [True, pytest.param(False, marks=pytest.mark.more)])
+@pytest.mark.parametrize(
+    ("bug", "violation"),
+    [
+        ("lost pods never fail", "has not finished"),
+        ("missing pods count as updated", "is below the partition"),
+        ("a new leader has no recommendations", "within the stabilization window"),
+    ],
+)
+def test_jobs_partitions_and_windows_are_checked(bug, violation, is_planted, monkeypatch):
+    monkeypatch.setattr(Users, "run", mock.AsyncMock())
+    monkeypatch.setattr(run, "SETTLE_S", 30.0)
+    schedule = Scenario(SCENARIO_OF[bug])
+    if is_planted:
+        with planted(bug):
+            assert violation in str(run_seed(1, schedule=schedule).violations)
+    else:
+        assert run_seed(1, schedule=schedule).violations == []

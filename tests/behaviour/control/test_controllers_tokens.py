@@ -76,7 +76,9 @@ def today():
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d")
 
 
-def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plane, monkeypatch):
+def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(
+    control_plane, make, monkeypatch
+):
     monkeypatch.setattr(legacy_tokens, "LOOK_S", 0.2)
 
     async def test(plane):
@@ -87,7 +89,7 @@ def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plan
         account = {"apiVersion": "v1", "kind": "ServiceAccount"}
         named = {"metadata": {"name": "robot", "namespace": "default"}}
         await plane.client.create("serviceaccounts", {**account, **named})
-        for name in ("kept", "old"):
+        for name in ("kept", "in-use", "old"):
             annotations = {"kubernetes.io/service-account.name": "robot"}
             metadata = {"name": name, "namespace": "default", "annotations": annotations}
             secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
@@ -112,7 +114,11 @@ def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plan
 
         assert await plane.until(noted) in (first_day, today())
         # A token that no account lists was created manually and stays. The other one is unused.
-        listed = {"secrets": [{"name": "old"}]}
+        pod = make.pod("user")
+        pod["spec"]["containers"][0]["envFrom"] = [{"secretRef": {"name": "in-use"}}]
+        pod["spec"]["serviceAccountName"] = "robot"
+        await plane.client.create("pods", pod)
+        listed = {"secrets": [{"name": "in-use"}, {"name": "old"}]}
         await plane.client.patch("serviceaccounts", "robot", listed, "default")
         long_ago = {"metadata": {"labels": {legacy_tokens.LAST_USED: "2020-01-01"}}}
         await plane.client.patch("secrets", "old", long_ago, "default")
@@ -121,6 +127,14 @@ def test_legacy_token_use_is_recorded_and_unused_tokens_are_removed(control_plan
         await plane.client.patch("configmaps", name, since, "kube-system")
         await plane.gone("secrets", "old")
         assert await plane.client.get("secrets", "kept", "default")
+
+        async def only_the_used_token_is_listed():
+            account = await plane.client.get("serviceaccounts", "robot", "default")
+            return account.get("secrets") == [{"name": "in-use"}]
+
+        await plane.until(only_the_used_token_is_listed)
+        in_use = await plane.client.get("secrets", "in-use", "default")
+        assert legacy_tokens.INVALID_SINCE not in in_use["metadata"].get("labels", {})
         with pytest.raises(ApiError, match="Unauthorized"):
             await robot.create(review, who)
 

@@ -15,6 +15,7 @@ from campaigns.simulations import kubelet_bugs
 from cluster.apiserver.handlers import eviction
 from cluster.client import informers, leader_election, reflector, term
 from cluster.controllers import pods
+from cluster.controllers.autoscaling import decision
 from cluster.controllers.garbage_collection import garbage_collector, namespace, pod_gc
 from cluster.controllers.nodes import taint_eviction
 from cluster.controllers.workloads import (
@@ -141,6 +142,10 @@ def _unfenced(original: Any) -> Any:
     return txn
 
 
+def _by_existing_pods(original: Any) -> Any:
+    return lambda owner, existing, updated, ready: existing == updated == ready
+
+
 def _never(original: Any) -> Any:
     return lambda *args: False
 
@@ -179,6 +184,13 @@ PLANTED: dict[str, Patch] = {
     "a silent node's pods are removed": replace(taint_eviction, "evict", _deleted_at_once),
     "nodes are given up on a stale cache": replace(informers.Informers, "ask", _as_cached),
     "daemons go beyond maxUnavailable": replace(daemonset_decision, "limits", _down_and_one),
+    "lost pods never fail": lambda: mock.patch.object(pod_gc.PodGarbageCollector, "_mark_failed"),
+    "missing pods count as updated": replace(
+        statefulset_decision, "_is_rolled_out", _by_existing_pods
+    ),
+    "a new leader has no recommendations": lambda: mock.patch.object(
+        decision.Memory, "starting_at", side_effect=lambda *_: decision.Memory()
+    ),
     "evictions spend nothing": lambda: mock.patch.object(eviction, "_spend", _anything_may_go),
     "collected while one owner is left": replace(
         garbage_collector.GarbageCollector, "_owner", _never_there
@@ -201,6 +213,9 @@ SCENARIO_OF = {
     "adopted for an owner that is gone": "deleted-owner",
     "job acts on a status older than its own": "stale-job",
     "a silent node's pods are removed": "silent-node",
+    "lost pods never fail": "job-on-a-lost-node",
+    "missing pods count as updated": "emptied-partition",
+    "a new leader has no recommendations": "autoscaler-failover",
     "evictions spend nothing": "spent-budget",
     "a leader writes on after its term": "paused-leader",
     "a broken watch goes on too late": "broken-watch",

@@ -17,7 +17,7 @@ from cluster.client import Client
 from cluster.client.reflector import Reflector
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-from cluster.simulation import manifests
+from cluster.simulation import demand, manifests
 from cluster.simulation.nemesis import Nemesis
 from cluster.simulation.schedules import FAULTY_S
 from cluster.simulation.world import World
@@ -123,10 +123,14 @@ async def _spent_budget(world: World, client: Client, history: History) -> None:
             await client.create("pods", eviction, _NAMESPACE, subresource="eviction", name=name)
 
 
+async def _leader(client: Client) -> str:
+    lease = await client.get("leases.coordination.k8s.io", "kube-controller-manager", "kube-system")
+    return lease["spec"]["holderIdentity"].partition("_")[0]
+
+
 async def _paused_leader(world: World, client: Client, history: History) -> None:
     """Pause the leading manager for longer than its Lease, while it creates pods."""
-    lease = await client.get("leases.coordination.k8s.io", "kube-controller-manager", "kube-system")
-    host = world.machines[lease["spec"]["holderIdentity"].partition("_")[0]]
+    host = world.machines[await _leader(client)]
     world.when_pods_change.append(host.pause)
     await _create(client, "replicasets.apps", _WORKLOAD | {"replicas": 6}, 2 * _REACTION_S)
     host.resume()
@@ -142,6 +146,34 @@ async def _broken_watch(world: World, client: Client, history: History) -> None:
     await client.patch("statefulsets.apps", _NAME, {"spec": {"replicas": 2}}, _NAMESPACE)
 
 
+async def _job_on_a_lost_node(world: World, client: Client, history: History) -> None:
+    """Delete the Node of a Job that waits for its pod to fail."""
+    await _create(client, "nodes", {"taints": [{"key": _NAME, "effect": "NoSchedule"}]}, 1.0)
+    template = {"spec": _POD | {"restartPolicy": "Never", "nodeName": _NAME}}
+    spec = {"backoffLimit": 0, "podReplacementPolicy": "Failed", "template": template}
+    await _create(client, "jobs.batch", spec, 1.0)
+    await client.delete("nodes", _NAME)
+
+
+async def _emptied_partition(world: World, client: Client, history: History) -> None:
+    """Delete the only pod below a StatefulSet's partition, twice."""
+    spec = _WORKLOAD | {"updateStrategy": {"rollingUpdate": {"partition": 1}}}
+    await _create(client, "statefulsets.apps", spec)
+    canary = {"spec": {"template": manifests.healthy(2)}}
+    await client.patch("statefulsets.apps", _NAME, canary, _NAMESPACE)
+    for _ in range(2):
+        await client.delete("pods", f"{_NAME}-0", _NAMESPACE)
+        await asyncio.sleep(2 * _REACTION_S)
+
+
+async def _autoscaler_failover(world: World, client: Client, history: History) -> None:
+    """Kill the leading manager at the moment when an autoscaler's demand drops."""
+    await _create(client, "replicasets.apps", _WORKLOAD, 0.0)
+    await _create(client, "horizontalpodautoscalers", manifests.autoscaler(_NAME)["spec"], 0.0)
+    await asyncio.sleep(demand.PHASE_S - world.loop.time())
+    world.kill(await _leader(client))
+
+
 SCENARIOS = {
     "deleted-owner": _deleted_owner,
     "stale-job": _stale_job,
@@ -150,4 +182,7 @@ SCENARIOS = {
     "spent-budget": _spent_budget,
     "paused-leader": _paused_leader,
     "broken-watch": _broken_watch,
+    "job-on-a-lost-node": _job_on_a_lost_node,
+    "emptied-partition": _emptied_partition,
+    "autoscaler-failover": _autoscaler_failover,
 }

@@ -280,6 +280,22 @@ def test_eviction_waits_as_long_as_the_toleration_says(tolerations, expected):
     assert taints.evict_at_s(item, [tainted()], NOW_S, None) == expected
 
 
+def test_a_toleration_starts_when_the_pod_arrives_on_a_tainted_node():
+    item = {
+        "metadata": {"creationTimestamp": meta.format_time(NOW_S + 100)},
+        "spec": {"tolerations": [{"operator": "Exists", "tolerationSeconds": 30}]},
+    }
+    assert taints.evict_at_s(item, [tainted()], NOW_S, None) == NOW_S + 130
+
+
+def test_a_change_from_unreachable_to_not_ready_does_not_postpone_evictions():
+    status = {"conditions": [{"type": "Ready", "status": "False"}]}
+    node = {"spec": {"taints": [tainted()]}, "status": status}
+    assert taints.wanted(node, NOW_S + 60, evicting=True)[0] == tainted() | {
+        "key": taints.NOT_READY
+    }
+
+
 def test_the_configured_limit_shortens_a_toleration():
     toleration = {"key": taints.UNREACHABLE, "operator": "Exists", "tolerationSeconds": 300}
     item = {"spec": {"tolerations": [toleration]}}

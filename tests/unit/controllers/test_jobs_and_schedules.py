@@ -9,8 +9,8 @@ from cluster.controllers.workloads import job_indexes, job_status
 from cluster.controllers.workloads.cronjob import beyond_history, due_at_s, has_missed_many, job_of
 from cluster.controllers.workloads.job import may_have
 from cluster.controllers.workloads.job_policies import failure_verdict, success_message
-from cluster.controllers.workloads.job_view import FINALIZER, View, backoff_s
-from cluster.machinery import cron
+from cluster.controllers.workloads.job_view import FINALIZER, View, backoff_s, finished_s
+from cluster.machinery import cron, meta
 from cluster.machinery.cron_times import last_between, next_after
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -246,3 +246,9 @@ def test_the_oldest_finished_jobs_beyond_the_limits_are_deleted():
     jobs = [ended(str(n), "Complete") for n in range(5)] + [ended("f1", "Failed")]
     found = beyond_history(make_cronjob(failedJobsHistoryLimit=0), jobs)
     assert [job["metadata"]["name"] for job in found] == ["0", "1", "f1"]
+
+
+def test_the_back_off_of_a_deleted_ready_pod_starts_at_its_deletion():
+    metadata = {"deletionTimestamp": meta.format_time(NOW_S + 30), "deletionGracePeriodSeconds": 30}
+    ready = {"type": "Ready", "status": "True", "lastTransitionTime": meta.format_time(NOW_S - 99)}
+    assert finished_s({"metadata": metadata, "status": {"conditions": [ready]}}) == NOW_S

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from cluster.controllers.nodes import node_zones
 from cluster.controllers.nodes.node_zones import Evictions, nodes_per_s
 
 
@@ -59,3 +60,15 @@ def test_no_pod_is_evicted_while_no_node_is_ready() -> None:
     assert not evictions.grant(node("a1", "Unknown"), 100.0)
     evictions.count(lambda: [node("a1", "Unknown"), node("b1", "True", "b")], 101.0)
     assert evictions.grant(node("a1", "Unknown"), 101.0)
+
+
+def test_a_small_unhealthy_zone_evicts_from_no_node_unless_the_nodes_are_excluded():
+    def is_granted(labels):
+        ready = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+        lost = {"metadata": {"labels": labels}}
+        evictions = node_zones.Evictions()
+        evictions.count(lambda: [ready, lost, lost, lost], 0.0)
+        return evictions.grant(lost, 0.0)
+
+    assert not is_granted({})
+    assert is_granted({node_zones.EXCLUDED: ""})

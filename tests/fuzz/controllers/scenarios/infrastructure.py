@@ -119,6 +119,8 @@ async def devices(stage: Stage) -> None:
                 "allocation": {"devices": {"results": [result]}},
                 "reservedFor": [{"resource": "pods", "name": owner["name"], "uid": owner["uid"]}],
             }
+            if stage.pick(True, False):
+                del status["reservedFor"]  # The controller reserves the claim of a bound pod.
             patch = {
                 "metadata": {"finalizers": ["resource.kubernetes.io/delete-protection"]},
                 "status": status,
