@@ -182,7 +182,7 @@ class PersistentVolumeBinder(Controller):
             metadata = {**claim["metadata"], "annotations": {**annotations, **marks}}
             spec = {**claim["spec"], "volumeName": meta.name(volume)}
             claim = await self.client.update(CLAIMS, {**claim, "metadata": metadata, "spec": spec})
-        status = {"phase": "Bound", "accessModes": volume["spec"].get("accessModes") or []}
+        status: Object = {"phase": "Bound", "accessModes": volume["spec"].get("accessModes") or []}
         # After binding, the expander updates the capacity.
         if (claim.get("status") or {}).get("phase") != "Bound":
             status["capacity"] = dict(volume["spec"].get("capacity") or {})

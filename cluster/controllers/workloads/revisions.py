@@ -51,7 +51,7 @@ def by_number(revisions: Sequence[Object]) -> list[Object]:
 
 def same_data(one: Object, other: Object) -> bool:
     """Whether two revisions restore the same template."""
-    return bool(_comparable(one) == _comparable(other))
+    return bool(one == other or _comparable(one) == _comparable(other))
 
 
 def _comparable(data: Object) -> Any:

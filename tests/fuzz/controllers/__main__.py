@@ -56,13 +56,10 @@ async def compare(arguments: argparse.Namespace, ours: dict[str, Transcript]) ->
         for start in range(0, len(names), arguments.jobs):
             batch = {name: ours[name] for name in names[start : start + arguments.jobs]}
             transcripts = await peer.play_all(batch)
-            for name in batch:
-                if difference := recordings.first_difference(ours[name], transcripts[name]):
-                    print(f"{name}: {difference}", flush=True)
-                    different.append(name)
-                    del transcripts[name]
+            agreed = {name: steps for name, steps in transcripts.items() if steps == ours[name]}
+            different += [name for name in batch if name not in agreed]
             if arguments.record:
-                recordings.save(transcripts)
+                recordings.save(agreed)
     return different
 
 

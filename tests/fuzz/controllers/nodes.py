@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 AGE_S = 7200
 """The times in a pod's status are this old, so that no back-off or warm-up is still running."""
+_LEASES = "kube-node-lease"
 GRACE_S, HEARTBEAT_S = 50.0, 15.0
 EVICTION_S, COLLECTION_S = 20.0, 45.0
 
@@ -38,12 +39,18 @@ class Nodes:
         metadata = {"labels": labels, "annotations": annotations}
         status = {"conditions": [{"type": "Ready", "status": "True"}]}
         await stage.create("nodes", name, {}, metadata=metadata, status=status)
+        owner = meta.owner_reference(await self._client.get("nodes", name))
+        lease = {
+            "metadata": {"name": name, "ownerReferences": [owner]},
+            "spec": {"renewTime": "2020-01-01T00:00:00.000000Z"},
+        }
+        await self._client.create("leases", lease, _LEASES)
         self.alive.append(name)
 
     async def heartbeat(self) -> None:
-        now = meta.format_time(self._client.seams.clock.wall())
+        now = meta.format_micro_time(self._client.seams.clock.wall())
         for name in list(self.alive):
-            await self.report(name, {"type": "Ready", "lastHeartbeatTime": now})
+            await self._client.patch("leases", name, {"spec": {"renewTime": now}}, _LEASES)
 
     async def report(self, name: str, condition: Object) -> None:
         patch = {"status": {"conditions": [condition]}}

@@ -12,6 +12,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 
+from fuzz.controllers import recordings
 from fuzz.controllers.plane import AUTOSCALING_S, Plane, scenario_of
 from fuzz.controllers.stage import Stage, Transcript
 
@@ -63,7 +64,7 @@ class Peer(Plane):
             await self.client.close()
 
     async def play_all(self, expected: Mapping[str, Transcript]) -> dict[str, Transcript]:
-        """Play scenarios up to their first difference.
+        """Play scenarios up to their first difference, which is printed.
 
         The manager is restarted when every unfinished scenario is waiting for a restart.
         """
@@ -94,9 +95,7 @@ class Peer(Plane):
                 return
 
     def _on_change(self, kind: str, old: Object | None, new: Object | None) -> None:
-        is_heartbeat = old and new and new["kind"] == "Node" and old["spec"] == new["spec"]
-        if not is_heartbeat:
-            self._changed_s[scenario_of(new or old)[0]] = time.monotonic()
+        self._changed_s[scenario_of(new or old)[0]] = time.monotonic()
 
     async def _play(self, name: str, expected: Transcript) -> Transcript:
         stage = Stage(self, name, f"{name}-{secrets.token_hex(2)}", expected)
@@ -104,6 +103,8 @@ class Peer(Plane):
             await self.play(name, stage)
         except* Exception as errors:
             stage.transcript.append(f"the scenario failed: {errors.exceptions!r}")
+        if difference := recordings.first_difference(expected, stage.transcript):
+            print(f"{name}: {difference}", flush=True)
         await self._clean_up(stage)
         return stage.transcript
 
