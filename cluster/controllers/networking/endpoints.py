@@ -7,12 +7,12 @@ import math
 from collections.abc import Sequence
 
 from cluster.controllers import pods
-from cluster.controllers.framework import Result, Watch
+from cluster.controllers.framework import Context, Result, Watch
 from cluster.controllers.namespaces import is_ending
 from cluster.controllers.networking import endpoint_addresses as addresses
 from cluster.controllers.networking.services import ServiceController
 from cluster.controllers.removal import remove
-from cluster.machinery import ip_families
+from cluster.machinery import ip_families, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -26,23 +26,37 @@ class EndpointsController(ServiceController):
     name = "endpoints"
     account = "endpoint-controller"
 
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._abandoned: dict[str, Object | None] = {}
+        """By key: the Endpoints that a Service had when it was deleted."""
+        self._services.subscribe(self._on_service)
+
+    def _on_service(self, kind: str, old: Object | None, new: Object | None) -> None:
+        if old is not None and new is None:
+            self._abandoned[meta.key(old)] = self.informers.of("endpoints").get(meta.key(old))
+
     def watches(self) -> Sequence[Watch]:
         return [Watch("services"), Watch("pods", self.keys_of_pod), Watch("endpoints")]
 
     async def reconcile(self, key: str) -> Result | None:
         service = self._services.get(key)
         current = self.informers.of("endpoints").get(key)
+        abandoned = self._abandoned.get(key)
         if service is None:
-            await self._delete(current)
+            await self._delete(current, abandoned)
         elif addresses.has_own_endpoints(service):
             await self._write(wanted(service, self.members(service)), current)
+        if self._abandoned.get(key) is abandoned:
+            self._abandoned.pop(key, None)
         return None
 
-    async def _delete(self, current: Object | None) -> None:
-        """Delete Endpoints only if this controller created them. Users may manage their own."""
-        if current is None or MANAGED_BY not in (current["metadata"].get("labels") or {}):
+    async def _delete(self, current: Object | None, abandoned: Object | None) -> None:
+        """Delete Endpoints without a Service, unless a user wrote them for a future Service."""
+        if current is None:
             return
-        await remove(self.client, "endpoints", current)
+        if current is abandoned or MANAGED_BY in (current["metadata"].get("labels") or {}):
+            await remove(self.client, "endpoints", current)
 
     async def _write(self, new: Object, current: Object | None) -> None:
         if current is None:

@@ -56,7 +56,9 @@ class TaintEvictionController(Controller):
         return None
 
     def _due_s(self, key: str, pod: Object) -> float | None:
-        if pods.is_deleting(pod):
+        # A pod that is already terminating gets the condition too, which a Job's policy may match.
+        reason = (meta.condition(pod, "DisruptionTarget") or {}).get("reason")
+        if pods.is_deleting(pod) and reason == "DeletionByTaintManager":
             return None
         node = self.informers.of("nodes").get(pods.node_name(pod)) or {}
         present = (node.get("spec") or {}).get("taints") or []

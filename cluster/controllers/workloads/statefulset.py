@@ -102,7 +102,10 @@ class StatefulSetController(Controller):
         now_s = self.clock.wall()
         plan = decision.step(owner, by_ordinal, update["metadata"]["name"], now_s)
         for ordinal, pod in by_ordinal.items():
-            await self._retain(owner, ordinal, pod)
+            # A pod that waits for its turn in a scale-down must not take its claims with it yet.
+            is_staying = ordinal in decision.ordinals(owner) and not pods.is_deleting(pod)
+            if is_staying or plan.may_scale_down:
+                await self._retain(owner, ordinal, pod)
             await self._restore_labels(ordinal, pod)
         # Claims are created before their pod, and again whenever the pod is pending.
         creatable = [n for n in plan.create if not self._waits_for_claims(owner, n)]

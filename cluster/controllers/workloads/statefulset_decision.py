@@ -75,6 +75,7 @@ class Step:
 
     create: list[int] = field(default_factory=list)
     delete: list[Object] = field(default_factory=list)
+    may_scale_down: bool = field(default=False, compare=False)
 
 
 def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: float) -> Step:
@@ -89,6 +90,7 @@ def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: fl
         waits = _bring_up(owner, by_ordinal.get(ordinal), ordinal, result, now_s)
         if waits and one_by_one:
             return result
+    result.may_scale_down = True
     if _take_down(owner, by_ordinal, result, now_s) and one_by_one:
         return result
     if strategy(owner).get("type", "RollingUpdate") == "RollingUpdate":

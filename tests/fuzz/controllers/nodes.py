@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from typing import TYPE_CHECKING
 
@@ -75,18 +76,18 @@ class Nodes:
                 await self._skip_job_back_off(pod)
         self.alive.remove(name)
         self._stage.log("lose a node")
-        await self._stage.settle(GRACE_S + EVICTION_S)
+        await self._settle_after(GRACE_S + EVICTION_S)
 
     async def remove(self, name: str) -> None:
         await self._stage.send("delete the lost node", self._client.delete("nodes", name))
-        await self._stage.settle(COLLECTION_S)
+        await self._settle_after(COLLECTION_S)
 
     async def recover(self, name: str) -> None:
         self.alive.append(name)
         await self.heartbeat()
         await self.report(name, {"type": "Ready", "status": "True"})
         self._stage.log("recover the lost node")
-        await self._stage.settle(EVICTION_S)
+        await self._settle_after(EVICTION_S)
 
     async def retire(self, name: str) -> None:
         taints = (await self._client.get("nodes", name))["spec"].get("taints", [])
@@ -162,6 +163,14 @@ class Nodes:
         await self._client.delete(
             "pods", meta.name(pod), meta.namespace(pod), grace_period_s=grace_s
         )
+
+    async def _settle_after(self, timers_s: float) -> None:
+        await asyncio.sleep(timers_s)
+        # Upstream does not recount a DaemonSet's nodes until the set or one of its pods changes.
+        touch = {"metadata": {"labels": {"step": str(len(self._stage.transcript))}}}
+        for each in self._stage.objects("daemonsets"):
+            await self._client.patch("daemonsets", meta.name(each), touch, meta.namespace(each))
+        await self._stage.settle()
 
     async def _skip_job_back_off(self, pod: Object) -> None:
         """Backdate the failure of a Job's pod, whose back-off could last for minutes."""
