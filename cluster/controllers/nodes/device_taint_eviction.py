@@ -107,7 +107,7 @@ def _users(claim: Object) -> Iterable[str]:
 
 
 def _as_pod(result: Object) -> Object:
-    """Return a pod with an allocation's NoExecute tolerations: the unlimited, then the shortest."""
-    tolerations = [t for t in result.get("tolerations") or () if t.get("effect") == "NoExecute"]
+    """Return a pod with an allocation's tolerations: the unlimited, then the shortest."""
+    tolerations = list(result.get("tolerations") or ())
     tolerations.sort(key=lambda toleration: toleration.get("tolerationSeconds", float("-inf")))
     return {"spec": {"tolerations": tolerations}}

@@ -224,6 +224,7 @@ def test_pods_are_adopted_by_label_and_released_when_it_changes(control_plane, m
 
 def test_endpoints_and_slices_follow_ready_pods(control_plane, make):
     async def test(plane):
+        await plane.client.create("nodes", make.node("n1"))
         await plane.manager()
         await plane.run_pods()
         service = {

@@ -40,7 +40,7 @@ def test_expected_and_desired_healthy_counts(spec, needed, expected):
     pods = [make_pod(str(n)) for n in range(9)]
     status, _ = disruption.status_of(make_budget(**spec), pods, find, NOW_S)
     assert (status["desiredHealthy"], status["expectedPods"]) == (needed, expected)
-    assert status["disruptionsAllowed"] == 9 - needed
+    assert status["disruptionsAllowed"] == (9 - needed if expected else 0)
 
 
 def test_an_evicted_pod_is_not_healthy_until_it_is_gone_or_two_minutes_are_over():
