@@ -156,14 +156,15 @@ async def _job_on_a_lost_node(world: World, client: Client, history: History) ->
 
 
 async def _emptied_partition(world: World, client: Client, history: History) -> None:
-    """Delete the only pod below a StatefulSet's partition, twice."""
+    """Delete the only pod below a partition, and refuse its replacement for a while."""
     spec = _WORKLOAD | {"updateStrategy": {"rollingUpdate": {"partition": 1}}}
     await _create(client, "statefulsets.apps", spec)
     canary = {"spec": {"template": manifests.healthy(2)}}
     await client.patch("statefulsets.apps", _NAME, canary, _NAMESPACE)
-    for _ in range(2):
-        await client.delete("pods", f"{_NAME}-0", _NAMESPACE)
-        await asyncio.sleep(2 * _REACTION_S)
+    await _create(client, "resourcequotas", {"hard": {"pods": "0"}}, 1.0)
+    await client.delete("pods", f"{_NAME}-0", _NAMESPACE)
+    await asyncio.sleep(_REACTION_S)
+    await client.delete("resourcequotas", _NAME, _NAMESPACE)
 
 
 async def _autoscaler_failover(world: World, client: Client, history: History) -> None:
