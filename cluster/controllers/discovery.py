@@ -69,6 +69,21 @@ async def served(client: Client) -> ServedResources:
     return ServedResources(tuple(found), failed)
 
 
+async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
+    """Return the resource for a kind, using discovery if it is not built in.
+
+    Raises a 404 ApiError if the kind is not served.
+    """
+    known = resources.for_kind(api_version, kind)
+    if known is not None:
+        return known
+    answer = await _get(client, f"/apis/{api_version}")
+    found = [r for r in _listed(api_version, answer.get("resources") or ()) if r.kind == kind]
+    if not found:
+        raise failure(404, "NotFound", f"no matches for kind {api_version} {kind}")
+    return found[0]
+
+
 async def of_reference(client: Client, reference: Object) -> Resource:
     """Return the resource for a reference's group and kind, even if its version is not served.
 

@@ -125,7 +125,7 @@ async def _spent_budget(world: World, client: Client, history: History) -> None:
 
 async def _leader(client: Client) -> str:
     lease = await client.get("leases.coordination.k8s.io", "kube-controller-manager", "kube-system")
-    return lease["spec"]["holderIdentity"].partition("_")[0]
+    return str(lease["spec"]["holderIdentity"]).partition("_")[0]
 
 
 async def _paused_leader(world: World, client: Client, history: History) -> None:
