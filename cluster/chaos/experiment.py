@@ -13,6 +13,7 @@ from importlib import resources
 from typing import Any
 
 from cluster.chaos import fault_settings, fault_text
+from cluster.chaos.consistency import client_options
 from cluster.chaos.consistency import spec as workloads
 from cluster.chaos.consistency.spec import Workload
 from cluster.chaos.fault_settings import seconds
@@ -225,6 +226,7 @@ def read(given: Object, directory: str | None = None) -> Experiment:
     """Validate an Experiment whose file is in `directory`. Raises ValueError with the problems."""
     found = _documents().read(given)
     spec = found["spec"]
+    client_options.check(spec, "workloads")
     goals = spec["objectives"]
     faults = enumerate(zip(spec["faults"], given["spec"]["faults"], strict=True))
     experiment = Experiment(

@@ -145,9 +145,13 @@ class ComponentSetting(click.ParamType):  # type: ignore[type-arg,unused-ignore]
             self.fail(f"expected COMPONENT.SETTING=VALUE, found {value!r}", param, ctx)
         component, setting, text = match.groups()
         try:
-            document = "value:\n" + textwrap.indent(text, " ")
-            parsed = config_files.parse(document.encode(), setting).get("value")
-            return component_settings.parse({component: {setting: parsed}})
+            document = ("value:\n" + textwrap.indent(text, " ")).encode()
+            parsed, written = (
+                {component: {setting: read(document, setting).get("value")}}
+                for read in (config_files.parse, config_files.verbatim)
+            )
+            settings = config_files.restore_strings(parsed, written, component_settings.FIELDS)
+            return component_settings.parse(settings)
         except ValueError as error:
             self.fail(str(error), param, ctx)
 

@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 _HINT = "see docs/reference/settings.md"
 _PATH_SUFFIXES = ("_file", "_config", "kubeconfig")
 _POSITIVE = ("max_connections", "snapshot_entries")
-_FIELDS = {name: each.fields for name, each in user_settings.COMPONENTS.items()}
+FIELDS = {name: each.fields for name, each in user_settings.COMPONENTS.items()}
 
 
 def parse(settings: Any) -> dict[str, Any]:
     """Check the names and types of settings, and make their paths absolute. Raises FieldError."""
-    config_files.check(settings, _FIELDS, "settings", closed=True)
+    config_files.check(settings, FIELDS, "settings", closed=True)
     return {
-        name: _converted(values or {}, _FIELDS[name], f"settings.{name}")
+        name: _converted(values or {}, FIELDS[name], f"settings.{name}")
         for name, values in settings.items()
     }
 

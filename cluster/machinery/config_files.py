@@ -146,6 +146,21 @@ def verbatim(data: bytes, path: str) -> Object:
         return parse(data, path)  # Some valid JSON is not valid YAML.
 
 
+def restore_strings(value: Any, written: Any, expected: Any) -> Any:
+    """Replace each number in a field of type `str` by its text in `written`, from `verbatim`."""
+    if isinstance(expected, dict) and isinstance(value, dict):
+        return {
+            name: restore_strings(
+                each, written.get(name, each), expected.get(name, expected.get("*"))
+            )
+            for name, each in value.items()
+        }
+    if isinstance(expected, list) and isinstance(value, list):
+        pairs = zip(value, written, strict=True)
+        return [restore_strings(each, source, expected[0]) for each, source in pairs]
+    return written if expected is str and type(value) in (int, float) else value
+
+
 def _nodes(source: str) -> list[yaml.Node]:
     """Return the syntax tree of each document that is not empty."""
     try:
@@ -242,12 +257,30 @@ def check(value: Any, expected: Any, field: str = "", *, closed: bool = False) -
         place = f"{field}.{name}" if field else name
         inner = expected.get(name, expected.get("*"))
         if inner is None and closed:
-            near = difflib.get_close_matches(name, expected, 1)
-            hint = f"did you mean {near[0]}?" if near else f"use {', '.join(sorted(expected))}"
-            raise FieldError(place, f'unknown field "{place}": {hint}')
+            raise _unknown_field(place, name, expected)
         # Readers treat an empty value as an unset field, but would read `false` as the number 0.
         if inner is not None and (each or (each is False and inner in (int, float))):
             check(each, inner, place, closed=closed)
+
+
+def unknown_fields(value: Any, expected: Any, field: str = "") -> Iterator[FieldError]:
+    """Yield an error for each unknown field, for formats that only warn about such fields."""
+    if isinstance(expected, list) and isinstance(value, list):
+        for number, each in enumerate(value):
+            yield from unknown_fields(each, expected[0], f"{field}[{number}]")
+    elif isinstance(expected, dict) and isinstance(value, dict):
+        for name, each in value.items():
+            place = f"{field}.{name}" if field else name
+            inner = expected.get(name, expected.get("*"))
+            if inner is None:
+                yield _unknown_field(place, name, expected)
+            yield from unknown_fields(each, inner, place)
+
+
+def _unknown_field(place: str, name: str, expected: Fields) -> FieldError:
+    near = difflib.get_close_matches(name, expected, 1)
+    hint = f"did you mean {near[0]}?" if near else f"use {', '.join(sorted(expected))}"
+    return FieldError(place, f'unknown field "{place}": {hint}')
 
 
 def _is_readable_as(value: Any, kind: type) -> bool:
@@ -280,10 +313,15 @@ def locating(data: bytes, path: str) -> Iterator[None]:
     try:
         yield
     except FieldError as error:
-        lines = [f":{_line(node, error.field)}" for node in _nodes(text(data, path))[:1]]
-        raise ValueError(f"{path}{''.join(lines)}: {error}") from None
+        raise ValueError(locate(error, data, path)) from None
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from error
+
+
+def locate(error: FieldError, data: bytes, path: str) -> str:
+    """Return the error's message, prefixed with the file's name and the field's line."""
+    lines = [f":{_line(node, error.field)}" for node in _nodes(text(data, path))[:1]]
+    return f"{path}{''.join(lines)}: {error}"
 
 
 def _line(node: yaml.Node, field: str) -> int:

@@ -5,6 +5,7 @@ This module does no I/O.
 
 from __future__ import annotations
 
+import copy
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -114,8 +115,22 @@ class OperatorTest:
     """The example's CustomResourceDefinition, with only the example's version."""
 
 
+def _with_manifests_as_text(document: Object) -> Object:
+    """Convert an `example` or `apply` that is written as a mapping to the schema's string."""
+    document = copy.deepcopy(document)
+    spec = document.get("spec")
+    if not isinstance(spec, dict):
+        return document
+    steps = spec["steps"] if isinstance(spec.get("steps"), list) else []
+    for parent, name in [(spec, "example"), *((step, "apply") for step in steps)]:
+        if isinstance(parent, dict) and isinstance(parent.get(name), dict):
+            parent[name] = json.dumps(parent[name], ensure_ascii=False)
+    return document
+
+
 def read(given: Object) -> OperatorTest:
     """Parse a test document. Raises ValueError listing all problems."""
+    given = _with_manifests_as_text(given)
     found = _documents().read(given)
     spec, operator = found["spec"], found["spec"]["operator"]
     steps = [_step(number, step) for number, step in enumerate(spec.get("steps", ()))]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -11,9 +12,12 @@ from actors.seams import Seams
 from actors.settings import read
 from cluster.client import Client, Elected
 from cluster.client.elected import ElectedSettings
+from cluster.scheduler.plugins import schema
 from cluster.scheduler.plugins.profiles import Settings, settings_of
 from cluster.scheduler.plugins.registry import Registry
 from cluster.scheduler.term import Term
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -43,6 +47,8 @@ class Scheduler(Elected):
         registry, given = Registry(), settings.configuration
         registry.load(settings.plugins)
         self._settings = settings_of(given, registry)
+        for warning in schema.ignored_fields(given or {}, registry):
+            log.warning("scheduler configuration: %s", warning)
         election = (given or {}).get("leaderElection") or {}
         self.lease_name = election.get("resourceName") or self.lease_name
         await super().start(seams, config)

@@ -10,8 +10,9 @@ from importlib import resources
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from cluster.chaos.consistency import client_options
 from cluster.chaos.consistency import spec as workloads
-from cluster.machinery import config_files, durations, meta
+from cluster.machinery import durations, meta
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.documents import Documents
@@ -120,7 +121,9 @@ def read(name: str) -> Profile:
     """Read a profile by name or path. Raises OSError, or ValueError listing all problems."""
     own = resources.files(__package__)
     file = own.joinpath("profiles", f"{name}.yaml") if name in (KUBERNETES, FAULTS) else Path(name)
-    return config_files.read(file.read_bytes(), name, lambda found: parse(found, Path(name).parent))
+    return client_options.read_file(
+        file.read_bytes(), name, "traffic", lambda found: parse(found, Path(name).parent)
+    )
 
 
 def parse(document: Object, directory: Path = Path()) -> Profile:
@@ -129,6 +132,7 @@ def parse(document: Object, directory: Path = Path()) -> Profile:
     Template paths are relative to `directory`.
     """
     spec = _schema().read(document)["spec"]
+    client_options.check(spec, "traffic")
     p99_s, failed_percent = _seconds(spec["p99"]), spec["failedRequestsPercent"]
     sets, traffic, names = [], [], {PODS}
     for part in ("objects", "traffic"):

@@ -1,5 +1,6 @@
 """Every configuration format reports a value of the wrong type with its file, line and field."""
 
+import json
 import re
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from cluster.client.config import users_of
 from cluster.kubelet.devices import node_devices
 from cluster.kubelet.images import provider_config
 from cluster.kubelet.simulated import parsing
+from cluster.operator_tests import definition_file
 from cluster.stress import profile
 
 SERVER = "apiVersion: apiserver.config.k8s.io/v1\nkind: "
@@ -117,3 +119,78 @@ def test_an_empty_cache_duration_of_a_credential_provider_is_reported(tmp_path):
     )
     with pytest.raises(ValueError, match=r"p.yaml: provider p: set defaultCacheDuration"):
         provider_config.read(str(tmp_path / "p.yaml"))
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ("profile: []", '"profile": did you mean profiles?'),
+        (
+            "profiles: [{pluginConfig: [{name: NodeResourcesFit, scoringStrategy: {}}]}]",
+            '"profiles[0].pluginConfig[0].scoringStrategy": use args, name',
+        ),
+        (
+            "profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {resources: []}}]}]",
+            '"profiles[0].pluginConfig[0].args.resources"',
+        ),
+        ("profiles: [{pluginConfig: [{name: NodeResourceFit}]}]", 'plugin "NodeResourceFit"'),
+        ("profiles: [{plugins: {score: {disabled: [{name: Images}]}}}]", 'plugin "Images"'),
+    ],
+)
+def test_an_unknown_scheduler_field_gets_a_warning(tmp_path, capsys, text, warning):
+    path = tmp_path / "config.yaml"
+    path.write_text(f"{SCHEDULER}clientConnection: {{qps: 50}}\n{text}")
+    assert settings_files.scheduler(str(path))
+    [line] = capsys.readouterr().err.splitlines()
+    assert line.startswith(f"warning: {path}:4: ")
+    assert warning in line
+
+
+def read_traffic(directory, fields):
+    path = directory / "profile.yaml"
+    path.write_text(
+        "apiVersion: chaos.raykube.dev/v1alpha1\nkind: StressProfile\nmetadata: {name: a}\nspec:\n"
+        f"  traffic: [{{name: a, requestsPerSecond: 1, kind: set, endpoints: [db], {fields}}}]"
+    )
+    return profile.read(str(path)).traffic[0].workload
+
+
+def read_workload(directory, fields):
+    path = directory / "experiment.yaml"
+    path.write_text(
+        "apiVersion: chaos.raykube.dev/v1alpha1\nkind: Experiment\nmetadata: {name: a}\nspec:\n"
+        f"  workloads: [{{name: a, kind: set, endpoints: [db], {fields}}}]\n"
+        "  duration: 10s\n  faults: []"
+    )
+    return experiment_files.read(path).workloads[0]
+
+
+@pytest.mark.parametrize("read", [read_traffic, read_workload])
+def test_client_options_are_checked_and_strings_are_kept_as_written(tmp_path, caplog, read):
+    workload = read(tmp_path, "client: {driver: postgres, options: {password: 01234567}}")
+    assert workload.client["options"] == {"password": "01234567"}
+    with pytest.raises((ValueError, CommandError), match=r":5: .*did you mean sentinel"):
+        read(tmp_path, "client: {driver: redis, options: {sentinal: main}}")
+    workload = read(tmp_path, "client: {command: [a], options: {mode: 0644, share: 0.50}}")
+    assert workload.client["options"] == {"mode": 0o644, "share": 0.5}
+    assert "client.options.mode is read as an octal number" in caplog.text
+
+
+def test_a_duration_with_a_space_is_named_in_the_error(tmp_path):
+    with pytest.raises(ValueError, match=r":5: .*'500 ms' is not a duration such as"):
+        read_traffic(tmp_path, "client: {driver: redis}, p99: 500 ms")
+
+
+def test_the_manifests_of_an_operator_test_may_be_mappings():
+    manifest = {"apiVersion": "example.com/v1", "kind": "Shop", "metadata": {"name": "a"}}
+    head = {
+        "apiVersion": "testing.raykube.dev/v1alpha1",
+        "kind": "OperatorTest",
+        "metadata": {"name": "a"},
+    }
+    spec = {"operator": {"command": ["a"]}}
+    test = definition_file.read(head | {"spec": spec | {"example": manifest}})
+    assert json.loads(test.document["spec"]["example"]) == manifest
+    [step] = definition_file.read(head | {"spec": spec | {"steps": [{"apply": manifest}]}}).steps
+    assert step.inline
+    assert json.loads(step.source) == manifest

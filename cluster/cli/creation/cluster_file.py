@@ -86,6 +86,9 @@ def _values(
     for field, option in fields(context.command).items():
         if field in settings and _is_read_verbatim(option, verbatim[field]):
             settings[field] = verbatim[field]
+    settings = config_files.restore_strings(
+        settings, verbatim, {"settings": component_settings.FIELDS}
+    )
     with contextlib.chdir(directory):
         return _converted(settings, context), []
 

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import click
+
 from cluster.cli.errors import USAGE, CommandError
 from cluster.lifecycle import component_settings
 from cluster.machinery import config_files
@@ -37,15 +39,18 @@ def kubelet(path: str | None) -> Object:
 def scheduler(path: str | None, settings: Object | None = None) -> Object:
     if not path:
         return {}
-    from cluster.scheduler.plugins.profiles import FIELDS, settings_of
+    from cluster.scheduler.plugins import schema
+    from cluster.scheduler.plugins.profiles import settings_of
 
-    hint = "see kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration"
-    return _read(
-        path,
-        lambda given: settings_of(given, component_settings.scheduler_registry(settings or {})),
-        hint,
-        FIELDS,
-    )[0]
+    def validate(document: Object) -> None:
+        registry = component_settings.scheduler_registry(settings or {})
+        schema.check_types(document)
+        for warning in schema.ignored_fields(document, registry):
+            located = config_files.locate(warning, Path(path).read_bytes(), path)
+            click.echo(f"warning: {located}", err=True)
+        settings_of(document, registry)
+
+    return _read(path, validate, "see kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration")[0]
 
 
 def cloud(path: str | None, provider: str) -> Object:

@@ -15,11 +15,11 @@ from pathlib import Path
 import click
 
 from cluster.chaos import experiment as experiments
+from cluster.chaos.consistency import client_options
 from cluster.chaos.mesh import files as mesh_files
 from cluster.chaos.mesh import values
 from cluster.chaos.mesh.translation import Translation
 from cluster.cli.errors import USAGE, CommandError
-from cluster.machinery import config_files
 from cluster.machinery.meta import Object
 
 
@@ -66,7 +66,7 @@ def read(
         return experiments.read(document, directory)
 
     try:
-        return config_files.read(file.read_bytes(), str(file), use)
+        return client_options.read_file(file.read_bytes(), str(file), "workloads", use)
     except (OSError, ValueError) as error:
         hint = "`raykube chaos show store-leader-killed` prints one to start from"
         raise CommandError(str(error), hint=hint, code=USAGE) from None

@@ -18,6 +18,7 @@ import click
 from actors.seams.randomness import seeded_randomness
 from cluster.chaos import execution, runs
 from cluster.chaos import experiment as experiments
+from cluster.chaos.consistency import client_options
 from cluster.chaos.explore import schedules
 from cluster.chaos.explore.application import Application
 from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
@@ -80,7 +81,7 @@ def _read_experiment(file: Path) -> Object:
         return document
 
     try:
-        return config_files.read(file.read_bytes(), str(file), complete)
+        return client_options.read_file(file.read_bytes(), str(file), "workloads", complete)
     except (OSError, ValueError) as error:
         raise CommandError(str(error), code=USAGE) from None
 

@@ -18,6 +18,7 @@ from cluster.machinery.cel.errors import EvaluationError
 from cluster.machinery.cel.estimate import MAX_REQUEST_BYTES
 from cluster.machinery.cel.types import Type
 from cluster.machinery.cel.values import MapList, SetList, Struct
+from cluster.machinery.structural.formats import go_duration
 from cluster.machinery.structural.schema import Structural
 
 _RESERVED = frozenset(
@@ -172,7 +173,7 @@ def _text(value: str, form: str) -> Any:
         if form == "date":
             return clock.parse_timestamp(f"{value}T00:00:00Z")
         if form == "duration":
-            return clock.parse_duration(value)
+            return clock.parse_duration(go_duration(value))
     except (EvaluationError, binascii.Error, ValueError):
         return value  # schema validation reports the error
     return value

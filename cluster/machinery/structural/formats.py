@@ -14,10 +14,17 @@ from urllib.parse import urlsplit
 
 from cluster.machinery import durations
 
-_LONG_DURATION = re.compile(
-    r"(\d+)\s*(?:ns|nanos?|nanoseconds?|us|µs|micros?|microseconds?|ms|millis?|milliseconds?|s|secs?"
-    r"|seconds?|m|mins?|minutes?|h|hr|hours?|d|days?|w|wk|weeks?)"
-)
+_LONG_UNITS = {
+    "ns|nanos?|nanoseconds?": (1, "ns"),
+    "us|µs|micros?|microseconds?": (1, "us"),
+    "ms|millis?|milliseconds?": (1, "ms"),
+    "s|secs?|seconds?": (1, "s"),
+    "m|mins?|minutes?": (1, "m"),
+    "h|hr|hours?": (1, "h"),
+    "d|days?": (24, "h"),
+    "w|wk|weeks?": (168, "h"),
+}
+_LONG_DURATION = re.compile(rf"(\d+)\s*({'|'.join(_LONG_UNITS)})")
 _TIME = re.compile(r"\d{4}-\d{2}-\d{2}[Tt]\d{2}:\d{2}:\d{2}([.,]\d+)?([zZ]|[+-]\d{2}:\d{2})")
 _HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
                    r"(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*\.?")  # fmt: skip
@@ -61,6 +68,15 @@ def is_time(value: str) -> bool:
 def is_duration(value: str) -> bool:
     """Return whether a string is a duration, such as "1h30m" or "3 days"."""
     return _parses(durations.nanoseconds, value) or bool(_LONG_DURATION.fullmatch(value))
+
+
+def go_duration(value: str) -> str:
+    """Convert a duration such as "3 days" to Go's syntax. Other strings are returned unchanged."""
+    if match := _LONG_DURATION.fullmatch(value):
+        for names, (factor, unit) in _LONG_UNITS.items():
+            if re.fullmatch(names, match[2]):
+                return f"{int(match[1]) * factor}{unit}"
+    return value
 
 
 def _date(value: str) -> bool:

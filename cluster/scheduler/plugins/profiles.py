@@ -17,37 +17,6 @@ from cluster.scheduler.plugins.registry import DEFAULTS, Registry
 Given = Mapping[str, Any]
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 DEFAULT_NAME = "default-scheduler"
-_PLUGINS = {"enabled": [{"name": str, "weight": int}], "disabled": [{"name": str}]}
-_ARGUMENTS = {
-    "ignorePreferredTermsOfExistingPods": bool,
-    "hardPodAffinityWeight": int,
-    "ignoredResources": [str],
-    "ignoredResourceGroups": [str],
-    "minCandidateNodesPercentage": int,
-    "minCandidateNodesAbsolute": int,
-    "bindTimeoutSeconds": float,
-    "defaultConstraints": [{}],
-    "scoringStrategy": {"resources": [{"name": str, "weight": int}]},
-}
-_PROFILE = {
-    "schedulerName": str,
-    "plugins": {"*": _PLUGINS},
-    "pluginConfig": [{"name": str, "args": _ARGUMENTS}],
-}
-_EXTENDER = {
-    "ignorable": bool,
-    "nodeCacheCapable": bool,
-    "weight": int,
-    "tlsConfig": {},
-    "managedResources": [{"name": str}],
-}
-FIELDS = {
-    "profiles": [_PROFILE],
-    "extenders": [_EXTENDER],
-    "podInitialBackoffSeconds": float,
-    "podMaxBackoffSeconds": float,
-}
-"""The types of a file's fields."""
 
 
 @dataclass(frozen=True)

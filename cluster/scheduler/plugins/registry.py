@@ -85,6 +85,9 @@ class Registry:
             "DefaultBinder": _plain(DefaultBinder),
         }
 
+    def __contains__(self, name: str) -> bool:
+        return name in self._factories
+
     def add(self, name: str, factory: Factory) -> None:
         """Register a plugin. Raises ValueError if the name is taken."""
         if name in self._factories:

@@ -680,7 +680,10 @@ def test_health_pages_and_metrics(api: Any) -> None:
     assert b'apiserver_request_total{verb="LIST",dry_run="",group="",version="v1",' in answer
     assert b'kubernetes_build_info{git_version="v1.36.0+raykube"' in answer
     assert b"process_resident_memory_bytes " in answer
-    assert json.loads(api.raw("GET", "/version")[2])["minor"] == "36"
+    version = json.loads(api.raw("GET", "/version")[2])
+    assert version["major"] == version["emulationMajor"] == version["minCompatibilityMajor"] == "1"
+    assert version["minor"] == version["emulationMinor"] == "36"
+    assert version["minCompatibilityMinor"] == "35"
 
 
 def test_the_python_client_creates_watches_and_deletes(api: Any) -> None:

@@ -212,3 +212,11 @@ def test_up_applies_the_current_proxy_to_a_stopped_cluster() -> None:
     clusters.create("default", proxies={"https": "http://old"})
     for proxies in ({"https": "http://new"}, {}):
         assert up.given_settings(flags(), {"proxies": proxies}) == {"proxies": proxies}
+
+
+@pytest.mark.parametrize("client_id", ["1234567890.1234567890120", "012345670", "0x1F", "1_000"])
+def test_a_string_setting_that_looks_like_a_number_is_kept_as_written(client_id: str) -> None:
+    oidc = f"[{{client_id: {client_id}}}]"
+    from_file = read(f"{OURS}settings: {{api-server: {{oidc: {oidc}}}}}")
+    for options in (from_file, flags("--set", f"api-server.oidc={oidc}")):
+        assert options.settings[-1] == {"api-server": {"oidc": [{"client_id": client_id}]}}
