@@ -25,11 +25,12 @@ from cluster.scheduler.framework.effects import Handle
 from cluster.scheduler.framework.gang import schedule_group
 from cluster.scheduler.framework.plugin import Nomination
 from cluster.scheduler.model.pod_info import PodInfo
+from cluster.scheduler.plugins import claim_writes
 from cluster.scheduler.queue.queue import QueuedPod
 
 log = logging.getLogger(__name__)
 
-Work = Coroutine[Any, Any, None]
+Work = Coroutine[Any, Any, Any]
 BROKEN = "running a scheduling plugin failed; see the scheduler's log"
 DURATION = "scheduler_scheduling_attempt_duration_seconds"
 ATTEMPTS_S = tuple(0.001 * 2**n for n in range(15))
@@ -152,11 +153,8 @@ class Attempts:
     ) -> Work:
         pod = waiting.pod
         if not decision.node:
-            rejected_by = decision.diagnosis.plugins if decision.diagnosis else ()
-            self._state.queue.park(waiting, rejected_by)
-            self._nominate(pod, decision)
             self.metrics.attempted("unschedulable", pod.scheduler_name, self._since(since_s))
-            return self._report(pod, decision)
+            return self._reject(waiting, decision)
         cycle, handle = self._cycles[pod.scheduler_name], self._handles[pod.scheduler_name]
         binding = Binding(handle, self._state, cycle.profile, waiting, decision.node, binds)
         return self._bind(binding, binding.reserve(), waiting, since_s)
@@ -164,13 +162,18 @@ class Attempts:
     def _since(self, since_s: float) -> float:
         return self._clock.now() - since_s
 
-    def _nominate(self, pod: PodInfo, decision: Decision) -> None:
-        """Record the pod's nominated node in memory, without waiting for the API write."""
-        nomination = decision.nomination or Nomination(keeps=True)
+    def _reject(self, waiting: QueuedPod, decision: Decision) -> Work:
+        """Update an unschedulable pod's nomination in memory, and return the API writes."""
+        pod, nomination = waiting.pod, decision.nomination or Nomination()
+        rejected_by = decision.diagnosis.plugins if decision.diagnosis else ()
         if nomination.node:
-            self._state.nominations.put(nomination.node, pod)
+            self._state.nominate(pod, nomination.node)
         elif not nomination.keeps:
-            self._state.nominations.remove(pod.uid)
+            self._state.release_nomination(pod.uid)
+        if nomination.node or nomination.stale_claims:
+            return self._make_room(waiting, decision.message, nomination, rejected_by)
+        self._state.queue.park(waiting, rejected_by)
+        return self._report(pod, decision.message, nomination)
 
     async def _bind(
         self, binding: Binding, refused: str, waiting: QueuedPod, since_s: float
@@ -189,15 +192,33 @@ class Attempts:
         self._state.queue.retry(waiting)
         await self._tell(waiting.pod, message, "SchedulerError")
 
-    async def _report(self, pod: PodInfo, decision: Decision) -> None:
-        """Report why a pod is unschedulable, and start preemption if victims were selected."""
-        nomination = decision.nomination or Nomination(keeps=True)
+    async def _report(self, pod: PodInfo, message: str, nomination: Nomination) -> bool:
         node = nomination.node or (None if nomination.keeps else "")
-        told = await self._tell(pod, decision.message, "Unschedulable", node)
-        if nomination.node and told:
-            self.metrics.preemptions += 1
-            self.metrics.victims += len(nomination.victims)
-            await self._preempt(pod, nomination)
+        return await self._tell(pod, message, "Unschedulable", node)
+
+    async def _make_room(
+        self, waiting: QueuedPod, message: str, nomination: Nomination, rejected_by: Iterable[str]
+    ) -> None:
+        """Free the claims and evict the victims that the PostFilter plugins chose.
+
+        The pod returns to the queue only afterwards, so that it cannot choose more victims in the
+        meantime. No event would follow a failed write, so the pod is then retried.
+        """
+        pod, is_done = waiting.pod, False
+        try:
+            if await self._report(pod, message, nomination):
+                for claim in nomination.stale_claims:
+                    await claim_writes.deallocate(self._handles[pod.scheduler_name], claim)
+                if nomination.node:
+                    await self._preempt(pod, nomination)
+                is_done = True
+        except (ApiError, ClientError) as error:
+            log.warning("failed to make room for %s: %s", pod.key, error)
+        finally:
+            if is_done:
+                self._state.queue.park(waiting, rejected_by)
+            else:
+                self._state.queue.retry(waiting)
 
     async def _preempt(self, pod: PodInfo, nomination: Nomination) -> None:
         """Evict the pods chosen for preemption, to make room for `pod` on its nominated node.
@@ -205,19 +226,22 @@ class Attempts:
         Pods with a lower priority that were nominated for the same node lose their nomination.
         """
         handle, node = self._handles[pod.scheduler_name], nomination.node
-        nominations = self._state.nominations
-        for other in [*nominations.on(node)]:
+        self.metrics.preemptions += 1
+        self.metrics.victims += len(nomination.victims)
+        for other in [*self._state.nominations.on(node)]:
             if other.priority < pod.priority:
-                nominations.remove(other.uid)
+                self._state.release_nomination(other.uid)
                 with contextlib.suppress(NotThere, ApiError, ClientError):
                     await handle.binder.patch_status(other.pod, {"nominatedNodeName": None})
-        evictions = (
-            handle.binder.evict(victim.pod, pod.pod, node, pod.scheduler_name)
-            for victim in nomination.victims
-        )
+        evictions = []
+        for victim in nomination.victims:
+            if abort_binding := self._state.preparing.pop(victim.uid, None):
+                abort_binding()
+            elif not victim.terminating:
+                evictions.append(handle.binder.evict(victim.pod, pod.pod, node, pod.scheduler_name))
         for error in await asyncio.gather(*evictions, return_exceptions=True):
             if error is not None:
-                log.warning("preempting for %s on %s failed: %s", pod.key, node, error)
+                raise error
 
     async def _tell(
         self, pod: PodInfo, message: str, reason: str, nominated: str | None = None

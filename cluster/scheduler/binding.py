@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
+from collections.abc import AsyncIterator
 
 from cluster.client import ClientError
 from cluster.machinery.status import ApiError
@@ -73,9 +75,13 @@ class Binding:
 
     async def _finish(self, pod: PodInfo, node: str, is_told: bool) -> str:
         try:
-            for permit in self._profile.permits:
-                await permit.permit(self._handle, pod, node)
-            await (self._prepare_and_tell(pod, node) if is_told else self._prepare(pod, node))
+            if is_told or self._profile.permits:
+                async with self._preemptible():
+                    await (
+                        self._prepare_and_tell(pod, node) if is_told else self._prepare(pod, node)
+                    )
+            else:
+                await self._prepare(pod, node)
             done = await self._bind()
         except (Unbindable, Overtaken, ApiError, ClientError) as error:
             log.info("binding %s to %s failed: %s", pod.key, node, error)
@@ -91,12 +97,30 @@ class Binding:
             post_bind.post_bind(self._handle, pod, node)
         return ""
 
+    @contextlib.asynccontextmanager
+    async def _preemptible(self) -> AsyncIterator[None]:
+        """Let a preemptor interrupt the block, which requeues the pod instead of deleting it."""
+        scope = asyncio.timeout(None)
+        try:
+            async with scope:
+                self._state.preparing[self._pod.uid] = lambda: scope.reschedule(0)
+                yield
+        except TimeoutError:
+            if not scope.expired():
+                raise
+        finally:
+            self._state.preparing.pop(self._pod.uid, None)
+        if scope.when() is not None:
+            raise Unbindable("preempted by a pod with a higher priority")
+
     async def _prepare(self, pod: PodInfo, node: str) -> None:
+        for permit in self._profile.permits:
+            await permit.permit(self._handle, pod, node)
         for plugin in self._profile.pre_binds:
             await plugin.pre_bind(self._handle, pod, node)
 
     async def _prepare_and_tell(self, pod: PodInfo, node: str) -> None:
-        """Run the PreBind plugins and set the pod's nominatedNodeName concurrently.
+        """Run the Permit and PreBind plugins and set the pod's nominatedNodeName concurrently.
 
         If the plugins waited for the nomination, their reservations could become stale before they
         are written.

@@ -27,6 +27,7 @@ CATALOGUED = (
     "csinodes.storage.k8s.io",
     "csidrivers.storage.k8s.io",
     "csistoragecapacities.storage.k8s.io",
+    "volumeattachments.storage.k8s.io",
     "poddisruptionbudgets.policy",
     "resourceclaims.resource.k8s.io",
     "resourceslices.resource.k8s.io",
@@ -63,6 +64,8 @@ class ClusterState:
         self.nominations = Nominations()
         self.assumed: dict[str, AssumedPod] = {}
         """By UID."""
+        self.preparing: dict[str, Callable[[], None]] = {}
+        """By UID: a function that aborts the binding of a pod that waits for a plugin."""
         self._clock, self._pods_version = clock, pods_version
 
     def on_node(self, kind: str, old: Object | None, new: Object | None) -> None:
@@ -103,7 +106,7 @@ class ClusterState:
         """
         uid = before["metadata"]["uid"]
         self.queue.remove(meta.key(before))
-        self.nominations.remove(uid)
+        self.release_nomination(uid)
         self.assumed.pop(uid, None)
         if self.columns.remove_pod(uid):
             self.queue.happened(ClusterEvent("pods", "delete", now or before, None))
@@ -114,7 +117,7 @@ class ClusterState:
         if before is not None and _pod_view(before) == _pod_view(new):
             return
         self.assumed.pop(uid, None)
-        self.nominations.remove(uid)
+        self.release_nomination(uid, used_on=node)
         self.queue.remove(meta.key(new))
         self.columns.put_pod(node, PodInfo.of(new))
         kind = "add" if before is None else "update"
@@ -124,27 +127,41 @@ class ClusterState:
         uid, key = new["metadata"]["uid"], meta.key(new)
         if new["metadata"].get("deletionTimestamp"):
             self.queue.remove(key)
-            self.nominations.remove(uid)
+            self.release_nomination(uid)
             return
         pod = PodInfo.of(new)
         if pod.nominated and uid not in self.assumed:  # An assumed pod is already counted.
-            self.nominations.put(pod.nominated, pod)
+            self.nominate(pod, pod.nominated)
         elif old is not None and (old.get("status") or {}).get("nominatedNodeName"):
-            self.nominations.remove(uid)
-        if uid in self.assumed:
-            return
-        if old is None or _pod_view(old) != _pod_view(new):
+            self.release_nomination(uid)
+        if uid not in self.assumed and (old is None or _pod_view(old) != _pod_view(new)):
             self.queue.add(pod)
             self.queue.happened(ClusterEvent("pods", "pending", old, new))
         else:
             self.queue.refresh(pod)
+
+    # Nominated pods
+
+    def nominate(self, pod: PodInfo, node: str) -> None:
+        self.release_nomination(pod.uid, used_on=node)
+        self.nominations.put(node, pod)
+
+    def release_nomination(self, uid: str, used_on: str = "") -> None:
+        """Remove a pod's nomination, and retry the pods that had to leave room for it.
+
+        No room is freed if the pod stays on the nominated node, which is then `used_on`.
+        """
+        node = self.nominations.node_of(uid)
+        pod = self.nominations.remove(uid)
+        if pod is not None and node != used_on:
+            self.queue.happened(ClusterEvent("pods", "delete", pod.pod, None))
 
     # Assumed pods
 
     def assume(self, pod: PodInfo, node: str) -> None:
         self.assumed[pod.uid] = AssumedPod(pod, self._clock.now(), self._pods_version())
         self.columns.put_pod(node, pod)
-        self.nominations.remove(pod.uid)
+        self.release_nomination(pod.uid, used_on=node)
 
     def decided_at(self, uid: str) -> str:
         """Return the pods' resource version at which an assumed pod's node was chosen, or ""."""
@@ -184,19 +201,24 @@ def _node_view(node: Object) -> tuple[Any, ...]:
     """Return the node fields that affect scheduling, which excludes heartbeats."""
     status = node.get("status") or {}
     allocatable = status.get("allocatable") or status.get("capacity")
-    return node.get("spec"), node["metadata"].get("labels"), allocatable, status.get("images")
+    offers = allocatable, status.get("images"), status.get("declaredFeatures")
+    return node.get("spec"), node["metadata"].get("labels"), offers
 
 
 def _pod_view(pod: Object) -> tuple[Any, ...]:
-    """Return the pod fields that affect its placement and its node's free resources."""
+    """Return the pod fields that affect its placement, its preemption and its node's resources."""
     metadata, status = pod["metadata"], pod.get("status") or {}
+    containers = (
+        *(status.get("containerStatuses") or ()),
+        *(status.get("initContainerStatuses") or ()),
+    )
     resizes = [
-        (entry.get("resources"), entry.get("allocatedResources"))
-        for entry in (status, *(status.get("containerStatuses") or ()))
+        (entry.get("resources"), entry.get("allocatedResources")) for entry in (status, *containers)
     ]
     claims = status.get("resourceClaimStatuses")
     gone = metadata.get("deletionTimestamp")
-    return pod["spec"], metadata.get("labels"), gone, resizes, claims
+    progress = status.get("startTime"), meta.condition(pod, "PodResizePending")
+    return pod["spec"], metadata.get("labels"), gone, resizes, claims, progress
 
 
 def _finished(pod: Object) -> bool:

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
+ATTACHMENTS = "volumeattachments.storage.k8s.io"
+
 
 class Catalog:
     """A cache of API objects, indexed by resource name (such as "persistentvolumes") and key."""
@@ -17,12 +19,16 @@ class Catalog:
         self._stands: dict[tuple[str, str], Callable[[Object], bool]] = {}
         self._by_namespace: dict[tuple[str, str], dict[str, Object]] = {}
         self._versions: dict[str, int] = {}
+        self.attachments: dict[str, dict[str, Object]] = {}
+        """The VolumeAttachments by node and name."""
 
     def put(self, resource: str, obj: Object) -> None:
         """Store an object from the API, and discard any assumed version that it supersedes."""
         key = meta.key(obj)
         self._objects.setdefault(resource, {})[key] = obj
         self._by_namespace.setdefault((resource, meta.namespace(obj)), {})[key] = obj
+        if resource == ATTACHMENTS:
+            self.attachments.setdefault(obj["spec"]["nodeName"], {})[key] = obj
         stands = self._stands.get((resource, key))
         if stands is None or not stands(obj):
             self._drop_assumed(resource, key)
@@ -32,6 +38,10 @@ class Catalog:
         key = meta.key(obj)
         self._objects.get(resource, {}).pop(key, None)
         self._by_namespace.get((resource, meta.namespace(obj)), {}).pop(key, None)
+        if resource == ATTACHMENTS and (node := obj["spec"]["nodeName"]) in self.attachments:
+            self.attachments[node].pop(key, None)
+            if not self.attachments[node]:
+                del self.attachments[node]
         self._drop_assumed(resource, key)
         self._changed(resource)
 

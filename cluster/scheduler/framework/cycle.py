@@ -6,7 +6,9 @@ no I/O.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import itertools
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -148,29 +150,39 @@ class Cycle:
         return result
 
     def dynamic_filters(self, pod: PodInfo) -> list[FilterPlugin]:
-        """Return the filters whose results depend on other pods."""
-        found = self.profile.filters
-        return [p for p in found if p.scope is not Scope.NODE and p.filters(pod, self.columns)]
+        """Return the first filter whose result depends on other pods, and all later filters.
+
+        The later filters have not seen the nodes that an earlier filter rejected.
+        """
+        filters = itertools.dropwhile(lambda p: p.scope is Scope.NODE, self.profile.filters)
+        return [plugin for plugin in filters if plugin.filters(pod, self.columns)]
 
     def _leave_room(self, pod: PodInfo, feasible: Mask) -> None:
         """Clear the nodes in `feasible` on which the pod would take space reserved for nominated
         pods.
         """
-        rows = self.columns.rows
-        before = self.nominations.before(pod)
-        before = {n: pods for n, pods in before.items() if n in rows and feasible[rows[n]]}
         filters = self.dynamic_filters(pod)
-        if before and any(plugin.scope is Scope.CLUSTER for plugin in filters):
-            for node, pods in before.items():
-                with self.columns.what_if([(node, nominated) for nominated in pods]):
-                    view = View(self.columns, np.array([rows[node]], np.intp))
-                    feasible[view.rows] &= passing(view, pod, filters)
-        elif before:
-            there = np.array([rows[node] for node in before], np.intp)
-            hypothetical = Hypothetical(self.columns, there)
-            for place, pods in enumerate(before.values()):
-                hypothetical.account([(place, nominated) for nominated in pods], 1)
-            feasible[there] &= passing(hypothetical, pod, filters)
+        self._filter_with_nominated(pod, filters, feasible, Diagnosis(len(self.columns)))
+
+    def _filter_with_nominated(
+        self, pod: PodInfo, filters: Sequence[FilterPlugin], left: Mask, diagnosis: Diagnosis
+    ) -> None:
+        """Filter each node that has nominated pods, with only that node's pods added."""
+        rows = self.columns.rows
+        before = {n: pods for n, pods in self.nominations.before(pod).items() if n in rows}
+        for plugin in filters:
+            before = {node: pods for node, pods in before.items() if left[rows[node]]}
+            if plugin.scope is Scope.CLUSTER:
+                for node, pods in before.items():
+                    with self.columns.what_if([(node, nominated) for nominated in pods]):
+                        view = View(self.columns, np.array([rows[node]], np.intp))
+                        self._diagnose_filter(plugin, view, pod, left, diagnosis)
+            elif before:
+                view = Hypothetical(self.columns, np.array([rows[n] for n in before], np.intp))
+                if plugin.scope is Scope.PODS:
+                    places = enumerate(before.values())
+                    view.account([(place, each) for place, pods in places for each in pods], 1)
+                self._diagnose_filter(plugin, view, pod, left, diagnosis)
 
     # Scores
 
@@ -197,12 +209,6 @@ class Cycle:
 
         Nominated pods count as running on their nodes.
         """
-        before = self.nominations.before(pod) if len(self.nominations) else {}
-        added = [(node, nominated) for node, pods in before.items() for nominated in pods]
-        with self.columns.what_if(add=added):
-            return self._diagnose(pod)
-
-    def _diagnose(self, pod: PodInfo) -> Diagnosis:
         diagnosis = Diagnosis(len(self.columns), resolvable=np.zeros(len(self.columns), np.bool_))
         left = np.ones(len(self.columns), np.bool_)
         for plugin in self.profile.pre_filters:
@@ -216,24 +222,26 @@ class Cycle:
                 excluded = left & ~self.columns.table.mask(answer.nodes)
                 self._count(diagnosis, plugin.name, excluded, _excluded_by(plugin.name))
                 left &= ~excluded
-        for filter_ in self.profile.filters:
-            if filter_.filters(pod, self.columns):
-                left = self._diagnose_filter(filter_, pod, left, diagnosis)
+        filters = [each for each in self.profile.filters if each.filters(pod, self.columns)]
+        self._filter_with_nominated(pod, filters, left, diagnosis)
+        for filter_ in filters:
+            self._diagnose_filter(filter_, View(self.columns), pod, left, diagnosis)
         return diagnosis
 
     def _diagnose_filter(
-        self, plugin: FilterPlugin, pod: PodInfo, left: Mask, diagnosis: Diagnosis
-    ) -> Mask:
-        rejected, final = np.zeros(len(left), np.bool_), np.zeros(len(left), np.bool_)
-        for rejection in plugin.filter(View(self.columns), pod):
-            nodes = rejection.nodes & left
+        self, plugin: FilterPlugin, view: View, pod: PodInfo, left: Mask, diagnosis: Diagnosis
+    ) -> None:
+        """Move the nodes that a filter rejects from `left` to the diagnosis."""
+        rejected, final = view.none(), view.none()
+        for rejection in plugin.filter(view, pod):
+            nodes = rejection.nodes & left[view.rows]
             self._count(diagnosis, plugin.name, nodes, rejection.reason)
             rejected |= nodes
             if not rejection.resolvable:
                 final |= nodes
         if diagnosis.resolvable is not None:
-            diagnosis.resolvable |= rejected & ~final
-        return left & ~rejected
+            diagnosis.resolvable[view.rows] |= rejected & ~final
+        left[view.rows] &= ~rejected
 
     def _count(self, diagnosis: Diagnosis, plugin: str, nodes: Mask, reason: str) -> None:
         count = int(np.count_nonzero(nodes))
@@ -246,15 +254,19 @@ class Cycle:
 
         If none does, return a nomination that has no node and contains the messages of all plugins.
         """
-        messages, keeps = [], False
+        results = []
         for plugin in self.profile.post_filters if diagnosis.node_count else ():
-            nomination = plugin.post_filter(self, pod, diagnosis)
-            if nomination.node:
-                return nomination
-            messages.append(nomination.message)
-            keeps = keeps or nomination.keeps
-        message = ", ".join(text for text in messages if text)
-        return Nomination(message=message, keeps=keeps) if messages else None
+            results.append(plugin.post_filter(self, pod, diagnosis))
+            if results[-1].node:
+                break
+        if not results:
+            return None
+        stale_claims = tuple(claim for each in results for claim in each.stale_claims)
+        if results[-1].node:
+            return replace(results[-1], stale_claims=stale_claims)
+        message = ", ".join(each.message for each in results if each.message)
+        keeps = any(each.keeps for each in results)
+        return Nomination(message=message, keeps=keeps, stale_claims=stale_claims)
 
 
 def _excluded_by(name: str) -> str:

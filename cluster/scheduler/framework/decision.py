@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from cluster.machinery.meta import Object
 from cluster.scheduler.columns import Mask
 from cluster.scheduler.model.pod_info import PodInfo
 
@@ -69,6 +70,8 @@ class Nomination:
     message: str = ""
     keeps: bool = False
     candidates: Sequence[Candidate] = ()
+    stale_claims: tuple[Object, ...] = ()
+    """The ResourceClaims to deallocate before the next attempt."""
 
 
 @dataclass(frozen=True)

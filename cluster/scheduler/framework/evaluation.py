@@ -12,7 +12,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cluster.scheduler.columns import Columns, Mask, View
-from cluster.scheduler.devices.extended_resources import CLASSES
+from cluster.scheduler.devices.extended_resources import CLASSES, of_classes
+from cluster.scheduler.devices.inventory import CLAIMS, SLICES
 from cluster.scheduler.framework.plugin import FilterPlugin, Scope, Scores
 from cluster.scheduler.framework.profile import Profile
 from cluster.scheduler.model.pod_info import PodInfo
@@ -115,8 +116,11 @@ class Evaluations:
         self._kept: dict[Hashable, Evaluation] = {}
 
     def of(self, pod: PodInfo) -> Evaluation:
-        classes = self._columns.catalog.version(CLASSES)
-        signature = classes, *(plugin.signature(pod) for plugin in self._signing)
+        catalog = self._columns.catalog
+        devices = [catalog.version(CLASSES)]
+        if devices[0] and of_classes(pod, catalog):  # The resource scores count these devices.
+            devices += catalog.version(SLICES), catalog.version(CLAIMS)
+        signature = tuple(devices), *(plugin.signature(pod) for plugin in self._signing)
         found = self._kept.pop(signature, None)
         if found is None:
             if len(self._kept) >= self.limit:

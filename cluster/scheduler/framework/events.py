@@ -32,6 +32,16 @@ class ClusterEvent:
         """The pod that a pod event is about."""
         return PodInfo.of(self.obj)
 
+    @cached_property
+    def pods(self) -> tuple[PodInfo, ...]:
+        """The pod before and after an update, or its only state for other pod events."""
+        return (PodInfo.of(self.old), self.pod) if self.old and self.new else (self.pod,)
+
+    @property
+    def keeps_pod_selection(self) -> bool:
+        """Whether a pod update leaves the pod's labels and terminating state unchanged."""
+        return self.kind == "update" and self.pods[0].kind == self.pod.kind
+
     def is_(self, resource: str, *kinds: str) -> bool:
         return self.resource == resource and self.kind in kinds
 

@@ -20,12 +20,15 @@ class Nominations:
         self._nodes[pod.uid] = node
         self._pods.setdefault(node, {})[pod.uid] = pod
 
-    def remove(self, uid: str) -> None:
+    def remove(self, uid: str) -> PodInfo | None:
+        """Remove a pod's nomination, and return the pod if it had one."""
         node = self._nodes.pop(uid, None)
-        if node is not None:
-            del self._pods[node][uid]
-            if not self._pods[node]:
-                del self._pods[node]
+        if node is None:
+            return None
+        pod = self._pods[node].pop(uid)
+        if not self._pods[node]:
+            del self._pods[node]
+        return pod
 
     def node_of(self, uid: str) -> str:
         return self._nodes.get(uid, "")

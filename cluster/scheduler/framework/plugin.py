@@ -150,7 +150,7 @@ class CycleState(Protocol):
     """Picks an index among a number of equally good choices."""
 
     def dynamic_filters(self, pod: PodInfo) -> list[FilterPlugin]:
-        """Return the filters whose results depend on other pods."""
+        """Return the filters to run again after adding or removing pods."""
         ...
 
 

@@ -10,7 +10,7 @@ from cluster.machinery import host_ports
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts
-from cluster.scheduler.model.requests import NON_ZERO, pod_requests
+from cluster.scheduler.model.requests import pod_requests, scored_requests
 from cluster.scheduler.model.terms import Affinity
 
 
@@ -19,7 +19,7 @@ class PodInfo:
     """A pod with its scheduling requirements parsed.
 
     `requests` includes the pod overhead. `scored` holds the requests used for scoring, with
-    defaults for missing CPU and memory requests.
+    defaults for missing CPU and memory requests, and `scored_incoming` those of a pending pod.
     """
 
     pod: Object
@@ -31,6 +31,7 @@ class PodInfo:
     terminating: bool
     requests: Amounts
     scored: Amounts
+    scored_incoming: Amounts
     ports: tuple[Port, ...]
     affinity: Affinity
     claims: tuple[str, ...]
@@ -39,6 +40,7 @@ class PodInfo:
     @classmethod
     def of(cls, pod: Object) -> PodInfo:
         metadata, spec = pod["metadata"], pod.get("spec") or {}
+        requests = pod_requests(pod)
         return cls(
             pod,
             metadata["uid"],
@@ -47,8 +49,8 @@ class PodInfo:
             metadata.get("labels") or {},
             int(spec.get("priority") or 0),
             bool(metadata.get("deletionTimestamp")),
-            pod_requests(pod),
-            pod_requests(pod, NON_ZERO),
+            requests,
+            *scored_requests(pod, requests),
             tuple(host_ports.of_pod(spec)),
             Affinity.of(pod),
             tuple(_claims(metadata, spec)),

@@ -32,12 +32,29 @@ def pod_requests(pod: Object, least: Amounts = NONE) -> Amounts:
     """
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     actual, refused = _of_containers(status), _is_refused(pod)
+    for container in spec.get("initContainers") or ():
+        if container.get("restartPolicy") != "Always":
+            actual.pop(container["name"], None)
     total = of_containers(spec, lambda each: _of_container(each, least, actual, refused))
     if whole := (spec.get("resources") or {}).get("requests"):
         found = _asked_or_actual(whole, _actual(status), refused)
         total |= {name: found.get(name, 0) for name in whole if _for_whole_pods(name)}
     add(total, amounts(spec.get("overhead")))
     return total
+
+
+def scored_requests(pod: Object, requests: Amounts) -> tuple[Amounts, Amounts]:
+    """Return the requests for scoring a pod that is on a node, and one that is being scheduled.
+
+    They differ only for pod-level requests, which kube-scheduler ignores in the second case.
+    """
+    spec = pod.get("spec") or {}
+    if not (spec.get("resources") or {}).get("requests"):
+        scored = pod_requests(pod, NON_ZERO)
+        return scored, scored
+    defaults = {name: value for name, value in NON_ZERO.items() if name not in requests}
+    only_containers = {"spec": {**spec, "resources": None}}
+    return pod_requests(pod, defaults), pod_requests(only_containers, NON_ZERO)
 
 
 def _for_whole_pods(name: str) -> bool:
@@ -72,7 +89,9 @@ def _of_containers(status: Object) -> dict[str, Amounts]:
 
 def _actual(status: Object) -> Amounts:
     """Return the larger of a pod's or container's actual and allocated requests."""
-    has = amounts((status.get("resources") or {}).get("requests"))
+    if status.get("resources") is None:
+        return {}
+    has = amounts(status["resources"].get("requests"))
     return larger(has, amounts(status.get("allocatedResources")))
 
 

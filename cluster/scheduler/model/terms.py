@@ -93,22 +93,15 @@ def term_of(pod: Object, term: Object) -> Term:
     chosen = term.get("namespaceSelector")
     if not names and chosen is None:
         names = frozenset([metadata.get("namespace", "")])
-    selector = with_keys(
-        selectors.from_object(term.get("labelSelector")),
-        metadata.get("labels") or {},
-        term.get("matchLabelKeys") or (),
-        term.get("mismatchLabelKeys") or (),
-    )
+    # The API server has merged matchLabelKeys into the selector, with the pod's original labels.
+    selector = selectors.from_object(term.get("labelSelector"))
     by_labels = None if chosen is None else selectors.from_object(chosen)
     return Term(Pods(selector, names, by_labels), term.get("topologyKey") or "")
 
 
-def with_keys(
-    selector: LabelSelector, labels: Labels, match: Sequence[str], mismatch: Sequence[str] = ()
-) -> LabelSelector:
-    """Apply matchLabelKeys and mismatchLabelKeys, using the pod's own label values."""
+def with_keys(selector: LabelSelector, labels: Labels, match: Sequence[str]) -> LabelSelector:
+    """Apply matchLabelKeys, using the pod's own label values."""
     more = [Requirement(key, "in", (labels[key],)) for key in match if key in labels]
-    more += [Requirement(key, "notin", (labels[key],)) for key in mismatch if key in labels]
     if selector.nothing or not more:
         return selector
     return LabelSelector((*selector.requirements, *more))

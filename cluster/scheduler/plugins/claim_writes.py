@@ -159,6 +159,13 @@ def _true(device: Object) -> set[str]:
 
 async def _give_back(handle: Handle, claim: Object) -> None:
     now = await handle.client.get(CLAIMS, claim["metadata"]["name"], claim["metadata"]["namespace"])
+    await deallocate(handle, now)
+
+
+async def deallocate(handle: Handle, claim: Object) -> None:
+    """Free a claim's devices. Raises ApiError if the claim has changed."""
     gone = ("allocation", "reservedFor", "devices")
-    status = {part: value for part, value in (now.get("status") or {}).items() if part not in gone}
-    await handle.client.update(CLAIMS, {**now, "status": status}, subresource="status")
+    status = {
+        part: value for part, value in (claim.get("status") or {}).items() if part not in gone
+    }
+    await handle.client.update(CLAIMS, {**claim, "status": status}, subresource="status")

@@ -10,17 +10,16 @@ import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from cluster.machinery import claim_devices, pod_claims, quantity
+from cluster.machinery import claim_devices, meta, pod_claims, quantity
 from cluster.machinery.meta import Object
 from cluster.scheduler.columns.catalog import Catalog
 from cluster.scheduler.devices import extended_resources
 from cluster.scheduler.devices.allocation import ChosenDevice
+from cluster.scheduler.devices.inventory import CLAIMS as CLAIMS
 from cluster.scheduler.devices.pools import Amounts, Identity
 from cluster.scheduler.model.pod_info import PodInfo
 
-CLAIMS = "resourceclaims.resource.k8s.io"
 CLASSES = "deviceclasses.resource.k8s.io"
-SLICES = "resourceslices.resource.k8s.io"
 MOST_USERS = 256
 FINALIZER = "resource.kubernetes.io/delete-protection"
 FindClass = Callable[[str], Mapping[str, Any] | None]
@@ -43,6 +42,7 @@ def claims_of(pod: PodInfo, catalog: Catalog) -> list[Object]:
 
 def missing(pod: PodInfo, catalog: Catalog) -> str:
     """Return why the pod must wait for a claim, or ""."""
+    shared = {entry.get("resourceClaimName") for entry in pod.spec.get("resourceClaims") or ()}
     for claim in names(pod):
         if not claim:
             return f'pod "{pod.key}": ResourceClaim not created yet'
@@ -51,6 +51,8 @@ def missing(pod: PodInfo, catalog: Catalog) -> str:
             return f'resourceclaim "{claim}" not found'
         if found["metadata"].get("deletionTimestamp"):
             return f'resourceclaim "{claim}" is being deleted'
+        if claim not in shared and (meta.controller_of(found) or {}).get("uid") != pod.uid:
+            return f'resourceclaim "{claim}" was not created for the pod (pod is not owner)'
     return ""
 
 

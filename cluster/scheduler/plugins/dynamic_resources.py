@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from cluster.machinery import meta
+from cluster.machinery import claim_devices, meta
 from cluster.machinery.cel import CelError
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -16,19 +16,26 @@ from cluster.scheduler.columns import Columns, Mask, View
 from cluster.scheduler.columns.catalog import Catalog
 from cluster.scheduler.devices import extended_resources
 from cluster.scheduler.devices.allocation import ChosenDevice, Search, TooHard
+from cluster.scheduler.devices.inventory import Inventory
 from cluster.scheduler.devices.ledger import Ledger
-from cluster.scheduler.devices.pools import Device, by_node, devices
-from cluster.scheduler.devices.selectors import selects
+from cluster.scheduler.devices.pools import by_node
 from cluster.scheduler.framework import FilterPlugin, PreFilterPlugin, Refused, Rejection
+from cluster.scheduler.framework.decision import Diagnosis
 from cluster.scheduler.framework.effects import Handle, PreBindPlugin, ReservePlugin, Unbindable
 from cluster.scheduler.framework.events import events
-from cluster.scheduler.framework.plugin import ScorePlugin, Scores, normalized
+from cluster.scheduler.framework.plugin import (
+    CycleState,
+    Nomination,
+    PostFilterPlugin,
+    ScorePlugin,
+    Scores,
+    normalized,
+)
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.plugins import claim_writes
 from cluster.scheduler.plugins.device_claims import (
     CLAIMS,
     CLASSES,
-    SLICES,
     allocated,
     allocation,
     claims_of,
@@ -47,7 +54,9 @@ Classes = tuple[tuple[str, str], ...]
 """(extended resource, DeviceClass)"""
 
 
-class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin, PreBindPlugin):
+class DynamicResources(
+    PreFilterPlugin, FilterPlugin, PostFilterPlugin, ScorePlugin, ReservePlugin, PreBindPlugin
+):
     """Allocates devices for a pod's ResourceClaims. The plugin's argument is bindingTimeout.
 
     The device search is limited by a number of steps instead of by filterTimeout, so that its
@@ -57,7 +66,6 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
     name = "DynamicResources"
     events = events(
         nodes="add update",
-        pods="update",
         resourceclaims__resource__k8s__io="add update delete",
         resourceslices__resource__k8s__io="add update",
         deviceclasses__resource__k8s__io="add update",
@@ -65,9 +73,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
 
     def __init__(self, binding_timeout_s: float = claim_writes.BINDING_TIMEOUT_S) -> None:
         self._binding_timeout_s = binding_timeout_s
-        self._devices: list[Device] = []
-        self._devices_of: tuple[Columns | None, int] = None, -1
-        self._answers: dict[tuple[str, int], bool] = {}
+        self._inventory = Inventory()
         self._mappings: dict[str, list[Object]] = {}
         """By UID of a pod that is being bound: the mapping of its containers to devices."""
 
@@ -79,9 +85,9 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         for claim in claims_of(pod, columns.catalog):
             if allocation(claim) and not may_use(pod, claim):
                 return Refused("resourceclaim in use")
-            for name in () if allocation(claim) else _classes(claim):
+            for request, name in () if allocation(claim) else _classes(claim):
                 if columns.catalog.get(CLASSES, name) is None:
-                    return Refused(f"device class {name} does not exist")
+                    return Refused(f"request {request}: device class {name} does not exist")
         return None
 
     def filters(self, pod: PodInfo, columns: Columns) -> bool:
@@ -90,19 +96,27 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
 
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]:
         claims = claims_of(pod, view.columns.catalog)
-        elsewhere = view.none()
-        for claim in claims:
-            selector = (allocation(claim) or {}).get("nodeSelector")
-            if selector:
-                elsewhere |= ~any_term(view, selector.get("nodeSelectorTerms") or ())
-        yield Rejection(elsewhere, NOT_HERE)
+        lacking, elsewhere = view.none(), view.none()
         waiting = [claim for claim in claims if not allocation(claim)]
         if waiting or extended_resources.of_classes(pod, view.columns.catalog):
-            yield self._without_devices(view, pod, waiting, elsewhere)
+            rejection = self._without_devices(view, pod, waiting)
+            lacking = rejection.nodes
+            yield rejection
+        for claim in claims:
+            elsewhere |= _unavailable(view, claim)
+        yield Rejection(elsewhere & ~lacking, NOT_HERE, resolvable=False)
 
-    def _without_devices(
-        self, view: View, pod: PodInfo, waiting: Sequence[Object], elsewhere: Mask
-    ) -> Rejection:
+    def post_filter(self, cycle: CycleState, pod: PodInfo, diagnosis: Diagnosis) -> Nomination:
+        """Free an allocation that ties the pod to unsuitable nodes, unless another pod uses it."""
+        if NOT_HERE in diagnosis.reasons:
+            for claim in claims_of(pod, cycle.columns.catalog):
+                users = (claim.get("status") or {}).get("reservedFor") or ()
+                is_unused = all(user.get("uid") == pod.uid for user in users)
+                if is_unused and _unavailable(View(cycle.columns), claim).any():
+                    return Nomination(stale_claims=(claim,))
+        return Nomination()
+
+    def _without_devices(self, view: View, pod: PodInfo, waiting: Sequence[Object]) -> Rejection:
         """Reject nodes without suitable devices.
 
         A CEL error on any node rejects all nodes, because scheduling the pod would hide the
@@ -111,8 +125,8 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         try:
             fine = [picked is not None for picked in self._search(view, pod, waiting)]
         except CelError as error:
-            return Rejection(view.all(), f"CEL runtime error: {error}")
-        return Rejection(~np.array(fine, np.bool_) & ~elsewhere, CANNOT)
+            return Rejection(view.all(), f"CEL runtime error: {error}", resolvable=False)
+        return Rejection(~np.array(fine, np.bool_), CANNOT, resolvable=False)
 
     def _search(
         self, view: View, pod: PodInfo, claims: Sequence[Object]
@@ -122,7 +136,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         Nodes that have access to the same devices share one search.
         """
         catalog = view.columns.catalog
-        published = self._published(view.columns)
+        published = self._inventory.published(catalog)
         ledger = Ledger(taken(catalog, pod), published)
         kept: dict[Hashable, list[ChosenDevice] | None] = {}
         found = []
@@ -131,7 +145,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
             if key not in kept:
                 wanted = [*claims, *_made_for(pod, more)[0]]
                 search = Search(
-                    wanted, usable, ledger, lambda a, d: self._selects(view.columns, a, d)
+                    wanted, usable, ledger, functools.partial(self._inventory.selects, catalog)
                 )
                 try:
                     kept[key] = search.run()
@@ -141,7 +155,8 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         return found
 
     def scores(self, pod: PodInfo, columns: Columns) -> bool:
-        return any(map(_has_choice, _waiting(pod, columns.catalog)))
+        claims = claims_of(pod, columns.catalog)
+        return any(map(_has_choice, claims)) and not all(map(allocation, claims))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
         """Score nodes higher if they satisfy earlier entries of the claims' `firstAvailable`
@@ -152,35 +167,15 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         picked = self._search(
             View(view.columns, np.arange(len(view.columns))[view.rows][rows]), pod, claims
         )
-        found[rows] = [preference(claims, each or ()) for each in picked]
+        found[rows] = [
+            preference(claims, {(d.claim, d.request) for d in each or ()}) for each in picked
+        ]
+        for claim in claims_of(pod, view.columns.catalog):
+            found += preference([claim], {(0, r["request"]) for r in claim_devices.results(claim)})
         return found
 
     def normalize(self, raw: Scores, feasible: Mask) -> Scores:
         return normalized(raw, feasible)
-
-    def _published(self, columns: Columns) -> list[Device]:
-        version = columns, columns.catalog.version(SLICES)  # Versions restart in each term.
-        if version != self._devices_of:
-            self._devices = devices(columns.catalog.list(SLICES))
-            self._devices_of, self._answers = version, {}
-        return self._devices
-
-    def _selects(self, columns: Columns, asked: Object, device: Device) -> bool:
-        """Whether the class's and the request's selectors match. Raises CelError."""
-        of_class = columns.catalog.get(CLASSES, asked.get("deviceClassName") or "")
-        if of_class is None:
-            return False
-        given = (
-            *((of_class.get("spec") or {}).get("selectors") or ()),
-            *(asked.get("selectors") or ()),
-        )
-        return all(self._answer(each["cel"]["expression"], device) for each in given)
-
-    def _answer(self, expression: str, device: Device) -> bool:
-        key = (expression, id(device))
-        if key not in self._answers:
-            self._answers[key] = selects(expression, device)
-        return self._answers[key]
 
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
         """Record the claims' allocations in memory, so that later pods see the devices as taken."""
@@ -236,6 +231,12 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
             raise Unbindable(f"reserving claims of {pod.key}: {error}") from error
 
 
+def _unavailable(view: View, claim: Object) -> Mask:
+    """Return the nodes that cannot use the devices that are allocated to a claim."""
+    selector = (allocation(claim) or {}).get("nodeSelector")
+    return ~any_term(view, selector.get("nodeSelectorTerms") or ()) if selector else view.none()
+
+
 def _waiting(pod: PodInfo, catalog: Catalog) -> list[Object]:
     """Return the pod's unallocated claims."""
     return [claim for claim in claims_of(pod, catalog) if not allocation(claim)]
@@ -249,9 +250,11 @@ def _requests(claim: Mapping[str, Any]) -> Sequence[Object]:
     return (claim["spec"].get("devices") or {}).get("requests") or ()
 
 
-def preference(claims: Sequence[Object], picked: Sequence[ChosenDevice]) -> int:
-    """Score a device allocation, giving more points for earlier entries of `firstAvailable`."""
-    taken = {(each.claim, each.request) for each in picked}
+def preference(claims: Sequence[Object], taken: set[tuple[int, str]]) -> int:
+    """Score an allocation, giving more points for earlier entries of `firstAvailable`.
+
+    `taken` holds the claim's index and the request's name for each allocated device.
+    """
     return sum(
         ALTERNATIVES_MAX - place
         for number, claim in enumerate(claims)
@@ -281,8 +284,10 @@ def _made_for(pod: PodInfo, classes: Classes) -> tuple[list[Object], list[Object
     return [extended_resources.claim(pod, requests)] if requests else [], mappings
 
 
-def _classes(claim: Mapping[str, Any]) -> Iterable[str]:
+def _classes(claim: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
+    """Yield the name and DeviceClass of each request and alternative."""
     for request in _requests(claim):
-        for asked in (request.get("exactly"), *(request.get("firstAvailable") or ())):
-            if asked:
-                yield asked["deviceClassName"]
+        if request.get("exactly"):
+            yield request["name"], request["exactly"]["deviceClassName"]
+        for each in request.get("firstAvailable") or ():
+            yield f"{request['name']}/{each['name']}", each["deviceClassName"]

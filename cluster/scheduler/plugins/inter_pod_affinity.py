@@ -27,7 +27,7 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
     """
 
     name = "InterPodAffinity"
-    events = events(nodes="add update", pods="add update delete")
+    events = events(nodes="add update delete", pods="add update delete", namespaces="add update")
     normalizes = True
 
     def __init__(self, hard_weight: int = 1, ignore_existing_preferred: bool = False) -> None:
@@ -85,21 +85,20 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
         """Return whether the event may make the pod schedulable (a queueing hint).
 
-        Examples are the addition of a pod that matches an affinity term and the removal of a
-        conflicting pod.
+        The removal of a pod that matches an affinity term counts too, because the first pod of a
+        group may run anywhere.
         """
-        if event.is_("nodes", "add", "update"):
-            return True
         if event.resource != "pods":
-            return False
-        other, matches = event.pod, columns.selector_counts.matches
-        comes = event.kind in ("add", "update")
-        if comes and any(matches(term.pods, other) for term in pod.affinity.required):
             return True
-        goes = event.kind in ("delete", "update")
-        in_the_way = any(matches(term.pods, other) for term in pod.affinity.required_anti)
-        objects = any(matches(term.pods, pod) for term in other.affinity.required_anti)
-        return goes and (in_the_way or objects)
+        if event.keeps_pod_selection:
+            return False
+        matches, terms = columns.selector_counts.matches, pod.affinity.required
+        if event.kind != "add":
+            terms += pod.affinity.required_anti
+        if any(matches(term.pods, other) for term in terms for other in event.pods):
+            return True
+        objections = event.pod.affinity.required_anti if event.kind == "delete" else ()
+        return any(matches(term.pods, pod) for term in objections)
 
 
 def _objections(columns: Columns, pod: PodInfo) -> list[Term]:

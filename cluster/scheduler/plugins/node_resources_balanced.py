@@ -1,4 +1,4 @@
-"""NodeResourcesBalancedAllocation: prefers nodes whose resources would be evenly used."""
+"""NodeResourcesBalancedAllocation: prefers nodes whose resource usage the pod evens out."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cluster.scheduler.columns import Columns, Mask, View
+from cluster.scheduler.devices.inventory import Inventory
 from cluster.scheduler.framework import MAX_SCORE, Scope, ScorePlugin, Scores
 from cluster.scheduler.model.pod_info import PodInfo
-from cluster.scheduler.plugins.node_resources_scores import is_scalar
+from cluster.scheduler.plugins.node_resources_scores import is_scalar, usage
 
 
 class NodeResourcesBalancedAllocation(ScorePlugin):
-    """Prefers nodes whose resources would be evenly used.
+    """Prefers nodes whose resource usage the pod evens out.
 
     The argument `resources` lists the resources to compare, and defaults to CPU and memory.
     """
@@ -24,6 +25,7 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
 
     def __init__(self, resources: Sequence[str] = ("cpu", "memory")) -> None:
         self._resources = resources
+        self._inventory = Inventory()
 
     def signature(self, pod: PodInfo) -> Hashable:
         return tuple(pod.requests.get(name, 0) for name in self._resources)
@@ -35,16 +37,19 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
         return any(pod.requests.get(name) for name in self._resources)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Score nodes from 0 to 100. A lower standard deviation of utilization scores higher."""
+        """Score the change in each node's balance from 50 to 100, where 75 means no change."""
         shares, present = [], []
         for name in self._resources:
-            if is_scalar(name) and not pod.requests.get(name):
+            request = pod.requests.get(name, 0)
+            if is_scalar(name) and not request:
                 continue
-            capacity = view.allocatable(name)
-            used = view.requested(name) + pod.requests.get(name, 0)
-            shares.append(np.minimum(used / np.maximum(capacity, 1), 1.0))
+            used, capacity = usage(view, pod, name, self._inventory)
+            before_and_after = np.array((used, used + request))
+            shares.append(np.minimum(before_and_after / np.maximum(capacity, 1), 1.0))
             present.append(capacity > 0)
-        return ((1 - _deviation(shares, present)) * MAX_SCORE).astype(np.int64)
+        balance = ((1 - _deviation(shares, present)) * MAX_SCORE).astype(np.int64)
+        scores: Scores = (3 * MAX_SCORE // 2 + balance[1] - balance[0]) // 2
+        return scores
 
 
 def _deviation(
@@ -52,12 +57,13 @@ def _deviation(
 ) -> NDArray[np.float64]:
     """Return the standard deviation of each node's utilization across its resources.
 
-    For two resources, this is half their difference.
+    Each share has one row without the pod and one with it. For two resources, the deviation is half
+    their difference.
     """
     if len(shares) == 2:
         both = present[0] & present[1]
         return np.where(both, np.abs(shares[0] - shares[1]) / 2, 0.0)
-    mask = np.stack(present)
+    mask = np.stack(present)[:, np.newaxis]
     values = np.where(mask, np.stack(shares), 0.0)
     count = np.maximum(mask.sum(0), 1)
     mean = values.sum(0) / count

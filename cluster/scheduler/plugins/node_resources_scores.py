@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
 
+from cluster.machinery.cel import CelError
 from cluster.scheduler.columns import Mask, Numbers, View
+from cluster.scheduler.devices.extended_resources import device_class
+from cluster.scheduler.devices.inventory import Inventory
+from cluster.scheduler.devices.pools import by_node
 from cluster.scheduler.framework import MAX_SCORE, Scores
 from cluster.scheduler.model.pod_info import PodInfo
+from cluster.scheduler.plugins.device_claims import taken
 
 CPU_AND_MEMORY = {"cpu": 1, "memory": 1}
-NATIVE = frozenset(["cpu", "memory", "ephemeral-storage", "pods"])
+NATIVE = frozenset(["cpu", "memory", "ephemeral-storage"])
 
 
 def is_scalar(name: str) -> bool:
@@ -58,10 +64,9 @@ class RequestedToCapacityRatio(LeastAllocated):
     shape: Sequence[tuple[int, int]] = ((0, 0), (100, 100))
 
     def of(self, used: Numbers, capacity: Numbers) -> tuple[Scores, Mask]:
-        over = (capacity == 0) | (used > capacity)
-        share = np.where(over, 100, used * 100 // np.maximum(capacity, 1))
+        share = np.minimum(used * 100 // np.maximum(capacity, 1), 100)
         score = self._line(share)
-        return score, score > 0
+        return score, (score > 0) & (capacity > 0)
 
     def mean(self, total: Scores, weight: Scores) -> Scores:
         """Return the weighted mean, rounding halves up like upstream's math.Round."""
@@ -81,15 +86,43 @@ class RequestedToCapacityRatio(LeastAllocated):
         return np.where(share <= self.shape[0][0], self.shape[0][1], result)
 
 
-def allocation_score(view: View, pod: PodInfo, strategy: LeastAllocated) -> Scores:
+def allocation_score(
+    view: View, pod: PodInfo, strategy: LeastAllocated, inventory: Inventory
+) -> Scores:
     """Return each node's weighted mean score over all resources, as if the pod ran there."""
     total: Scores = np.zeros(len(view), np.int64)
     weights: Scores = np.zeros(len(view), np.int64)
     for name, weight in strategy.weights.items():
-        capacity, used = view.allocatable(name), view.scored(name) + pod.scored.get(name, 0)
-        if is_scalar(name) and not pod.requests.get(name):
-            capacity = np.zeros_like(capacity)
-        score, counts = strategy.of(np.where(capacity > 0, used, 0), capacity)
+        if not is_scalar(name):
+            used, capacity = view.scored(name), view.allocatable(name)
+        elif pod.scored_incoming.get(name):
+            used, capacity = usage(view, pod, name, inventory)
+        else:
+            continue
+        score, counts = strategy.of(used + pod.scored_incoming.get(name, 0), capacity)
         total += np.where(counts, weight * score, 0)
         weights += weight * counts
     return strategy.mean(total, weights)
+
+
+def usage(view: View, pod: PodInfo, resource: str, inventory: Inventory) -> tuple[Numbers, Numbers]:
+    """Return each node's requested amount and capacity of a resource.
+
+    On a node that does not advertise the resource, the devices of its DeviceClass are counted.
+    """
+    used, capacity = view.requested(resource), view.allocatable(resource)
+    catalog = view.columns.catalog
+    if "/" not in resource or not (class_name := device_class(resource, catalog)):
+        return used, capacity
+    devices = []
+    for device in inventory.published(catalog):
+        with contextlib.suppress(CelError):  # DynamicResources reports the error.
+            if inventory.selects(catalog, {"deviceClassName": class_name}, device):
+                devices.append(device)
+    allocated = {identity for identity, _ in taken(catalog, pod)}
+    used, capacity = used.copy(), capacity.copy()
+    for row, usable in enumerate(by_node(view, devices)):
+        if not capacity[row]:
+            capacity[row] = len(usable)
+            used[row] = sum(device.identity in allocated for device in usable)
+    return used, capacity

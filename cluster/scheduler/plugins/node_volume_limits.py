@@ -25,31 +25,39 @@ Attached = set[tuple[str, str]]
 class NodeVolumeLimits(FilterPlugin):
     name = "NodeVolumeLimits"
     events = events(
-        csinodes__storage__k8s__io="add update", pods="delete", persistentvolumeclaims="add update"
+        nodes="add",
+        csinodes__storage__k8s__io="add update delete",
+        volumeattachments__storage__k8s__io="delete",
+        pods="delete",
+        persistentvolumeclaims="add update",
     )
 
     def __init__(self) -> None:
         self._limits: dict[str, Numbers] = {}
-        self._limits_of: tuple[int, int] = (-1, -1)
+        self._limits_of: tuple[Columns, int, int] | None = None
 
     def filters(self, pod: PodInfo, columns: Columns) -> bool:
         return bool(pod.claims and _volumes(pod, columns.catalog))
 
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]:
         columns, wanted = view.columns, _volumes(pod, view.columns.catalog)
-        full = np.zeros(len(columns), np.bool_)
+        full, names = view.none(), view.names()
+        claims = view.take(columns.claim_count.array[: len(columns)])
+        most_attachments = max(map(len, columns.catalog.attachments.values()), default=0)
         for driver, count in Counter(driver for driver, _ in wanted).items():
-            limits = self._limit(columns, driver)
+            limits = view.take(self._limit(columns, driver))
             # A node with few claims cannot exceed the limit, so only the others are counted
             # exactly.
-            doubtful = columns.claim_count.array[: len(columns)] + count > limits
-            for row in np.flatnonzero(doubtful):
-                attached = _attached(columns, columns.names[row]) | wanted
-                full[row] |= sum(d == driver for d, _ in attached) > limits[row]
-        return [Rejection(view.take(full), REASON)]
+            for row in np.flatnonzero(claims + most_attachments + count > limits):
+                in_use = _attached(columns, names[row])
+                added = sum(each == driver for each, _ in wanted - in_use)
+                attached = in_use | _of_attachments(columns.catalog, names[row])
+                total = added + sum(each == driver for each, _ in attached)
+                full[row] |= added > 0 and total > limits[row]
+        return [Rejection(full, REASON)]
 
     def _limit(self, columns: Columns, driver: str) -> Numbers:
-        now = (columns.catalog.version(CSI_NODES), columns.node_changes.position)
+        now = (columns, columns.catalog.version(CSI_NODES), columns.node_changes.position)
         if now != self._limits_of:
             self._limits, self._limits_of = {}, now
         if driver not in self._limits:
@@ -70,6 +78,17 @@ def _attached(columns: Columns, node: str) -> Attached:
         if pod.claims:
             found |= _volumes(pod, columns.catalog)
     return found
+
+
+def _of_attachments(catalog: Catalog, node: str) -> Attached:
+    """Return the volumes of a node's VolumeAttachments, which outlive their pods."""
+    attached: Attached = set()
+    for attachment in catalog.attachments.get(node, {}).values():
+        spec = attachment["spec"]
+        volume = catalog.get(VOLUMES, spec["source"].get("persistentVolumeName") or "")
+        if volume is not None and (csi := volume["spec"].get("csi")):
+            attached.add((spec["attacher"], csi["volumeHandle"]))
+    return attached
 
 
 def _volumes(pod: PodInfo, catalog: Catalog) -> Attached:

@@ -7,7 +7,6 @@ from typing import Any
 
 import numpy as np
 
-from cluster.machinery import selectors
 from cluster.machinery.meta import Object
 from cluster.scheduler.columns import Columns, Mask, Numbers, View
 from cluster.scheduler.framework import MAX_SCORE, FilterPlugin, Rejection, ScorePlugin, Scores
@@ -37,7 +36,9 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
     """
 
     name = "PodTopologySpread"
-    events = events(nodes="add update delete", pods="add update delete")
+    events = events(
+        nodes="add update delete", pods="add update delete", services="add update delete"
+    )
     normalizes = True
 
     def __init__(self, defaults: Sequence[Object] | None = None) -> None:
@@ -96,18 +97,23 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
         return np.where(raw >= 0, MAX_SCORE * (high + low - raw) // high, 0)
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Queueing hint: retry when a matching pod or a node with all topology labels changes."""
-        own = pod.spec.get("topologySpreadConstraints") or self._defaults
+        """Queueing hint: retry when a matching pod or a node with all topology labels changes.
+
+        A match before the change counts too. Services select the pods of default constraints.
+        """
+        if event.resource == "services":
+            return not pod.spec.get("topologySpreadConstraints")
         if event.resource == "nodes":
-            labels = event.obj["metadata"].get("labels") or {}
-            return all(c["topologyKey"] in labels for c in own)
-        if event.resource != "pods":
+            keys = {constraint.key for constraint in self._constraints(columns, pod, HARD)}
+            nodes = filter(None, (event.old, event.new))
+            return any(keys.issubset(node["metadata"].get("labels") or ()) for node in nodes)
+        if event.pod.namespace != pod.namespace or event.keeps_pod_selection:
             return False
-        metadata = event.obj["metadata"]
-        if metadata.get("namespace") != pod.namespace:
-            return False
-        chosen = (selectors.from_object(c.get("labelSelector")) for c in own)
-        return any(selector.matches(metadata.get("labels")) for selector in chosen)
+        return any(
+            columns.selector_counts.matches(constraint.question.pods[0], other)
+            for constraint in self._constraints(columns, pod, HARD)
+            for other in event.pods
+        )
 
 
 def _labelled(columns: Columns, constraints: Iterable[Constraint]) -> Mask:

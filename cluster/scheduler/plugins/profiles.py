@@ -36,7 +36,13 @@ def settings_of(given: Given | None, registry: Registry) -> Settings:
     given = given or {"apiVersion": API_VERSION, "kind": KIND}
     if (given.get("apiVersion"), given.get("kind")) != (API_VERSION, KIND):
         raise ValueError(f"a scheduler's configuration must be a {KIND} of {API_VERSION}")
-    profiles = tuple(profile_of(each, registry) for each in given.get("profiles") or [{}])
+    ignored = [
+        resource["name"]
+        for extender in given.get("extenders") or ()
+        for resource in extender.get("managedResources") or ()
+        if resource.get("ignoredByScheduler") is True
+    ]
+    profiles = tuple(profile_of(each, registry, ignored) for each in given.get("profiles") or [{}])
     names = [profile.name for profile in profiles]
     if len(names) != len(set(names)):
         raise ValueError(f"profiles: duplicate schedulerName in {names}")
@@ -53,10 +59,18 @@ def settings_of(given: Given | None, registry: Registry) -> Settings:
     return Settings(profiles, first_s, most_s, tuple(given.get("extenders") or ()))
 
 
-def profile_of(given: Given, registry: Registry) -> Profile:
-    """Build a profile by applying its `enabled` and `disabled` lists to the default plugins."""
+def profile_of(given: Given, registry: Registry, ignored: Sequence[str] = ()) -> Profile:
+    """Build a profile by applying its `enabled` and `disabled` lists to the default plugins.
+
+    `ignored` names the resources that extenders check in place of NodeResourcesFit.
+    """
     name = given.get("schedulerName") or DEFAULT_NAME
     arguments = {each["name"]: each.get("args") or {} for each in given.get("pluginConfig") or ()}
+    if ignored:
+        arguments["NodeResourcesFit"] = {
+            **arguments.get("NodeResourcesFit", {}),
+            "ignoredResources": ignored,
+        }
     plugins = given.get("plugins") or {}
     if unknown := plugins.keys() - POINTS.keys() - {"multiPoint", "preScore"}:
         raise ValueError(f'profile "{name}": no extension point "{min(unknown)}"')
@@ -101,7 +115,9 @@ class _Builder:
 
     def at(self, point: str, chosen: Sequence[tuple[str, int]]) -> list[Plugin]:
         for name, weight in chosen:
-            if not isinstance(self.plugin(name), POINTS[point]):
+            # Most filters need no PreFilter step here, but kube-scheduler's files must name one.
+            is_implied = point == "preFilter" and isinstance(self.plugin(name), POINTS["filter"])
+            if not is_implied and not isinstance(self.plugin(name), POINTS[point]):
                 raise ValueError(f'plugin "{name}" does not extend {point}')
             if point == "score":
                 self.weights[name] = weight or 1

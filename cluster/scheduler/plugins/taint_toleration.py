@@ -33,13 +33,12 @@ class TaintToleration(FilterPlugin, ScorePlugin):
         return orjson.dumps(pod.spec.get("tolerations") or ())
 
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]:
-        """Reject each node for its first untolerated taint."""
+        """Reject tainted nodes. The reason names no taint, as a pod's owner may not read nodes."""
         tolerations = pod.spec.get("tolerations") or ()
-        wrong = [first_untolerated(tolerations, list_) for list_ in view.columns.taint_lists]
-        for taint in dict.fromkeys(taint for taint in wrong if taint):
-            per_list = np.array([other == taint for other in wrong], np.bool_)
-            reason = f"node(s) had untolerated taint {{{taint[0]}: {taint[1]}}}"
-            yield Rejection(view.of_taints(per_list), reason, resolvable=False)
+        per_list = [bool(first_untolerated(tolerations, each)) for each in view.columns.taint_lists]
+        if any(per_list):
+            tainted = view.of_taints(np.array(per_list, np.bool_))
+            yield Rejection(tainted, "node(s) had untolerated taint(s)", resolvable=False)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
         """Count the untolerated PreferNoSchedule taints. Fewer is better."""

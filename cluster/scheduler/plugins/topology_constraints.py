@@ -46,11 +46,12 @@ def _constraint(pod: PodInfo, given: Object, selector: LabelSelector | None) -> 
     if selector is None:
         own = selectors.from_object(given.get("labelSelector"))
         selector = with_keys(own, pod.labels, given.get("matchLabelKeys") or ())
+    counted = selectors.NOTHING if selector.empty else selector  # As in kube-scheduler.
     return Constraint(
         given["topologyKey"],
         int(given["maxSkew"]),
         int(given.get("minDomains") or 1),
-        PodQuery((in_namespace(pod.namespace, selector),), living=True),
+        PodQuery((in_namespace(pod.namespace, counted),), living=True),
         selector.matches(pod.labels),
         (given.get("nodeAffinityPolicy") or "Honor") == "Honor",
         (given.get("nodeTaintsPolicy") or "Ignore") == "Honor",
@@ -58,9 +59,9 @@ def _constraint(pod: PodInfo, given: Object, selector: LabelSelector | None) -> 
 
 
 OWNERS = {
-    "ReplicaSet": "replicasets.apps",
-    "ReplicationController": "replicationcontrollers",
-    "StatefulSet": "statefulsets.apps",
+    ("apps/v1", "ReplicaSet"): "replicasets.apps",
+    ("v1", "ReplicationController"): "replicationcontrollers",
+    ("apps/v1", "StatefulSet"): "statefulsets.apps",
 }
 
 
@@ -72,8 +73,8 @@ def default_selector(pod: PodInfo, catalog: Catalog) -> LabelSelector | None:
         if chosen.matches(pod.labels):
             requirements += chosen.requirements
     owner = meta.controller_of(pod.pod)
-    if owner is not None and owner["kind"] in OWNERS:
-        found = catalog.get(OWNERS[owner["kind"]], f"{pod.namespace}/{owner['name']}")
+    if owner is not None and (resource := OWNERS.get((owner["apiVersion"], owner["kind"]))):
+        found = catalog.get(resource, f"{pod.namespace}/{owner['name']}")
         requirements += _selector_of(found).requirements if found else ()
     return LabelSelector(tuple(dict.fromkeys(requirements))) if requirements else None
 

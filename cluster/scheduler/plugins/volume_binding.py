@@ -50,7 +50,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         persistentvolumeclaims="add update",
         storageclasses__storage__k8s__io="add update",
         csistoragecapacities__storage__k8s__io="add update",
-        csidrivers__storage__k8s__io="update",
+        csidrivers__storage__k8s__io="update delete",
     )
     poll_s = 0.1
 
@@ -129,34 +129,49 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
                 await handle.client.update(resource, obj)
             except ApiError as error:
                 raise Unbindable(f"binding volumes: {error}") from error
-        promised = {(v["spec"].get("claimRef") or {}).get("uid") for v in catalog.list(VOLUMES)}
-        if any(not is_bound(c) and c["metadata"]["uid"] not in asked | promised for c in claims):
-            raise Unbindable("binding volumes: a volume or claim changed after it was chosen")
-        await self._wait(handle, pod, asked)
-
-    async def _wait(self, handle: Handle, pod: PodInfo, asked: set[str]) -> None:
-        """Wait for the pod's claims to be bound.
-
-        `asked` holds the UIDs of the claims that are being provisioned. A provisioner reports
-        failure by removing the claim's selected-node annotation.
-        """
-        catalog, clock = handle.columns.catalog, handle.seams.clock
+        promised = {
+            meta.name(volume)
+            for volume in catalog.list(VOLUMES)
+            if (volume["spec"].get("claimRef") or {}).get("uid") in mine
+        }
+        clock = handle.seams.clock
         end_s = clock.now() + self._bind_timeout_s
-        while True:
-            claims = [*claims_of(pod, catalog)]
-            if len(claims) < len(pod.claims):
-                raise Unbindable("binding volumes: a claim of the pod was deleted")
-            waiting = [claim for claim in claims if not is_bound(claim)]
-            if not waiting:
-                return
-            for claim in waiting:
-                if claim["metadata"]["uid"] in asked and SELECTED_NODE not in marks_of(claim):
-                    name = meta.name(claim)
-                    text = f'provisioning failed for PVC "{name}"; its events say why'
-                    raise Unbindable(f"binding volumes: {text}")
+        while not _are_bound(handle.columns, pod, node, asked, promised):
             if clock.now() > end_s:
                 raise Unbindable("binding volumes: context deadline exceeded")
             await clock.sleep(self.poll_s)
+
+
+def _are_bound(
+    columns: Columns, pod: PodInfo, node: str, asked: set[str], promised: set[str]
+) -> bool:
+    """Return whether the pod's claims are bound. Raises Unbindable if waiting is futile.
+
+    `asked` holds the UIDs of the claims that are being provisioned, and `promised` the names of the
+    volumes that are reserved for the others.
+    """
+    catalog = columns.catalog
+    if node not in columns.rows or columns.node_of(pod.uid) is None:
+        raise Unbindable("binding volumes: the pod or its node was deleted")
+    claims = [*claims_of(pod, catalog)]
+    if len(claims) < len(pod.claims):
+        raise Unbindable("binding volumes: a claim of the pod was deleted")
+    volumes = filter(None, (catalog.get(VOLUMES, name) for name in promised))
+    owners = {(volume["spec"].get("claimRef") or {}).get("uid") for volume in volumes}
+    view, complete = View(columns, np.array([columns.rows[node]], np.intp)), 0
+    for claim in claims:
+        uid, name = claim["metadata"]["uid"], meta.name(claim)
+        if is_bound(claim):
+            volume = catalog.get(VOLUMES, claim["spec"]["volumeName"])
+            if volume is not None and not reachable(view, volume)[0]:
+                raise Unbindable(f'binding volumes: {node} cannot use the volume of PVC "{name}"')
+            complete += volume is not None
+        elif uid in asked and marks_of(claim).get(SELECTED_NODE) != node:
+            text = f'provisioning failed for PVC "{name}"; its events say why'
+            raise Unbindable(f"binding volumes: {text}")
+        elif uid not in asked | owners:
+            raise Unbindable("binding volumes: a volume or claim changed after it was chosen")
+    return complete == len(claims)
 
 
 def _owner(volume: Object) -> str:

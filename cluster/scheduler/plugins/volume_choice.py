@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from cluster.machinery import meta, quantity
 from cluster.machinery.meta import Object
-from cluster.machinery.volume_matching import class_of, selector_of, size_of, suits
+from cluster.machinery.volume_matching import class_of, is_bound_to, selector_of, size_of, suits
 from cluster.scheduler.columns import Mask, View
 from cluster.scheduler.columns.catalog import Catalog
 from cluster.scheduler.plugins.claims import (
@@ -57,7 +57,7 @@ def choose(view: View, claims: Sequence[Object]) -> Choice:
         else:
             found = _match(view, claim, choice)
         choice.chosen.append((claim, found))
-        _provision(view, claim, found < 0, choice)
+        _provision(view, claim, (found < 0) & ~choice.full, choice)
     return choice
 
 
@@ -70,7 +70,13 @@ def _match(view: View, claim: Object, choice: Choice) -> NDArray[np.int64]:
     found = np.full(len(view), -1, np.int64)
     selector = selector_of(claim)
     for number, volume in enumerate(choice.volumes):
-        if not suits(volume, claim, selector):
+        if is_bound_to(volume, claim) and suits(volume, claim, selector):
+            found[reachable(view, volume)] = number  # A reserved volume excludes all others.
+            return found
+    for number, volume in enumerate(choice.volumes):
+        # The volume controller is about to update a Pending volume, so a write would conflict.
+        is_pending = (volume.get("status") or {}).get("phase") == "Pending"
+        if is_pending or not suits(volume, claim, selector):
             continue
         free = (found < 0) & reachable(view, volume)
         for _, others in choice.chosen:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cluster.scheduler.columns import Columns, Mask, View
-from cluster.scheduler.framework import FilterPlugin, Rejection
+from cluster.scheduler.framework import FilterPlugin, PreFilterPlugin, Refused, Rejection
 from cluster.scheduler.framework.events import events
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.plugins.claims import VOLUMES, claims_of
@@ -20,11 +20,18 @@ TRANSLATED = {old: new for new, old in ZONES.items()}
 REASON = "node(s) had no available volume zone"
 
 
-class VolumeZone(FilterPlugin):
+class VolumeZone(PreFilterPlugin, FilterPlugin):
     name = "VolumeZone"
     events = events(
         nodes="add update", persistentvolumes="add update", persistentvolumeclaims="add update"
     )
+
+    def pre_filter(self, columns: Columns, pod: PodInfo) -> Refused | None:
+        for claim in claims_of(pod, columns.catalog):
+            name = claim["spec"].get("volumeName")
+            if name and columns.catalog.get(VOLUMES, name) is None:
+                return Refused(f'persistentvolume "{name}" not found')
+        return None
 
     def filters(self, pod: PodInfo, columns: Columns) -> bool:
         return any(True for _ in _required(pod, columns))
@@ -40,9 +47,9 @@ class VolumeZone(FilterPlugin):
 
 
 def _in_zone(view: View, key: str, values: set[str]) -> Mask:
-    """Match a zone label, treating its deprecated and stable names as equivalent."""
+    """Match a zone label, where a node's stable label can replace the deprecated label."""
     result = view.label_in(key, values)
-    other = ZONES.get(key) or TRANSLATED[key]
+    other = TRANSLATED.get(key, key)
     return result | (~view.has_label(key) & view.label_in(other, values))
 
 

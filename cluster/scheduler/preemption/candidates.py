@@ -7,7 +7,7 @@ performs no I/O.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import numpy as np
 
@@ -74,23 +74,37 @@ class DryRun:
         try:
             places = [*enumerate(nodes)]
             trial.take((place, pod) for place, node in places for pod in lower[node])
-            for place, node in places if self._nominated else ():
-                trial.put((place, pod) for pod in self._nominated.get(node, ()))
-            fits = self._fits(trial)
-            self._explain(trial.view, ~fits)
+            trial.put(
+                (place, pod) for place, node in places for pod in self._nominated.get(node, ())
+            )
+            fits = self._fits(trial, self._explain)
             kept = {place: lower[nodes[place]] for place in np.flatnonzero(fits).tolist()}
-            return [self._reprieved(nodes[place], *v) for place, v in self._reprieve(trial, kept)]
+            return [
+                self._reprieved(nodes[place], *v)
+                for place, v in self._reprieve(trial, kept)
+                if v[0]
+            ]
         finally:
             trial.end()
 
-    def _fits(self, trial: Trial) -> Mask:
-        return passing(trial.view, self._pod, self._filters)
+    def _fits(self, trial: Trial, run_filters: Callable[[View], Mask]) -> Mask:
+        """Return the nodes that fit the pod both with and without their nominated pods.
 
-    def _explain(self, view: View, left: Mask) -> None:
-        """Count, by reason, the nodes that would reject the pod even after preempting all possible
-        pods.
+        A nominated pod may never arrive, so it cannot satisfy an affinity term.
         """
-        for plugin in self._filters if left.any() else ():
+        fits = run_filters(trial.view)
+        if self._nominated and isinstance(trial, Alone) and fits[0]:
+            nominated = [(0, pod) for pod in self._nominated.get(trial.view.names()[0], ())]
+            if nominated:
+                trial.take(nominated)
+                fits = run_filters(trial.view)
+                trial.put(nominated)
+        return fits
+
+    def _explain(self, view: View) -> Mask:
+        """Return the nodes that pass the filters, and count the others by reason."""
+        left = view.all()
+        for plugin in self._filters:
             rejected = view.none()
             for rejection in plugin.filter(view, self._pod):
                 count = int(np.count_nonzero(rejection.nodes & left))
@@ -98,6 +112,7 @@ class DryRun:
                     self.reasons[rejection.reason] += count
                 rejected |= rejection.nodes
             left = left & ~rejected
+        return left
 
     def _reprieve(
         self, trial: Trial, lower: Mapping[int, list[PodInfo]]
@@ -114,7 +129,7 @@ class DryRun:
         for number in range(max(map(len, order.values()), default=0)):
             back = [(place, pods[number]) for place, pods in order.items() if number < len(pods)]
             trial.put(back)
-            fits = self._fits(trial)
+            fits = self._fits(trial, lambda view: passing(view, self._pod, self._filters))
             gone = [(place, pod) for place, pod in back if not fits[place]]
             trial.take(gone)
             for place, pod in gone:

@@ -70,5 +70,5 @@ class Alone:
         now = {pod.uid for pod in self._columns.pods_on(self._node)}
         for uid in now - self._before.keys():
             self._columns.remove_pod(uid)
-        for uid in self._before.keys() - now:
+        for uid in sorted(self._before.keys() - now):
             self._columns.put_pod(self._node, self._before[uid])

@@ -64,6 +64,8 @@ class QueuedPod:
     rejected_by: frozenset[str] = frozenset()
     seen: int = 0
     """The event count when the pod was last popped."""
+    is_updated: bool = False
+    """Whether the pod itself has changed since it was last popped."""
 
     @property
     def key(self) -> str:
@@ -149,7 +151,7 @@ class SchedulingQueue:
         known = self._pods.get(pod.key)
         if known is not None and known.pod.uid == pod.uid:
             same = known.pod.priority == pod.priority
-            known.pod = pod
+            known.pod, known.is_updated = pod, True
             if self._parked.discard(known):
                 self._try(known)
             elif not same and pod.key in self._active:
@@ -203,7 +205,7 @@ class SchedulingQueue:
         if key is None:
             return None
         pod = self._pods[key]
-        pod.seen = self._event_count
+        pod.seen, pod.is_updated = self._event_count, False
         return pod
 
     def take(self, key: str) -> QueuedPod | None:
@@ -234,7 +236,7 @@ class SchedulingQueue:
 
     def _missed(self, pod: QueuedPod) -> bool:
         count = self._event_count - pod.seen
-        if count > len(self._events):
+        if pod.is_updated or count > len(self._events):
             return True
         recent = itertools.islice(self._events, len(self._events) - count, None)
         return any(self._helps(pod, event) for event in recent)

@@ -53,7 +53,7 @@ def test_an_unschedulable_pod_reports_why_and_is_placed_on_a_new_node(control_pl
         await add_pods(plane, make, ["big"], cpu="2")
         message = (
             "0/2 nodes are available: 1 Insufficient cpu, "
-            "1 node(s) had untolerated taint {k: v}. preemption: 0/2 nodes are available: "
+            "1 node(s) had untolerated taint(s). preemption: 0/2 nodes are available: "
             "2 Preemption is not helpful for scheduling."
         )
 

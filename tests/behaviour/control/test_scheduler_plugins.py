@@ -80,8 +80,8 @@ def test_each_plugin_decides_through_the_api(control_plane, make):
         nowhere = make.pod("nowhere", nodeSelector={"disk": "none"})
         await plane.client.create("pods", nowhere)
         assert await refusal(plane, "nowhere") == (
-            "0/6 nodes are available: 1 node(s) had untolerated taint {gpu: }, "
-            "1 node(s) had untolerated taint {k: v}, 1 node(s) were unschedulable, "
+            "0/6 nodes are available: 1 node(s) were unschedulable, "
+            "2 node(s) had untolerated taint(s), "
             "3 node(s) didn't match Pod's node affinity/selector. preemption: 0/6 nodes are "
             "available: 6 Preemption is not helpful for scheduling."
         )

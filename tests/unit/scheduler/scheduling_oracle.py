@@ -177,7 +177,7 @@ def node_name(world, node):
 def taints(world, node):
     taint = untolerated(world, node)
     if taint:
-        return [(f"node(s) had untolerated taint {{{taint['key']}: {taint['value']}}}", False)]
+        return [("node(s) had untolerated taint(s)", False)]
     return None
 
 
@@ -212,6 +212,9 @@ def spread_constraints(world, when):
                 for k in constraint.get("matchLabelKeys", [])
                 if k in labels(pod)
             ]
+            if not own and not any((constraint.get("labelSelector") or {}).values()):
+                yield constraint, lambda p: False  # An empty selector counts no pods.
+                continue
             yield (
                 constraint,
                 lambda p, c=constraint, own=own: (
@@ -272,16 +275,7 @@ def meant(world, owner, term, pod):
     space = pod["metadata"]["namespace"]
     chosen = term.get("namespaceSelector")
     by_labels = chosen is not None and selects(chosen, world.namespaces.get(space, {}))
-    own, wrong = labels(owner), False
-    wrong |= any(labels(pod).get(k) != own[k] for k in term.get("matchLabelKeys", []) if k in own)
-    wrong |= any(
-        labels(pod).get(k) == own[k] for k in term.get("mismatchLabelKeys", []) if k in own
-    )
-    return (
-        (space in names or by_labels)
-        and selects(term.get("labelSelector"), labels(pod))
-        and not wrong
-    )
+    return (space in names or by_labels) and selects(term.get("labelSelector"), labels(pod))
 
 
 def together(node, other, key):
@@ -394,6 +388,10 @@ def balance(world, node):
     wants = requests(world.pod)
     if not (wants.get("cpu") or wants.get("memory")):
         return 0
+    return 50 + (50 + evenness(world, node, wants) - evenness(world, node, {})) // 2
+
+
+def evenness(world, node, wants):
     shares = []
     for name in ("cpu", "memory"):
         taken = used(world, node, name) + wants.get(name, 0)

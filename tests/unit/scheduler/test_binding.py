@@ -80,7 +80,7 @@ class Binder:
         self.nominated.append(where)
 
 
-def attempt(*plugins, binder=None):
+def attempt(*plugins, binder=None, preempt=False):
     """(reason, whether the node is taken, state of the queue)"""
     profile = Profile.of("default-scheduler", [(p, 0) for p in (PrioritySort(), *plugins)])
     state = ClusterState(Clock(), {profile.name: profile}, (1.0, 10.0))
@@ -89,7 +89,13 @@ def attempt(*plugins, binder=None):
     waiting = state.queue.pop_now()
     handle = Handle(state.columns, None, None, binder)
     binding = Binding(handle, state, profile, waiting, "n0")
-    reason = binding.reserve() or asyncio.run(binding.finish())
+
+    async def finish():
+        if preempt:
+            asyncio.get_running_loop().call_soon(lambda: state.preparing.pop("uid-p")())
+        return await binding.finish()
+
+    reason = binding.reserve() or asyncio.run(finish())
     return reason, state.columns.node_of("uid-p") == "n0", state.queue.counts
 
 
@@ -152,3 +158,14 @@ def test_the_first_bind_plugin_that_wants_the_pod_binds_it():
 def test_a_pod_that_is_gone_is_not_reported_as_bound():
     reason, taken, _ = attempt(Recorder(answer=False))
     assert (reason, taken) == ("the pod was deleted or bound to another node", False)
+
+
+def test_a_preempted_pod_that_waits_for_a_plugin_returns_to_the_queue():
+    class Stuck(Slow):
+        async def pre_bind(self, handle, item, where):
+            await asyncio.Event().wait()
+
+    plugin = Stuck()
+    reason, taken, counts = attempt(plugin, binder=Binder(), preempt=True)
+    assert (reason, taken) == ("preempted by a pod with a higher priority", False)
+    assert (plugin.calls[-1], counts["backoff"]) == ("unreserve", 1)

@@ -123,7 +123,7 @@ def test_missing_objects_are_reported():
     head = "0/3 nodes are available: "
     assert told() == f'{head}resourceclaim "c" not found.'
     found = world([claim("c", request())], SLICES, ())
-    assert told(**found) == f"{head}device class gpu does not exist."
+    assert told(**found) == f"{head}request r: device class gpu does not exist."
     found = world([claim("c", request(count=5))], SLICES)
     assert told(**found) == f"{head}3 cannot allocate all claims."
 

@@ -23,7 +23,7 @@ def test_the_message_counts_reasons_as_upstream_words_them():
     placed = [("c", pod("x", {"cpu": "1"}))]
     result = decide(nodes, pod(requests={"cpu": "1"}), placed)
     assert result.message == (
-        "0/3 nodes are available: 1 node(s) had untolerated taint {node-role: }, "
+        "0/3 nodes are available: 1 node(s) had untolerated taint(s), "
         "2 Insufficient cpu. preemption: 0/3 nodes are available: 1 No preemption victims found "
         "for incoming pod, 2 Preemption is not helpful for scheduling."
     )

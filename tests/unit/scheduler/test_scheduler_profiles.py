@@ -56,7 +56,7 @@ def test_the_default_profile_is_upstreams():
         "DynamicResources",
         "NodeDeclaredFeatures",
     ]
-    assert names(profile.post_filters) == ["DefaultPreemption"]
+    assert names(profile.post_filters) == ["DynamicResources", "DefaultPreemption"]
     assert names(profile.binds) == ["DefaultBinder"]
 
 
@@ -234,3 +234,13 @@ def test_a_group_waits_for_enough_of_its_pods():
 def test_more_pods_than_the_group_needs_are_placed_as_far_as_they_fit():
     found = group([node("a", cpu=3000)], [member(i, 2) for i in range(4)])
     assert [bool(d.node) for d in found] == [True, True, True, False]
+
+
+@pytest.mark.parametrize("is_ignored", [True, False])
+def test_an_extender_can_take_over_the_check_of_its_resource(is_ignored):
+    resources = [{"name": "example.com/gpu", "ignoredByScheduler": is_ignored}]
+    extenders = [{"urlPrefix": "http://127.0.0.1", "managedResources": resources}]
+    configuration = {"apiVersion": API_VERSION, "kind": KIND, "extenders": extenders}
+    [profile] = settings_of(configuration, Registry()).profiles
+    decision = decide([node("n0")], pod("p", {"example.com/gpu": "1"}), profile=profile)
+    assert bool(decision.node) == is_ignored

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from unittest import mock
+
 import pytest
 from scheduling_objects import HOST, ZONE, best_nodes, columns_of, decide, feasible_nodes, node, pod
 
@@ -76,7 +79,7 @@ def test_claims_that_are_missing_or_not_bound_yet_hold_the_pod_back():
     assert refusal(user("c")) == f'{head}persistentvolumeclaim "c" not found.'
     found = world([claim("c")], classes=[storage_class(late=False)])
     assert refusal(user("c"), **found) == f"{head}pod has unbound immediate PersistentVolumeClaims."
-    gone = "4 node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
+    gone = 'persistentvolume "v" not found'
     assert refusal(user("c"), **world([claim("c", "v")])) == f"{head}{gone}."
 
 
@@ -152,8 +155,8 @@ def test_a_claim_for_a_single_pod_is_refused_to_a_second_one_anywhere():
     found = world([claim("c", "v", modes=["ReadWriteOncePod"])], [volume("v")])
     placed = [("n0", user("c", name="other"))]
     assert refusal(user("c"), placed, **found) == (
-        "0/4 nodes are available: 4 node has pod using PersistentVolumeClaim with the same name"
-        " and ReadWriteOncePod access mode."
+        "0/4 nodes are available: 4 node(s) unavailable due to PersistentVolumeClaim with "
+        "ReadWriteOncePod access mode already in-use by another pod."
     )
 
 
@@ -187,3 +190,27 @@ def test_a_driver_attaches_no_more_volumes_than_its_node_allows():
     assert best_nodes(NODES[:1], user("c1"), placed, **found) == {"n0"}
     message = decide(NODES[:1], user("c2"), placed, **found).message
     assert message.startswith("0/1 nodes are available: 1 node(s) exceed max volume count.")
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        (lambda columns: columns.remove_node("n0"), "its node was deleted"),
+        (lambda columns: columns.remove_pod("uid-p"), "the pod or"),
+        (lambda columns: columns.catalog.put("persistentvolumes", volume("v")), "changed after"),
+        (
+            lambda columns: columns.catalog.put("persistentvolumeclaims", claim("c", "far")),
+            "n0 cannot use",
+        ),
+    ],
+)
+def test_a_pod_stops_waiting_for_a_binding_that_cannot_succeed(change, reason):
+    catalog = world([claim("c")], [volume("v"), volume("far", on="n1")], [storage_class()])
+    columns = columns_of(NODES, [("n0", user("c"))], **catalog)
+    plugin, info = VolumeBinding(), PodInfo.of(user("c"))
+    plugin.reserve(columns, info, "n0")
+    handle = mock.AsyncMock(columns=columns)
+    handle.seams.clock.now = iter(range(1000)).__next__
+    handle.seams.clock.sleep.side_effect = lambda _: change(columns)
+    with pytest.raises(Unbindable, match=reason):
+        asyncio.run(plugin.pre_bind(handle, info, "n0"))
