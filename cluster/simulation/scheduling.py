@@ -25,6 +25,7 @@ from cluster.machinery.status import ApiError
 from cluster.scheduler.plugins.profiles import API_VERSION, KIND
 from cluster.scheduler.scheduler import Scheduler
 from cluster.simulation.nemesis import Fault, Nemesis
+from cluster.simulation.parking import ParkingCheck
 from cluster.simulation.run import MAX_VIOLATIONS, deterministic
 from cluster.simulation.world import ELECTION, World
 from cluster.verify.history import History
@@ -200,7 +201,8 @@ async def _run(loop: VirtualLoop, seed: int) -> Report:
 
     world = SchedulingWorld(loop, seed, observe, late)
     await world.begin()
-    users = Users(world.client(), seeded_randomness(f"{seed}/users"), history)
+    client = world.client()
+    users = Users(client, seeded_randomness(f"{seed}/users"), history)
     await users.begin()
     nemesis = Nemesis(world, seeded_randomness(f"{seed}/nemesis"))
     faults = _plan(seeded_randomness(f"{seed}/plan"), world)
@@ -212,6 +214,8 @@ async def _run(loop: VirtualLoop, seed: int) -> Report:
     async with alongside(users.reap()):
         await asyncio.sleep(SETTLED_S)
     violations += [*_left(history, placement)][:MAX_VIOLATIONS]
+    parked = await ParkingCheck(client, seeded_randomness(f"{seed}/parking"), history).run()
+    violations += parked
     digest = world.trace.digest()
     await world.shut_down()
     return Report(seed, faults, violations, placement.bindings, digest)

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from cluster.scheduler.plugins.inter_pod_affinity import InterPodAffinity
+from cluster.scheduler.plugins.pod_topology_spread import PodTopologySpread
 from cluster.simulation.scheduling import run_seed
 from cluster.storage.binding_conflicts import BindingConflicts, Writer
 
@@ -19,6 +23,10 @@ def test_active_schedulers_never_overcommit_a_node_under_the_faults_of_a_seed(se
     Invariant: A pod is bound once.
 
     Implemented in `handlers.binding.bind`.
+
+    Invariant: No feasible pod stays parked in the scheduling queue.
+
+    Implemented in `queue.hints`.
     """
     report = run_seed(seed)
     assert report.violations == [], f"replay: {report.replay}"
@@ -35,3 +43,22 @@ def test_nodes_are_overcommitted_without_the_binding_conflict_check(monkeypatch)
     monkeypatch.setattr(BindingConflicts, "charge", unchecked)
     found = (run_seed(seed).violations for seed in (2, 6))
     assert any("cpu requested, 4000 allocatable" in text for each in found for text in each)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize(
+    ("plugin", "resource"), [(PodTopologySpread, "nodes"), (InterPodAffinity, "pods")]
+)
+def test_a_pod_stays_parked_if_a_hint_sees_only_the_new_labels(monkeypatch, plugin, resource):
+    helps = plugin.helps
+
+    def without_old_labels(self, pod, event, columns):
+        if event.is_(resource, "update"):
+            event = replace(
+                event, old=event.old | {"metadata": event.old["metadata"] | {"labels": {}}}
+            )
+        return helps(self, pod, event, columns)
+
+    monkeypatch.setattr(plugin, "helps", without_old_labels)
+    violations = (text for seed in range(1, 9) for text in run_seed(seed).violations)
+    assert any("is feasible but stays parked" in text for text in violations)
