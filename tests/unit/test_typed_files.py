@@ -124,6 +124,11 @@ def test_an_empty_cache_duration_of_a_credential_provider_is_reported(tmp_path):
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
+        (
+            "profiles: [{pluginConfig: [{name: NodeResourcesFit, args: "
+            "{scoringStrategy: {requestedToCapacityRatio: {}}}}]}]",
+            "needs type: RequestedToCapacityRatio",
+        ),
         ("profile: []", '"profile": did you mean profiles?'),
         (
             "profiles: [{pluginConfig: [{name: NodeResourcesFit, scoringStrategy: {}}]}]",

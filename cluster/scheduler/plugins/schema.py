@@ -89,7 +89,7 @@ def check_types(document: Mapping[str, Any]) -> None:
 
 
 def ignored_fields(document: Mapping[str, Any], registry: Registry) -> Iterator[FieldError]:
-    """Yield a warning for each unknown field or plugin name.
+    """Yield a warning for each unknown field, unknown plugin or unused scoring shape.
 
     kube-scheduler rejects unknown fields, but existing clusters have such configurations.
     """
@@ -97,6 +97,11 @@ def ignored_fields(document: Mapping[str, Any], registry: Registry) -> Iterator[
     built_in = Registry()
     for place, entry in _plugin_entries(document):
         name = entry.get("name", "")
+        match entry:
+            case {"args": {"scoringStrategy": {"requestedToCapacityRatio": dict()} as strategy}}:
+                if strategy.get("type") != "RequestedToCapacityRatio":
+                    field = f"{place}.args.scoringStrategy.requestedToCapacityRatio"
+                    yield FieldError(field, f"{field} needs type: RequestedToCapacityRatio")
         if name in built_in:
             arguments = _HEAD | _ARGUMENTS.get(name, {})
             yield from config_files.unknown_fields(entry.get("args"), arguments, f"{place}.args")
