@@ -48,7 +48,7 @@ class NodeVolumeLimits(FilterPlugin):
             limits = view.take(self._limit(columns, driver))
             # A node with few claims cannot exceed the limit, so only the others are counted
             # exactly.
-            for row in np.flatnonzero(claims + most_attachments + count > limits):
+            for row in np.flatnonzero(claims + most_attachments + count > limits).tolist():
                 in_use = _attached(columns, names[row])
                 added = sum(each == driver for each, _ in wanted - in_use)
                 attached = in_use | _of_attachments(columns.catalog, names[row])
