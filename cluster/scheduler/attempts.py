@@ -228,6 +228,8 @@ class Attempts:
         handle, node = self._handles[pod.scheduler_name], nomination.node
         self.metrics.preemptions += 1
         self.metrics.victims += len(nomination.victims)
+        if nomination.victims and all(victim.terminating for victim in nomination.victims):
+            return
         for other in [*self._state.nominations.on(node)]:
             if other.priority < pod.priority:
                 self._state.release_nomination(other.uid)

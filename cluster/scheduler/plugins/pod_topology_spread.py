@@ -109,6 +109,8 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
             return any(keys.issubset(node["metadata"].get("labels") or ()) for node in nodes)
         if event.pod.namespace != pod.namespace or event.keeps_pod_selection:
             return False
+        if pod.nominated and event.kind == "update" and event.pod.terminating:
+            return False  # A preemptor waits until its victims have exited.
         return any(
             columns.selector_counts.matches(constraint.question.pods[0], other)
             for constraint in self._constraints(columns, pod, HARD)
