@@ -54,6 +54,7 @@ def sandbox(
         sysctls={with_dots(each["name"]): each["value"] for each in sysctls},
         cgroup_parent=cgroup_parent,
         addresses=addresses,
+        se_linux=security_setting(pod, {}, "seLinuxOptions"),
         grace_s=spec.get("terminationGracePeriodSeconds", 30),
     )
 
@@ -101,6 +102,7 @@ def build(
         drop_capabilities=capabilities.get("drop") or (),
         seccomp=seccomp(pod, container),
         app_armor=app_armor(pod, container),
+        se_linux=security_setting(pod, container, "seLinuxOptions"),
         resources=resources,
         stdin=bool(container.get("stdin")),
         stdin_once=bool(container.get("stdinOnce")),

@@ -23,11 +23,11 @@ def resolve(
 ) -> tuple[ContainerSpec, list[str]]:
     """Return the spec with the host's default AppArmor profile if requested, and any warnings."""
     warnings = []
-    # As in Kubernetes, the options mean nothing on a host without SELinux.
-    if security_setting(pod, container, "seLinuxOptions") and os.path.exists(
-        f"{sysfs}/fs/selinux/enforce"
-    ):
-        warnings.append("seLinuxOptions is not supported, so the container keeps its default label")
+    # As in Kubernetes, labels mean nothing on a host without SELinux.
+    if not os.path.exists(f"{sysfs}/fs/selinux/enforce"):
+        spec = replace(spec, mounts=tuple(replace(mount, relabel=False) for mount in spec.mounts))
+    elif runtime == "process" and security_setting(pod, container, "seLinuxOptions"):
+        warnings.append("seLinuxOptions is not applied: it needs --runtime cri or docker")
     profile = security_setting(pod, container, "appArmorProfile")
     if profile.get("type") != "RuntimeDefault" or spec.privileged:
         return spec, warnings

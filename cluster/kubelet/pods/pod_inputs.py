@@ -92,5 +92,5 @@ class PodInputs:
         target = container.get("terminationMessagePath") or "/dev/termination-log"
         mounts = self._node.volumes.mounts(pod, container, env)
         taken = {mount.target for mount in mounts}
-        own = [*self._node.sandboxes.mounts(pod), Mount(message, target)]
+        own = [*self._node.sandboxes.mounts(pod), Mount(message, target, relabel=True)]
         return [*(mount for mount in own if mount.target not in taken), *mounts]

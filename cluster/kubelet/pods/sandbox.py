@@ -141,7 +141,7 @@ class Sandboxes:
     def mounts(self, pod: Object) -> Sequence[Mount]:
         folder = os.path.join(self._folder, pod["metadata"]["uid"], "etc")
         names = ("hosts", "hostname", "resolv.conf")
-        return [Mount(os.path.join(folder, name), f"/etc/{name}") for name in names]
+        return [Mount(os.path.join(folder, name), f"/etc/{name}", relabel=True) for name in names]
 
     def _write_files(self, pod: Object, ips: Sequence[str], folder: str) -> None:
         resolver = usable_resolver([_host_file(path) for path in self._resolvers])

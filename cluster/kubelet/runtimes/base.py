@@ -35,6 +35,8 @@ class Mount:
     """Whether the source is a block device that the container may access."""
     recursive: str = ""
     """The recursive read-only mode: Enabled, IfPossible or ""."""
+    relabel: bool = False
+    """Whether the runtime gives the files the container's SELinux label."""
 
 
 @dataclass(frozen=True)
@@ -65,6 +67,8 @@ class PodSandbox:
     """The pod's cgroup as a path in the node's tree, or "" if there is none."""
     grace_s: float = 30.0
     """The pod's termination grace period, for a shutdown that happens without the kubelet."""
+    se_linux: Mapping[str, str] = field(default_factory=dict)
+    """The user, role, type and level of the pod's SELinux label, if given."""
 
 
 @dataclass(frozen=True)
@@ -137,6 +141,7 @@ class ContainerSpec:
     drop_capabilities: Sequence[str] = ()
     seccomp: Seccomp = Seccomp()
     app_armor: AppArmor = AppArmor()
+    se_linux: Mapping[str, str] = field(default_factory=dict)
     resources: Resources = Resources()
     stdin: bool = False
     stdin_once: bool = False

@@ -45,6 +45,16 @@ def mounts() -> Iterator[tuple[str, str]]:
             yield _unescape(before.split()[4]), after.split()[0]
 
 
+def supports_labels(path: str) -> bool:
+    """Return whether the file system of a resolved path stores SELinux labels."""
+    options = ""
+    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+        for fields in sorted((line.split() for line in file), key=lambda each: len(each[4])):
+            if f"{path}/".startswith(_unescape(fields[4]).rstrip("/") + "/"):
+                options = fields[-1]
+    return "seclabel" in options.split(",")
+
+
 def real() -> list[str]:
     """Return the mount points of real file systems other than `/`.
 

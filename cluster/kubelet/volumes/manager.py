@@ -23,6 +23,7 @@ from cluster.kubelet.volumes import (
     payload,
     prepared,
     projected_files,
+    se_linux,
     sub_paths,
 )
 from cluster.kubelet.volumes.placements import Placements
@@ -258,23 +259,25 @@ class VolumeManager:
         target = os.path.join("/", mount["mountPath"])
         read_only = bool(mount.get("readOnly"))
         if payload.kind_of(volumes[name]) in payload.WRITTEN:
-            root, read_only = self._folder(pod, volumes[name]), True
+            root, read_only, relabel = self._folder(pod, volumes[name]), True, True
         else:
             placed = self._standing(pod, name)
             root, read_only = placed.path, read_only or placed.read_only
+            relabel = se_linux.may_relabel(placed)
         directory = self.prepared_directory(pod["metadata"]["uid"], name)
         root = prepared.mount_point(directory) if directory else os.path.realpath(root)
+        relabel = relabel and not directory  # FUSE stores no labels.
         wanted = mount.get("recursiveReadOnly") or ""
         recursive = "" if wanted == "Disabled" else wanted
         text = mount.get("subPath") or expand(mount.get("subPathExpr") or "", env)
         if not text:
             spread = mount.get("mountPropagation") or "None"
-            return Mount(root, target, read_only, spread, recursive=recursive)
+            return Mount(root, target, read_only, spread, recursive=recursive, relabel=relabel)
         place = os.path.join(self._sub_paths(pod["metadata"]["uid"]), container["name"], str(index))
         source = _part(root, text, name, place)
         if source != place and payload.kind_of(volumes[name]) in payload.WRITTEN:
             source = sub_paths.copy(source, place)
-        return Mount(source, target, read_only, recursive=recursive)
+        return Mount(source, target, read_only, recursive=recursive, relabel=relabel)
 
     def _inside(self, pod: Object, mount: Object, outer: Mount) -> list[Mount]:
         """Return the extra mounts that a hostPath volume needs if it contains per-node

@@ -78,6 +78,25 @@ def test_cgroup_parents_are_paths_only_if_the_runtime_uses_paths() -> None:
     assert told()
     assert not told(SystemdCgroup=True)
     assert not messages.takes_groups({})
+    assert messages.takes_groups({"crio": {"CgroupManagerName": "cgroupfs"}})
+    assert not messages.takes_groups({"crio": {"CgroupManagerName": "systemd"}})
+
+
+def test_selinux_labels_and_relabelling_are_passed_on() -> None:
+    pod = replace(POD, se_linux={"level": "s0:c1,c2"})
+    mounts = [Mount("/secret", "/s", read_only=True, relabel=True), Mount("/host", "/h")]
+    container = spec(sandbox=pod, mounts=mounts, se_linux={"type": "spc_t"})
+    sandbox = messages.sandbox_config(pod, "/node", 0, on_host=False)
+    assert sandbox.linux.security_context.selinux_options.level == "s0:c1,c2"
+    config = messages.container_config(container, IMAGE, "/node", on_host=False)
+    assert config.linux.security_context.selinux_options.type == "spc_t"
+    assert [mount.selinux_relabel for mount in config.mounts] == [True, False]
+    host = docker.sandbox_config(pod, "/node", "pause")["HostConfig"]
+    assert host["SecurityOpt"] == ["label=level:s0:c1,c2"]
+    host = docker.container_config(container, IMAGE, "/node", "sandbox")["HostConfig"]
+    assert "label=type:spc_t" in host["SecurityOpt"]
+    assert host["Binds"] == ["/secret:/s:ro,Z,rprivate"]
+    assert [mount["Source"] for mount in host["Mounts"]] == ["/host"]
 
 
 def test_device_names_are_passed_to_runtimes_with_cdi_support() -> None:

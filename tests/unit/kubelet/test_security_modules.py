@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.kubelet.containers import security_modules
-from cluster.kubelet.runtimes.base import ContainerSpec
+from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 
 ENABLED = {"module/apparmor/parameters/enabled": "Y"}
 LOADED = ENABLED | {"kernel/security/apparmor/profiles": "docker-default (enforce)\n"}
@@ -34,3 +34,12 @@ def test_a_setting_is_applied_or_reported(
     spec, warnings = security_modules.resolve(pod, {}, spec, "process", str(tmp_path))
     assert spec.app_armor.name == profile
     assert all(text in warning for text, warning in zip(expected, warnings, strict=True))
+
+
+def test_volumes_are_relabelled_only_on_a_host_with_selinux(tmp_path: Path) -> None:
+    pod = {"spec": {"securityContext": {"seLinuxOptions": {"level": "s0"}}}}
+    spec = ContainerSpec("u", "c", 0, "", [], {}, "", mounts=[Mount("/a", "/b", relabel=True)])
+    assert not security_modules.resolve(pod, {}, spec, "cri-o", str(tmp_path))[0].mounts[0].relabel
+    (tmp_path / "fs/selinux").mkdir(parents=True)
+    (tmp_path / "fs/selinux/enforce").touch()
+    assert security_modules.resolve(pod, {}, spec, "cri-o", str(tmp_path)) == (spec, [])

@@ -429,3 +429,14 @@ def test_a_device_of_a_local_volume_is_formatted_once_and_mounted_for_each_pod(
         assert not mounting.below(str(tmp_path))
     finally:
         mounting.run("losetup", "--detach", device)
+
+
+def test_a_pods_own_volume_may_be_relabelled_but_not_a_host_path(
+    manager: VolumeManager, tmp_path: Path
+) -> None:
+    own = pod({"name": "v", "emptyDir": {}})
+    shared = pod({"name": "v", "hostPath": {"path": str(tmp_path)}}, uid="other")
+    for each in (own, shared):
+        asyncio.run(manager.set_up(each, {}))
+    assert mount(manager, own).relabel
+    assert not mount(manager, shared).relabel

@@ -52,7 +52,9 @@ def owned(node_folder: str, pod_uid: str = "") -> dict[str, str]:
 
 
 def takes_groups(settings: dict[str, Any]) -> bool:
-    """Whether containerd is configured to accept cgroup paths instead of systemd slices."""
+    """Whether the runtime is configured to accept cgroup paths instead of systemd slices."""
+    if "crio" in settings:
+        return bool(settings["crio"].get("CgroupManagerName") == "cgroupfs")
     runtimes = (settings.get("containerd") or {}).get("runtimes") or {}
     options = [each.get("options") or {} for each in runtimes.values()]
     return bool(runtimes) and not any(each.get("SystemdCgroup") for each in options)
@@ -86,6 +88,7 @@ def sandbox_config(sandbox: PodSandbox, node_folder: str, attempt: int, *, on_ho
             security_context=pb.LinuxSandboxSecurityContext(
                 namespace_options=namespaces(sandbox, on_host=on_host),
                 privileged=sandbox.privileged,
+                selinux_options=dict(sandbox.se_linux) or None,
                 seccomp=pb.SecurityProfile(profile_type=pb.SecurityProfile.RuntimeDefault),
             ),
         ),
@@ -141,6 +144,7 @@ def container_config(spec: ContainerSpec, image: Image, node_folder: str, *, on_
                 container_path=m.target,
                 host_path=m.source,
                 readonly=m.read_only,
+                selinux_relabel=m.relabel,
                 propagation=_PROPAGATION[m.propagation],
                 uidMappings=_users(sandbox),
                 gidMappings=_users(sandbox),
@@ -191,6 +195,7 @@ def _security(spec: ContainerSpec, image: Image, node_folder: str, *, on_host: b
         supplemental_groups_policy=pb.Strict if spec.strict_groups else pb.Merge,
         seccomp=seccomp(spec, node_folder),
         apparmor=app_armor(spec),
+        selinux_options=dict(spec.se_linux) or None,
         masked_paths=() if is_open else MASKED,
         readonly_paths=() if is_open else READ_ONLY,
     )

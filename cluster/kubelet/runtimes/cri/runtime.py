@@ -463,9 +463,13 @@ class CriRuntime(ManagedRuntime):
         except CriError as error:
             if "deadline exceeded" in str(error).lower():
                 return ExecResult(_TIMED_OUT_CODE, timed_out=True)
+            if error.is_unreachable:
+                raise  # The command has not failed, so a probe must not count it.
             missing = "not found" in error.message or "no such file" in error.message
             code = _NOT_FOUND_CODE if missing else _NOT_RUN_CODE
             return ExecResult(code, error.message.encode()[:output_bytes_max])
+        if (answer.exit_code, answer.stderr) == (_TIMED_OUT_CODE, b"command timed out"):  # CRI-O
+            return ExecResult(_TIMED_OUT_CODE, timed_out=True)
         output = answer.stdout + answer.stderr
         return ExecResult(answer.exit_code, output[:output_bytes_max])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+from collections.abc import Mapping
 
 from cluster.kubelet.runtimes.base import (
     Container,
@@ -50,6 +51,7 @@ def sandbox_config(sandbox: PodSandbox, node_folder: str, image: str) -> Object:
         "IpcMode": "host" if sandbox.host_ipc else "shareable",
         "PidMode": "host" if sandbox.host_pid else "",
         "Sysctls": dict(sandbox.sysctls),
+        "SecurityOpt": _label_options(sandbox.se_linux),
         "RestartPolicy": {"Name": "no"},
     }
     if sandbox.runtime_handler:
@@ -104,7 +106,8 @@ def _host_config(
         "NetworkMode": "host",
         "IpcMode": "host" if sandbox.host_ipc else f"container:{sandbox_id}",
         "PidMode": pid,
-        "Mounts": [_mount(m) for m in spec.mounts if not m.is_device],
+        "Mounts": [_mount(m) for m in spec.mounts if not m.is_device and not _is_relabelled(m)],
+        "Binds": [_relabelled_bind(m) for m in spec.mounts if _is_relabelled(m)],
         "Devices": [_device(m) for m in spec.mounts if m.is_device],
         "DeviceRequests": _cdi_devices(spec),
         "GroupAdd": [str(group) for group in spec.groups],
@@ -135,6 +138,20 @@ def _mount(mount: Mount) -> Object:
     }
 
 
+def _is_relabelled(mount: Mount) -> bool:
+    """Only `Binds` can relabel, and its syntax has neither colons nor forced recursion."""
+    return mount.relabel and mount.recursive != "Enabled" and ":" not in mount.source + mount.target
+
+
+def _relabelled_bind(mount: Mount) -> str:
+    access = "ro" if mount.read_only else "rw"
+    return f"{mount.source}:{mount.target}:{access},Z,{_PROPAGATION[mount.propagation]}"
+
+
+def _label_options(se_linux: Mapping[str, str]) -> list[str]:
+    return [f"label={part}:{value}" for part, value in se_linux.items() if value]
+
+
 def _device(mount: Mount) -> Object:
     return {
         "PathOnHost": mount.source,
@@ -150,6 +167,7 @@ def _cdi_devices(spec: ContainerSpec) -> list[Object]:
 def _security_options(spec: ContainerSpec, node_folder: str) -> list[str]:
     """Build the security options. The daemon needs a Localhost profile's text, not its path."""
     found = ["no-new-privileges"] if spec.no_new_privileges else []
+    found += _label_options(spec.se_linux)
     if spec.app_armor.kind != "RuntimeDefault":
         found.append(f"apparmor={spec.app_armor.name or 'unconfined'}")
     if spec.seccomp.kind == "Unconfined":
