@@ -34,3 +34,12 @@ def dockerd() -> Iterator[Any]:
     made = Dockerd()
     yield made
     made.close()
+
+
+@pytest.fixture(scope="session")
+@fixture_needs("cri-o")
+def crio() -> Iterator[Any]:
+    from crio import started
+
+    with started() as daemon:
+        yield daemon

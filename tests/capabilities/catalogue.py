@@ -204,6 +204,11 @@ _FEATURES = {
         _succeeds('runsc --root "$PWD" --network=none do true'),
         ("mounts", "runsc"),
     ),
+    "cri-o": Feature(
+        "install CRI-O, which Debian does not package, with crio, pinns and conmon on PATH",
+        _succeeds("command -v crio; command -v pinns; command -v conmon"),
+        ("mounts", "cgroups", "runc", "busybox", "docker-registry"),
+    ),
     "x86-64": Feature("use an x86-64 host", lambda: os.uname().machine == "x86_64"),
     "two-cpus": Feature("use a host with two CPUs", lambda: len(os.sched_getaffinity(0)) > 1),
     "apt": Feature("use Debian or Ubuntu", _succeeds("command -v apt-get")),

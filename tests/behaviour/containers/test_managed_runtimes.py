@@ -1,6 +1,6 @@
-"""The `cri` and `docker` runtimes on a real containerd and dockerd, without a cluster.
+"""The `cri` and `docker` runtimes on a real containerd, CRI-O and dockerd, without a cluster.
 
-Each guarantee that both give is one test that runs on both.
+Each guarantee that they all give is one test that runs on each.
 """
 
 from __future__ import annotations
@@ -19,11 +19,13 @@ from typing import Any
 
 import pytest
 from containerd import IMAGE, PAUSE, Containerd
+from crio import Crio
 from dockerd import Dockerd
 from image_archives import BUSYBOX
 from patience import comes_true, seconds, within
 from registries import PASSWORD, USER, docker_registry
 
+import capabilities
 from actors.seams import system_seams
 from cluster.kubelet.cgroups import detection
 from cluster.kubelet.host.node_object import architecture
@@ -49,12 +51,13 @@ from cluster.kubelet.runtimes.images import Credentials, PullFailed
 from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.reap import power_off, reap
 
-Manager = Containerd | Dockerd
+Manager = Containerd | Crio | Dockerd
 
 
 @pytest.fixture(
     params=[
         pytest.param("containerd", marks=pytest.mark.needs("cri")),
+        pytest.param("crio", marks=pytest.mark.needs("cri-o")),
         pytest.param("dockerd", marks=pytest.mark.needs("docker")),
     ]
 )
@@ -70,7 +73,7 @@ class Node:
         self.folder = folder
         folder.mkdir(exist_ok=True)
         self.runtime: CriRuntime | DockerRuntime
-        if isinstance(manager, Containerd):
+        if isinstance(manager, Containerd | Crio):
             self.runtime = CriRuntime(manager.endpoint, str(folder), system_seams(), **more)
         else:
             more["sandbox_image"] = PAUSE
@@ -146,7 +149,8 @@ def test_a_container_runs_and_reports_its_exit_status(manager: Manager, tmp_path
     async def work(node: Node) -> None:
         started = await node.run("sh", "-c", "echo $COLOUR $HOSTNAME; echo oh >&2; exit 3")
         assert started.container_id != "of-the-kubelet"
-        assert started.image_id.startswith("sha256:")
+        repository = "raykube.test/busybox@" if isinstance(manager, Crio) else ""  # It was pulled.
+        assert started.image_id.startswith(f"{repository}sha256:")
         ended = await node.ended(started)
         assert (ended.exit_code, ended.reason, ended.signal) == (3, "Error", 0)
         assert ended.finished_at_s > ended.started_at_s - 1 > 1.7e9  # by two clocks of the manager
@@ -287,6 +291,8 @@ def test_a_new_kubelet_finds_running_and_exited_containers(
 def test_stopping_a_sandbox_stops_its_containers_and_a_new_one_is_created(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    if isinstance(manager, Crio):
+        pytest.skip(f"{capabilities.NOT_APPLICABLE}CRI-O's sandbox has no process to kill")
     monkeypatch.setattr("cluster.kubelet.runtimes.cri.runtime._CONDITION_S", 0.5)
     monkeypatch.setattr("cluster.kubelet.runtimes.docker.runtime._LOOK_S", 0.5)
 
@@ -421,6 +427,17 @@ def test_a_seccomp_profile_of_the_node_is_enforced(manager: Manager, tmp_path: P
     on_node(manager, tmp_path, work)
 
 
+def test_a_relabelled_volume_is_readable(manager: Manager, tmp_path: Path) -> None:
+    async def work(node: Node) -> None:
+        (tmp_path / "file").write_text("content\n")
+        mounts = [Mount(str(tmp_path / "file"), "/file", read_only=True, relabel=True)]
+        script = "grep content /file && ! touch /file"
+        started = await node.run("sh", "-c", script, mounts=mounts, se_linux={"level": "s0:c1,c2"})
+        assert (await node.ended(started)).exit_code == 0
+
+    on_node(manager, tmp_path, work)
+
+
 def test_container_mounts_propagate_to_the_host_only_on_request(
     manager: Manager, tmp_path: Path
 ) -> None:
@@ -529,7 +546,7 @@ def test_containers_can_be_stopped_without_a_kubelet(manager: Manager, tmp_path:
         before = manager.running()
         started = await node.run("sleep", "1000")
         mine = manager.running() - before
-        assert len(mine) == 2  # the container and its sandbox
+        assert len(mine) == (1 if isinstance(manager, Crio) else 2)  # with the sandbox's process
         assert await asyncio.to_thread(power_off, str(node.folder)) == 1
         assert (await node.ended(started)).exit_code == 137
         assert not mine & manager.running()

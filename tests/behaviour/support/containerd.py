@@ -123,10 +123,15 @@ class Containerd:
         for pid in shims(self.folder):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        for point, _ in reversed(list(mounts())):
-            if point.startswith(f"{self.folder}/"):
-                linux.unmount(point, linux.MNT_DETACH)
-        shutil.rmtree(self.folder, ignore_errors=True)
+        remove_directory(self.folder)
+
+
+def remove_directory(directory: Path) -> None:
+    """Remove a runtime's directory, after detaching the mounts that its containers left."""
+    for point, _ in reversed(list(mounts())):
+        if point.startswith(f"{directory}/"):
+            linux.unmount(point, linux.MNT_DETACH)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 def shims(folder: Path) -> Iterator[int]:
