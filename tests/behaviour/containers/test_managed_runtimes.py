@@ -224,7 +224,9 @@ def test_exec_streams_in_both_directions(manager: Manager, tmp_path: Path) -> No
         assert said == [b"2097152\n", b"e\n", 9]
         await running.close()
         missing = await node.runtime.open(container_id, ["/no/such"], StreamOptions(stdout=True))
-        if isinstance(node.runtime, CriRuntime):
+        if isinstance(manager, Crio):  # It reports the exit code of runc.
+            assert await missing.wait() == 255
+        elif isinstance(manager, Containerd):
             with pytest.raises(RuntimeFailure, match="no such file"):
                 await missing.wait()
         else:  # Docker writes the error to the command's output.
@@ -495,7 +497,8 @@ def test_images_are_pulled_with_credentials_and_removed(manager: Manager, tmp_pa
         images = node.runtime.images
         name = f"{registry.address}/team/box:1"
         with pytest.raises(
-            PullFailed, match=r"(?i)unauthorized|no basic auth|authorization failed"
+            PullFailed,
+            match=r"(?i)unauthorized|no basic auth|authorization failed|authentication req",
         ):
             await images.pull(name, None)
         pulled = await images.pull(name, Credentials(username=USER, password=PASSWORD))
@@ -526,6 +529,8 @@ async def remove_behind_its_back(manager: Manager, container_id: str) -> None:
         manager.remove(container_id)
         return
     client = CriClient(manager.endpoint)
+    if isinstance(manager, Crio):  # Its removal uses the call's whole timeout as a grace period.
+        await client.runtime("StopContainer", pb.StopContainerRequest(container_id=container_id))
     request = pb.RemoveContainerRequest(container_id=container_id)
     await client.runtime("RemoveContainer", request)
     await client.close()

@@ -79,6 +79,8 @@ class Scenario:
             await session.wait_for_attempt()
             await session.delete("configmaps", "refuse")
         await session.settle()
+        if pod["spec"].get("resourceClaims") and name in self.pods("nominated"):
+            await self._retry([name])  # The same attempt may have deallocated a claim.
         await session.record(f"refuse writes for {name}" if is_refused else f"create {name}", name)
 
     def may_refuse_writes(self) -> bool:
@@ -98,7 +100,7 @@ class Scenario:
             await self.session.record(f"remove {victims[0]}")
 
     async def _retry(self, waiting: list[str]) -> None:
-        """Force a new attempt for preemptors whose victims are gone."""
+        """Force a new attempt for preemptors that kube-scheduler may have left parked."""
         await self.session.restart_scheduler()
         await self.session.settle()
         for name in set(waiting) & set(self.pods("bound")):
