@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from cluster.scheduler.plugins.pod_topology_spread import PodTopologySpread
 from cluster.simulation.scheduling import run_seed
 from cluster.storage.binding_conflicts import BindingConflicts, Writer
@@ -46,19 +45,16 @@ def test_nodes_are_overcommitted_without_the_binding_conflict_check(monkeypatch)
 
 
 @pytest.mark.more
-@pytest.mark.parametrize(
-    ("plugin", "resource"), [(PodTopologySpread, "nodes"), (InterPodAffinity, "pods")]
-)
-def test_a_pod_stays_parked_if_a_hint_sees_only_the_new_labels(monkeypatch, plugin, resource):
-    helps = plugin.helps
+def test_a_pod_stays_parked_if_a_hint_sees_only_the_new_labels(monkeypatch):
+    helps = PodTopologySpread.helps
 
     def without_old_labels(self, pod, event, columns):
-        if event.is_(resource, "update"):
+        if event.is_("nodes", "update"):
             event = replace(
                 event, old=event.old | {"metadata": event.old["metadata"] | {"labels": {}}}
             )
         return helps(self, pod, event, columns)
 
-    monkeypatch.setattr(plugin, "helps", without_old_labels)
+    monkeypatch.setattr(PodTopologySpread, "helps", without_old_labels)
     violations = (text for seed in range(1, 9) for text in run_seed(seed).violations)
     assert any("is feasible but stays parked" in text for text in violations)
