@@ -167,8 +167,7 @@ class DeploymentController(Controller):
         number = max((facts.revision(s) for s in sets), default=0) + 1
         size = rollout.new_set_size(deployment, None, sets)
         made = await self._create(deployment, facts.new_replica_set(deployment, size, number))
-        created = f'Created new replica set "{_name(made)}"'
-        await self._note_new(deployment, made, ("NewReplicaSetCreated", created))
+        await self._note_new(deployment, made, _creation(made))
         return made
 
     async def _refresh(self, deployment: Object, new: Object, sets: Sequence[Object]) -> Object:
@@ -184,9 +183,12 @@ class DeploymentController(Controller):
             changed["metadata"]["annotations"] = annotations
             changed["spec"]["minReadySeconds"] = ready_s
             new = await self._update(deployment, changed)
-        known = meta.condition(deployment, "Progressing") is not None
-        found = ("FoundNewReplicaSet", f'Found new replica set "{_name(new)}"')
-        await self._note_new(deployment, new, None if known else found)
+        progress = None
+        if meta.condition(deployment, "Progressing") is None:
+            progress = "FoundNewReplicaSet", f'Found new replica set "{_name(new)}"'
+        elif _is_unrecorded(deployment, new):
+            progress = _creation(new)
+        await self._note_new(deployment, new, progress)
         return new
 
     async def _note_new(
@@ -322,6 +324,17 @@ class DeploymentController(Controller):
         if status != (deployment.get("status") or {}):
             changed = {**deployment, "status": status}
             await self.client.update(DEPLOYMENTS, changed, subresource="status")
+
+
+def _creation(new: Object) -> tuple[str, str]:
+    return "NewReplicaSetCreated", f'Created new replica set "{_name(new)}"'
+
+
+def _is_unrecorded(deployment: Object, new: Object) -> bool:
+    """Whether the write that starts the progress deadline failed after a ReplicaSet's creation."""
+    if deployment["spec"].get("paused") or facts.annotation(new, facts.REVISION_HISTORY):
+        return False
+    return 0 < facts.revision(deployment) < facts.revision(new)
 
 
 def _take_metadata(deployment: Object, patched: Object) -> None:

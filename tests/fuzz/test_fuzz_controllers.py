@@ -1,0 +1,34 @@
+"""Replays the scenarios whose results were recorded from kube-controller-manager 1.36."""
+
+from __future__ import annotations
+
+import pytest
+from fuzz.controllers import recordings, scenarios
+from fuzz.controllers.plane import simulate
+from fuzz.controllers.scenarios import scripted
+
+RECORDED = recordings.load()
+_DEFAULT = {
+    *scripted.SCENARIOS,
+    *("replicaset-2", "statefulset-2", "cronjob-2", "mirroring-2", "attachment-1"),
+    *("ephemeral-1", "node-1", "quota-1", "devices-1", "ownership-1"),
+}
+"""The scripted scenarios, and seeded scenarios for the remaining controllers."""
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(n, marks=() if n in _DEFAULT else pytest.mark.more) for n in RECORDED]
+)
+def test_the_controllers_settle_as_upstream_does(name):
+    difference = recordings.first_difference(simulate(name), RECORDED[name])
+    assert not difference, f"{difference}\nreplay: scripts/fuzz controllers --replay {name}"
+
+
+def test_every_family_and_default_scenario_is_recorded():
+    assert scenarios.FAMILIES.keys() <= set(map(scenarios.family_of, RECORDED))
+    assert RECORDED.keys() >= _DEFAULT
+
+
+def test_a_recreate_rollout_starts_its_progress_deadline_despite_a_conflict():
+    recreation = next(step for step in simulate("deployment-7") if "revision=2" in step)
+    assert "Progressing=True/ReplicaSetUpdated" in recreation
