@@ -182,6 +182,9 @@ class Member:
         status = self._status()
         facts = status._asdict() | {"quota_bytes": self._quota_bytes, "watchers": self.hub.watchers}
         facts["hash_confirmed_index"] = self._hash_check.confirmed_index if self._hash_check else 0
+        # The member keeps serving, because its memory may hold the last copy of the data.
+        if path := self._node.lost_directory():
+            facts["lost_directory"] = path
         self._ready = bool(status.leader) and self._has_caught_up(self._node.raft)
         if not status.leader:
             return Health(False, "no leader is known", facts | {"reason": Reason.NO_LEADER.value})

@@ -73,6 +73,8 @@ def check(address: str) -> None:
         socket.create_connection((host.strip("[]"), int(port)), timeout=_HEAD_TIMEOUT_S).close()
     except OSError as error:
         text = f"Ray's head at {found} does not respond ({error}): start Ray there again"
+        if address == "auto" and os.environ.get("RAY_ADDRESS") == found:
+            text += ", or unset RAY_ADDRESS"
         raise HostUnavailable(text) from error
     if ray_version.is_known(ray.__version__):
         with _without_output():
@@ -109,6 +111,8 @@ def mute_raylets() -> None:
 
 def _resolved(address: str) -> str:
     """Return the address that `ray.init` will use. Ray has no public function for this."""
+    if address != "auto":  # RAY_ADDRESS does not override an explicit address.
+        return address
     try:
         from ray._private.services import get_ray_address_from_environment
 

@@ -203,6 +203,17 @@ def find(folder: str) -> RayHead | None:
     """Return the recorded head, or else a running head whose record is lost."""
     if (head := load(folder)) is not None:
         return head
+    pid = _find_server(folder)
+    return RayHead(folder, "", _session(pid), os.path.join(folder, _DIRECTORY)) if pid else None
+
+
+def running_environment(folder: str) -> dict[str, str]:
+    """Return the environment with which a directory's head was started, if it is running."""
+    entries = _environment(pid) if (pid := _find_server(folder)) else []
+    return dict(os.fsdecode(entry).partition("=")[::2] for entry in entries)
+
+
+def _find_server(folder: str) -> str | None:
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             if (
@@ -211,7 +222,7 @@ def find(folder: str) -> RayHead | None:
                 # A cluster in a container on this host may have the same path.
                 and os.path.samefile(f"/proc/{pid}/root/{folder}", folder)
             ):
-                return RayHead(folder, "", _session(pid), os.path.join(folder, _DIRECTORY))
+                return pid
     return None
 
 

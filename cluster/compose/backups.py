@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from actors.seams import Seams, system_seams
 from actors.tasks import Tasks
 from cluster.compose import copies, store_access
 from cluster.compose.actor_spec_builder import ENCRYPTION
+from cluster.storage.encryption.config import validated
 from raftstore import survivors
 from raftstore.backup import retention
 from raftstore.backup.file import Origin
@@ -134,7 +136,9 @@ async def _save_survivor(
 def _read_keys(folder: str) -> bytes:
     """Read the Secret encryption keys, without which a backup cannot be restored."""
     remedy = f"put back a copy; each backup has one, named BACKUP{KEYS}"
-    return state_files.read_durable(Path(folder, *ENCRYPTION), bytes, remedy)
+    return state_files.read_durable(
+        Path(folder, *ENCRYPTION), partial(validated, seams=system_seams()), remedy
+    )
 
 
 class Series(NamedTuple):
@@ -166,6 +170,12 @@ def wait_s(times: Iterable[float], every_s: float, now_s: float) -> float:
     """Return the time until the next backup. Backups dated in the future do not delay it."""
     past = [each for each in times if each <= now_s]
     return max(0.0, max(past) + every_s - now_s) if past else 0.0
+
+
+def last_with_each_keys(paths: Iterable[str]) -> set[str]:
+    """Return the last backup with each version of the keys, because a later one may be wrong."""
+    by_keys = {state_files.read_disposable(path + KEYS, bytes): path for path in paths}
+    return {path for keys, path in by_keys.items() if keys}
 
 
 class ScheduledBackups:
@@ -237,6 +247,7 @@ class ScheduledBackups:
             log.warning("the store has no quorum: %s may lack the last writes", file)
         names = [self._series.name(each) for each in self._times() if each <= now_s]
         paths = [str(self._directory / name) for name in names]
-        for path in retention.expired(system_seams().disk, paths, self._config["keep"]):
+        expired = retention.expired(system_seams().disk, paths, self._config["keep"])
+        for path in set(expired) - last_with_each_keys(paths):
             Path(path).unlink(missing_ok=True)
             Path(path + KEYS).unlink(missing_ok=True)

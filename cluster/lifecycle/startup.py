@@ -247,8 +247,8 @@ def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progr
             if deadline.left_s() == 0:
                 raise NotReady(
                     f"not ready after {deadline.wait_s:.0f} s:\n" + "\n".join(missing),
-                    hint="try again with a longer --wait, or with --retain: "
-                    "then see `raykube logs COMPONENT`",
+                    hint="use a longer --wait, or see `raykube logs COMPONENT` "
+                    "(a new cluster is kept only with `up --retain`)",
                 )
             progress.detail(f"{len(expected) - len(missing)} of {len(expected)}")
             time.sleep(0.05)

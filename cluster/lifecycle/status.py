@@ -88,6 +88,10 @@ def problems(
         text = f"Ray's socket {path} was deleted on {host.partition('=')[2] or 'this host'}"
         hint = "`raykube stop`, then `raykube start`; on your own Ray cluster, restart Ray there"
         yield f"{text}, so components cannot restart there", hint
+    for name, entry in picture.items():
+        if path := entry.get("facts", {}).get("lost_directory"):
+            hint = f"run `raykube store snapshot FILE` now, and then `raykube kill {name}`"
+            yield f"{name} runs without its files in {path}", hint
     if expired := with_certificates_until(picture, time.time()):
         hint = "the supervisor renews them; if this lasts, run `raykube certificates renew`"
         yield f"the certificates of {len(expired)} components have expired", hint

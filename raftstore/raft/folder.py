@@ -100,6 +100,10 @@ def read(disk: Disk, folder: str) -> Identity | None:
     return Identity(*fields)
 
 
+def has_identity(disk: Disk, folder: str) -> bool:
+    return disk.exists(f"{folder}/{_FILE}")
+
+
 def _seal(numbers: Sequence[int]) -> bytes:
     fields = msgpack.packb(list(numbers))
     return bytes(msgpack.packb([zlib.crc32(fields), fields]))

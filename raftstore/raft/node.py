@@ -27,6 +27,7 @@ from raftstore.raft.folder import (
     BootstrapConfig,
     check_complete,
     check_not_corrupt,
+    has_identity,
     mark_corrupt,
     record_committed,
 )
@@ -259,6 +260,11 @@ class RaftNode:
         """
         self.raft.transfer_leadership(target, done)
         self.kick()
+
+    def lost_directory(self) -> str:
+        """Return the data directory's path if it was removed, which open files do not notice."""
+        is_lost = self.transport.identity and not has_identity(self._seams.disk, self._folder)
+        return self._folder if is_lost else ""
 
     def record_progress(self) -> None:
         """Record how far the log must reach at the next start: see `check_complete`."""

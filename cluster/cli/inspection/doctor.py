@@ -170,6 +170,8 @@ def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
     for each in host_check.warnings(cluster):
         if each.subject != host_check.CPU:  # Thresholds and addresses differ among clusters.
             yield Finding(each.level, subject, each.message, each.remedy)
+    if not startup.ray_address_of(cluster):
+        key_files.read(cluster, [])  # The next start would fail.
     first = min(certificate_files.issued(cluster), key=lambda each: each.ends)
     if (first.ends - datetime.datetime.now(datetime.UTC)).days < CERTIFICATE_DAYS:
         text = f"the certificate {first.name} expires on {first.ends:%Y-%m-%d}"

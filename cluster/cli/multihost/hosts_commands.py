@@ -58,6 +58,9 @@ def _load(number: int = 1) -> Hosts:
     except FileNotFoundError:
         raise CommandError("there are no hosts", hint="`raykube hosts create 3`") from None
     if not found.exist:
+        if any(map(found.is_on, found.numbers)):
+            text = "the emulated hosts run, but their networks are in another mount namespace"
+            raise CommandError(text, hint="run the command where you created them")
         _forget(found)
         text = "the emulated hosts were lost in a reboot"
         raise CommandError(text, hint="`raykube hosts create 3`")

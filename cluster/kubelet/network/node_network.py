@@ -166,9 +166,14 @@ def recorded(data_dir: str) -> NodeNetwork | None:
     return state_files.salvage_record(path, lambda fields: NodeNetwork(**fields))
 
 
+def _to_undo(data_dir: str) -> NodeNetwork | None:
+    """Return the recorded settings, unless they belong to a user's namespaces that are gone."""
+    return recorded(data_dir) if os.geteuid() == 0 else None
+
+
 def clear(data_dir: str) -> None:
     """Undo `set_up` for the node with this directory."""
-    if (known := recorded(data_dir)) is None:
+    if (known := _to_undo(data_dir)) is None:
         return
     with Netlink() as node:
         for route in known.routes:
@@ -191,7 +196,7 @@ def clear(data_dir: str) -> None:
 
 def forget_tables(data_dir: str) -> None:
     """Delete the node's Service rules, as a power loss would. The proxy must recreate them."""
-    if (known := recorded(data_dir)) is None:
+    if (known := _to_undo(data_dir)) is None:
         return
     for name, family in product(known.tables, families.each(known.pod_cidr)):
         command.delete_table(name, family)

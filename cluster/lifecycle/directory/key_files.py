@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import product
 from pathlib import Path
 
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
 from actors import replica, state_files
 from actors.placement import Machine
+from actors.seams import system_seams
 from cluster import compose
 from cluster.lifecycle.errors import KeyLost
 from cluster.pki import KeyPair
+from cluster.storage.encryption.config import validated
 
 AUTHORITY, ACCOUNTS, ENCRYPTION = ("ca.crt", "ca.key"), "service-account.key", "encryption.yaml"
 FRONT_PROXY = ("front-proxy-ca.crt", "front-proxy-ca.key")
@@ -34,10 +40,20 @@ def contents(folder: str) -> dict[str, bytes]:
     """Return the contents of the intact key files in `folder` or its replica, by file name."""
     intact = {}
     for directory, name in product((replica.path(folder), folder), (*NEEDED, *FRONT_PROXY)):
-        content = state_files.read_disposable(Path(directory, "pki", name), bytes)
-        if content and (name == ENCRYPTION or b"-----END " in content):
+        path = Path(directory, "pki", name)
+        if content := state_files.read_disposable(path, partial(_validated, name)):
             intact[name] = content
     return intact
+
+
+def _validated(name: str, content: bytes) -> bytes:
+    if name == ENCRYPTION:
+        return validated(content, system_seams())
+    if name.endswith(".crt"):
+        x509.load_pem_x509_certificate(content)
+    else:
+        serialization.load_pem_private_key(content, None)
+    return content
 
 
 def parse(cluster: str, found: Mapping[str, bytes]) -> compose.Keys:

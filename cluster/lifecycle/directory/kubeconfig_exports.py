@@ -92,7 +92,8 @@ def _paths(cluster: ClusterSpec) -> list[Path]:
 
 def _read(cluster: ClusterSpec, record: str) -> list[Path]:
     text = state_files.read_disposable(cluster.path(record), os.fsdecode) or ""
-    return [*map(Path, text.splitlines())]
+    lines = text.splitlines()
+    return [*map(Path, lines)] if all(map(str.isprintable, lines)) else []
 
 
 def _record(cluster: ClusterSpec, paths: list[Path]) -> None:

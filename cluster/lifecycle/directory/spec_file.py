@@ -13,7 +13,7 @@ from typing import Any
 from actors import state_files
 from actors.state_files import DamagedFile
 from actors.version import VERSION
-from cluster.compose import ClusterSpec, copies
+from cluster.compose import HOME, ClusterSpec, copies
 from cluster.lifecycle.errors import LifecycleError, SpecLost
 
 FORMAT = 2
@@ -66,4 +66,6 @@ def is_missing(folder: Path) -> bool:
     """Return whether a directory lacks its spec, but has files that only accompany a spec."""
     if copies.is_primary(str(folder)) or copies.has_replica(str(folder)):
         return False
-    return all(os.path.exists(folder / name) for name in ("kubeconfig", "store-members", "pki"))
+    # A former supervisor's host keeps the list of members, but gives up its kubeconfig.
+    is_demoted = os.path.exists(folder / HOME) and not os.path.exists(folder / "kubeconfig")
+    return state_files.has_record(folder / "store-members") and not is_demoted

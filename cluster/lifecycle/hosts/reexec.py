@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from actors.hosts import ray_head
 from cluster.compose import ClusterSpec, api_address, store_access
 from cluster.compose.layout import endpoint_address
 from cluster.compose.node_options import LOCALHOST
@@ -42,7 +43,11 @@ def enter(name: str, program: str) -> None:
     """Re-execute this command in the cluster's namespaces. Returns only if there are none."""
     if not is_for_this_user():
         return
-    if (found := namespaces.recorded(clusters.folder(name))) is not None:
+    directory = clusters.folder(name)
+    if os.path.isdir(directory) and namespaces.read(directory) is None:
+        with contextlib.suppress(OSError):  # The head has inherited a copy of a lost record.
+            namespaces.record(str(directory), ray_head.running_environment(str(directory)))
+    if (found := namespaces.recorded(directory)) is not None:
         if found.secret and not Uplink(found).is_running():
             # A command that repairs or removes the cluster must still run if this fails.
             with contextlib.suppress(OSError, LifecycleError):

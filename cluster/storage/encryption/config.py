@@ -102,6 +102,17 @@ def parse(text: bytes, path: str, seams: Seams) -> Rules:
     return Rules(listed)
 
 
+def validated(text: bytes, seams: Seams) -> bytes:
+    """Return a file's content unless it is incomplete. No KMS plugin is contacted."""
+    for entry in config_files.of_kind(text, KIND, KIND, [API_VERSION], FIELDS)["resources"]:
+        if not entry["resources"] or not entry["providers"]:
+            raise ValueError("an entry lacks resources or providers")
+        for provider in entry["providers"]:
+            if "kms" not in provider:
+                _providers(provider, seams)
+    return text
+
+
 def _providers(entry: Mapping[str, Any], seams: Seams) -> list[Provider]:
     ((kind, described),) = entry.items()
     if kind == "identity":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections import defaultdict
@@ -196,3 +197,25 @@ def test_components_restart_after_tmp_was_cleaned_and_status_reports_a_lost_ray_
         done = subprocess.run(command, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert "run/ray/raylet was deleted" in done.stderr
+
+
+@pytest.mark.more
+@pytest.mark.needs("other-user")
+def test_damage_to_a_running_cluster_without_root_is_reported_and_does_not_prevent_down() -> None:
+    with temporary(12330) as cluster:
+        cluster.raykube("up", *SMALL)
+        cluster.fill()
+        keys = cluster.directory / "pki/encryption.yaml"
+        os.truncate(keys, keys.stat().st_size // 2)
+        assert str(keys) in cluster.raykube("store", "snapshot", "backup.db", code=FAILED).stderr
+        assert keys.name in cluster.raykube("doctor", code=FAILED).stdout
+
+        shutil.rmtree(cluster.directory / "store/store-0")
+        eventually(lambda: "without its files" in cluster.raykube("status", code=NOT_READY).stderr)
+
+        shutil.rmtree(cluster.directory / "pki")
+        for path in cluster.directory.glob("*.json*"):
+            path.unlink()
+        cluster.raykube("down")
+        eventually(lambda: not cluster.processes() and not shims_of(cluster))
+        assert not cluster.directory.exists()

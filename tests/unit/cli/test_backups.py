@@ -74,3 +74,10 @@ def test_no_backup_is_saved_from_another_store_or_a_damaged_directory(tmp_path: 
         assert not list(tmp_path.glob("backup*"))
 
     run(tmp_path, 1, scenario, segment_bytes=1 << 16)
+
+
+def test_the_last_backup_with_earlier_keys_is_kept(tmp_path: Path) -> None:
+    paths = [str(tmp_path / name) for name in "abcd"]
+    for path, keys in zip(paths, ("right", "right", "wrong", "wrong"), strict=True):
+        Path(path + backups.KEYS).write_text(keys)
+    assert backups.last_with_each_keys(paths) == {paths[1], paths[3]}

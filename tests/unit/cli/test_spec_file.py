@@ -92,8 +92,8 @@ def test_a_directory_of_a_newer_format_is_not_deleted() -> None:
 
 def test_a_cluster_that_has_lost_both_copies_of_its_spec_still_exists() -> None:
     cluster = clusters.create("lost")
-    for name in ("kubeconfig", "store-members"):
-        Path(cluster.path(name)).touch()
+    Path(cluster.path("store-members")).touch()
+    Path(cluster.path("pki")).rmdir()
     state_files.remove_record(cluster.path("cluster.json"))
     assert clusters.names() == ["lost"]
     with pytest.raises(LifecycleError, match=r"cluster\.json is missing"):
