@@ -2,24 +2,37 @@
 
 from __future__ import annotations
 
+import multiprocessing
+from concurrent.futures import ProcessPoolExecutor
+
 import pytest
-from fuzz.controllers import recordings, scenarios
-from fuzz.controllers.plane import simulate
+from fuzz.controllers import plane, recordings, scenarios
 from fuzz.controllers.scenarios import scripted
 
 RECORDED = recordings.load()
 _DEFAULT = {
     *scripted.SCENARIOS,
     *("replicaset-2", "statefulset-2", "cronjob-2", "mirroring-2", "attachment-1"),
-    *("ephemeral-1", "node-1", "quota-1", "devices-1", "ownership-1"),
+    *("ephemeral-1", "node-1", "quota-1", "devices-1", "ownership-2"),
 }
 """The scripted scenarios, and seeded scenarios for the remaining controllers."""
+
+
+@pytest.fixture(scope="module")
+def simulate():
+    """Replay in a process with a fixed hash seed, because the order of sets decides races."""
+    with (
+        pytest.MonkeyPatch.context() as patch,
+        ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool,
+    ):
+        patch.setenv("PYTHONHASHSEED", "0")
+        yield lambda name: pool.submit(plane.simulate, name).result()
 
 
 @pytest.mark.parametrize(
     "name", [pytest.param(n, marks=() if n in _DEFAULT else pytest.mark.more) for n in RECORDED]
 )
-def test_the_controllers_settle_as_upstream_does(name):
+def test_the_controllers_settle_as_upstream_does(simulate, name):
     difference = recordings.first_difference(simulate(name), RECORDED[name])
     assert not difference, f"{difference}\nreplay: scripts/fuzz controllers --replay {name}"
 
@@ -29,6 +42,6 @@ def test_every_family_and_default_scenario_is_recorded():
     assert RECORDED.keys() >= _DEFAULT
 
 
-def test_a_recreate_rollout_starts_its_progress_deadline_despite_a_conflict():
+def test_a_recreate_rollout_starts_its_progress_deadline_despite_a_conflict(simulate):
     recreation = next(step for step in simulate("deployment-7") if "revision=2" in step)
     assert "Progressing=True/ReplicaSetUpdated" in recreation
