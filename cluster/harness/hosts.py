@@ -257,7 +257,9 @@ class Hosts:
         for directory in (disk, disk / "home"):
             directory.mkdir(parents=True, exist_ok=True)
             self._give_to_user(directory)
-        ray_cloud_probe.write_config((self.shared if self.profile.is_batch_job else disk) / "home")
+        if self.profile.has_own_system:
+            home = (self.shared if self.profile.is_batch_job else disk) / "home"
+            ray_cloud_probe.write_config(home)
         for name in host_boot.TEMPORARY:
             shutil.rmtree(system / name, ignore_errors=True)
             (system / name).mkdir(parents=True, exist_ok=True)
