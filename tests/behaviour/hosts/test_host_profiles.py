@@ -70,4 +70,4 @@ def test_a_slurm_host_returns_with_a_new_address_and_only_its_shared_home() -> N
         hosts.power_on(1)
         assert user.run("hostname", "-I").split() == [hosts.address(1)] == ["10.77.0.3"]
         assert "lost" not in user.run("ls", "/tmp", "/var/tmp", hosts.disk)
-        assert user.run("ls", hosts.home, number=2) == "kept\n"
+        assert user.run("ls", hosts.home, number=2) == "kept\nray_bootstrap_config.yaml\n"
