@@ -108,6 +108,10 @@ def simulate(
             loop.run_until_complete(main())
         finally:
             loop.set_exception_handler(lambda _, context: None)  # Killed members leave tasks.
+            if tasks := asyncio.all_tasks(loop):
+                for task in tasks:
+                    task.cancel()
+                loop.run_until_complete(asyncio.wait(tasks, timeout=SETTLED_S))
 
 
 def run_seed(seed: int) -> None:
