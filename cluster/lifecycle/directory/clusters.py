@@ -41,6 +41,7 @@ namespaces (see `rootless`).
 """
 FREE_A_NETWORK = "stopped clusters keep theirs; `raykube down` deletes a cluster with its data"
 _SUBDIRECTORIES = ("logs", "pki", "store", "nodes")
+_OWN_FILES = ("store-members", "ray-address", f".{copies.SPEC}.spare")
 _DEFAULT_HOME, _CREATED = ".raykube", ".created-by-raykube"
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?")
 
@@ -172,13 +173,17 @@ def load(name: str) -> ClusterSpec:
 
 def load_to_end(selected: Iterable[str], progress: Progress) -> Iterator[ClusterSpec]:
     """Yield the clusters to stop or delete, and then raise the error of the first unknown one."""
-    errors = []
+    errors: list[LifecycleError] = []
     for name in selected:
         try:
             yield load(name)
         except SpecLost as error:
-            progress.warn(str(error))
-            yield _substitute_spec(name)
+            # Another program's directory may have an unreadable file named cluster.json too.
+            if any(state_files.has_record(folder(name) / each) for each in _OWN_FILES):
+                progress.warn(str(error))
+                yield _substitute_spec(name)
+            else:
+                errors.append(error)
         except LifecycleError as error:
             errors.append(error)
     if errors:

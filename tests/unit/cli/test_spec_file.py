@@ -79,9 +79,10 @@ def test_an_unreadable_directory_does_not_block_other_clusters(content: str) -> 
     path.write_text(content)
     assert clusters.networks_of([path.parent]) == ({16} if "network" in content else set())
     other = clusters.create("other")
-    assert other in clusters.load_to_end(clusters.names(), Progress(print))
+    loaded = clusters.load_to_end(clusters.names(), Progress(print))
+    assert next(loaded) == other
     with pytest.raises(LifecycleError, match=str(path.parent)):
-        clusters.load("broken")
+        next(loaded)
 
 
 def test_a_directory_of_a_newer_format_is_not_deleted() -> None:
