@@ -7,8 +7,8 @@ import sys
 from typing import Any, Literal
 
 from actors.version import VERSION
-from cluster.harness.cluster import Cluster
-from cluster.harness.commands import CommandFailed, Commands
+from cluster.handle.cluster import Cluster
+from cluster.handle.commands import CommandFailed, Commands
 from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists

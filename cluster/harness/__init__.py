@@ -1,1 +1,1 @@
-"""The `Cluster` handle, and temporary clusters for tests. Users import them through `raykube`."""
+"""Temporary clusters and emulated hosts for tests."""

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from actors.injection import Evidence, Injection
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 
 AUDIT_POLICY = "audit-policy.yaml"
 

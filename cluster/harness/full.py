@@ -7,8 +7,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster.harness.cluster import Cluster
-from cluster.harness.commands import Commands
+from cluster.handle.cluster import Cluster
+from cluster.handle.commands import Commands
 
 NAME = "test"
 

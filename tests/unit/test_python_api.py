@@ -11,7 +11,7 @@ import pytest
 from patience import seconds
 
 import raykube
-from cluster.harness import service_address
+from cluster.handle import service_address
 
 NODES = [
     {

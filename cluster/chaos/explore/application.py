@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

@@ -21,7 +21,7 @@ from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.inspection import logs
 from cluster.client import Client
 from cluster.compose import ClusterSpec
-from cluster.harness import diagnostics
+from cluster.handle import diagnostics
 from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError

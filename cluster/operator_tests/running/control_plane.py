@@ -18,7 +18,7 @@ from typing import Any
 import uvloop
 
 from actors.seams.network import SystemNetwork
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.harness.dev import AUDIT_POLICY, DevProcess
 from cluster.harness.dev_server import ELECTION, HOST, DevServer
 from cluster.kubelet.runtimes.helpers import linux

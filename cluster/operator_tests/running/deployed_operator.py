@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

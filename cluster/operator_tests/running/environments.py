@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.harness.full import NAME, full_cluster
 from cluster.machinery import meta
 from cluster.machinery.meta import Object

@@ -7,7 +7,7 @@ import json
 import os
 from pathlib import Path
 
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

@@ -20,7 +20,7 @@ from patience import eventually, seconds
 from stateful_cluster import SMALL, StatefulCluster, temporary
 
 from cluster.cli.errors import FAILED, NOT_READY
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 
 pytestmark = [
     pytest.mark.cluster,

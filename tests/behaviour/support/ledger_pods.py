@@ -11,7 +11,7 @@ from pathlib import Path
 import image_archives
 import registries
 
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.store import ImageStore

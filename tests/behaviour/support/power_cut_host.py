@@ -27,7 +27,7 @@ import ledger_pods
 from patience import Limit, eventually, seconds
 from stateful_cluster import StatefulCluster
 
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.store import store_backup
 

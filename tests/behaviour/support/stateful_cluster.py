@@ -19,7 +19,7 @@ import other_user
 from patience import eventually, seconds
 
 from actors import control
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.lifecycle import intents
 
 SMALL = ("--members=1", "--nodes=1", "--no-metrics", "--no-ingress")

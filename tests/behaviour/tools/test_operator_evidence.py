@@ -29,7 +29,7 @@ STEPS = [
 ]
 RUN = """
 import pathlib, pickle, sys, tempfile
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.operator_tests.running import trial
 
 request, is_disabled = pickle.load(sys.stdin.buffer)

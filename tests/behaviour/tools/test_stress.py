@@ -16,7 +16,7 @@ from patience import eventually
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
-from cluster.harness.cluster import Cluster
+from cluster.handle.cluster import Cluster
 from cluster.operator_tests.process import OperatorProcess
 from cluster.stress import cleanup, profile, runner, steady
 from cluster.stress.burner import config

@@ -17,15 +17,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, cast
 
-from actors import ports
 from actors.injection import Evidence, Injection
 from actors.injection.inject import HEAL
 from actors.seams import system_seams
 from actors.tasks import wait_for
 from cluster.client import Client, ClientConfig, ClientError, Unreachable
 from cluster.controllers import discovery
-from cluster.harness import diagnostics, service_address
-from cluster.harness.commands import CommandFailed, Commands, obtain_kubectl
+from cluster.handle import diagnostics, service_address
+from cluster.handle.commands import CommandFailed, Commands, obtain_kubectl
 from cluster.lifecycle.clients import programs
 from cluster.machinery import config_files, meta, readiness
 from cluster.machinery.codec import yaml_codec
@@ -33,8 +32,6 @@ from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
-from cluster.rootless import access
-from cluster.translation import peers
 
 T = TypeVar("T")
 WAIT_S = 60.0
@@ -46,7 +43,6 @@ MANIFESTS = (".json", ".yaml", ".yml")
 FAULT_S = 600.0
 """A fault expires after this time, in case the test process has died."""
 MANAGER = "raykube-testing"
-_REAL_NODES = "!raykube.dev/fleet"
 
 
 class Parts(Protocol):
@@ -75,7 +71,6 @@ class Cluster:
         self.kubeconfig = str(kubeconfig)
         self._parts = parts
         config = ClientConfig.from_kubeconfig(self.kubeconfig)
-        self._server = config.servers[0]
         self._client = Client(config, system_seams(), MANAGER)
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=_serve, args=(self._loop, self._client), daemon=True)
@@ -326,29 +321,14 @@ class Cluster:
         `name` may be a DNS name: "redis.shop". `port` is a name or number, and is needed only if
         the Service has several. Raises ApiError, and LookupError if there is no such address.
         """
-        name, *domain = name.split(".")
-        place = domain[0] if domain else namespace or "default"
-        service = self._do(lambda: self._client.get("services", name, place))
-        nodes = self._do(lambda: self._client.list("nodes", label_selector=_REAL_NODES))["items"]
-        slices = []
-        if service["spec"].get("clusterIP") == "None":
-            slices = self.list("endpointslices", place, f"kubernetes.io/service-name={name}")
-        on_loopback = self._server.partition("//")[2].startswith("127.")
-        folder = (
+        directory = (
             self._parts.directory
             if isinstance(self._parts, Commands)
             else Path(self.kubeconfig).parent
         )
-        address = service_address.choose(
-            service,
-            port,
-            nodes,
-            slices,
-            ports.is_local,
-            api_is_on_loopback=on_loopback,
-            forward=partial(access.forward, str(folder)),
+        return self._do(
+            lambda: service_address.resolve(self._client, directory, name, port, namespace)
         )
-        return peers.local_address(nodes, service_address.protocol(service, port), address)
 
     # ---- namespaces, faults, kubectl
 

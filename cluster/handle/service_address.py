@@ -1,18 +1,47 @@
-"""Chooses the address at which a process outside the cluster reaches a Service.
-
-This module does no I/O.
-"""
+"""Chooses the address at which a process outside the cluster reaches a Service."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
 
+from actors import ports
+from cluster.client import Client
 from cluster.kubelet.host.node_object import tunnel_host
 from cluster.machinery import endpoints, meta
 from cluster.machinery.meta import Object
+from cluster.rootless import access
 from cluster.translation import peers
 
 Address = tuple[str, int]
+_REAL_NODES = "!raykube.dev/fleet"
+
+
+async def resolve(
+    client: Client, directory: Path, name: str, port: int | str | None, namespace: str
+) -> Address:
+    """Return a Service's address for this host. Raises ApiError, ClientError or LookupError."""
+    name, *domain = name.split(".")
+    namespace = domain[0] if domain else namespace or "default"
+    service = await client.get("services", name, namespace)
+    nodes = (await client.list("nodes", label_selector=_REAL_NODES))["items"]
+    slices = []
+    if service["spec"].get("clusterIP") == "None":
+        selector = f"kubernetes.io/service-name={name}"
+        slices = (await client.list("endpointslices", namespace, label_selector=selector))["items"]
+    address = await asyncio.to_thread(  # `access.forward` blocks.
+        choose,
+        service,
+        port,
+        nodes,
+        slices,
+        ports.is_local,
+        api_is_on_loopback=client.config.servers[0].partition("//")[2].startswith("127."),
+        forward=partial(access.forward, str(directory)),
+    )
+    return peers.local_address(nodes, protocol(service, port), address)
 
 
 def choose(

@@ -1,0 +1,1 @@
+"""The handle on a running cluster. Users import it through `raykube`."""
