@@ -96,6 +96,11 @@ def node_actor(
         "cloud_provider": "external" if builder.cluster.has_external_cloud else "",
         "private": [os.path.dirname(builder.cluster.folder)],
     }
+    if builder.cluster.home:  # With a private Ray head, all nodes use one image store.
+        kubelet["image_client"], image_files = builder.client(
+            f"{node.name}-images", "system:images"
+        )
+        kubelet_files += image_files
     if mounts := builder.cluster.mounts_of(node.name):
         kubelet["mounts"] = {
             each.node_path: {"path": each.host_path, "read_only": each.read_only} for each in mounts

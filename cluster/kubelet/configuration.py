@@ -1,8 +1,8 @@
 """Translates a KubeletConfiguration into this kubelet's settings.
 
 In addition to the standard fields, raykube accepts `shipLogs` and `shipMetrics` (`{url, format,
-headers, ca, period_s}`) and `imageCredentialProviders` (`{config, binDir}`). This module performs
-no I/O.
+headers, ca, period_s}`), `imageCredentialProviders` (`{config, binDir}`) and `imageMaximumSize`.
+This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -63,6 +63,12 @@ def _commands(given: Mapping[str, Any]) -> dict[str, list[str]]:
     return dict(given)
 
 
+def _size(given: Any) -> int:
+    if (size_bytes := quantity.value(given)) <= 0:
+        raise ValueError("expected a positive size, such as 200Gi")
+    return size_bytes
+
+
 def _count(given: Any) -> str:
     return str(int(given))
 
@@ -109,6 +115,7 @@ _FIELDS: Mapping[str, tuple[str, Callable[[Any], Any]]] = {
     "imageGCLowThresholdPercent": ("image_gc.low_percent", int),
     "imageMinimumGCAge": ("image_gc.min_age_s", _seconds),
     "imageMaximumGCAge": ("image_gc.max_age_s", _seconds),
+    "imageMaximumSize": ("image_size_bytes_max", _size),
     "imagePullCredentialsVerificationPolicy": ("image_credentials.policy", str),
     "preloadedImagesVerificationAllowlist": ("image_credentials.allowlist", list),
     "imageCredentialProviders": ("credential_providers", _providers),
@@ -213,6 +220,7 @@ _BACK: Mapping[Callable[[Any], Any], Callable[[Any], Any]] = {
     _swap: lambda value: {"swapBehavior": "LimitedSwap" if value else "NoSwap"},
     _count: int,
     quantity.value: str,
+    _size: str,
 }
 
 

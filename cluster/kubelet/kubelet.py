@@ -34,6 +34,7 @@ from cluster.kubelet.host.plugin_registry import PluginRegistry
 from cluster.kubelet.images import access as image_access
 from cluster.kubelet.images import local
 from cluster.kubelet.images.local import LocalImages
+from cluster.kubelet.images.peer_server import PeerServer
 from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import pod_worker, static_pods
@@ -127,6 +128,10 @@ class Kubelet:
             seams, self._runtime, self.pod_objects, self._name, data_dir, usage, ends,
             self._node.groups, self._metrics,
         )  # fmt: skip
+        if image_client := config["image_client"]:
+            images = self._own_images
+            self._parts.append(images.share(image_client, seams, self._name))
+            self._server.images = PeerServer(images.store, images.transfers).handle
         self._server.log_folder = os.path.join(data_dir, "logs")
         self._server.tells_services = config["log_query"]
         self._server.pages.update(stats.pages)
@@ -233,6 +238,7 @@ class Kubelet:
         if self._images is not None:
             self._parts += [self._images.manager.stop, self._images.collector.stop]
         volume_images = self._images_of_volumes(data_dir, config, events)
+        self._own_images = volume_images.images
         cpus = wiring.cpus(config, data_dir)
         self._devices = NodeDevices(
             client, seams, self._name, data_dir, self._drivers_changed, self._wake,

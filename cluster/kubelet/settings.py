@@ -72,6 +72,10 @@ class KubeletSettings:
     """What the condition `HostLimited` reports: each entry's `reason`, `message` and `remedy`."""
     image_store: str = ""
     """The image directory, which nodes may share. The default is `images` in `data_dir`."""
+    image_size_bytes_max: int = 128 << 30
+    """The maximum size of an image, both compressed and unpacked."""
+    image_client: Section | None = None
+    """The API connection with which the node shares images with other hosts."""
     registries: Section | None = None
     """Registry settings. See [images](images.md)."""
     proxies: Section | None = None

@@ -150,6 +150,16 @@ def record(folder: str, environment: Mapping[str, str]) -> None:
         Namespaces(**json.loads(text)).save(folder)
 
 
+def mapping_launcher(folder: Path) -> list[str]:
+    """Return a command prefix with the ID mapping of a cluster's nodes, even if they are down."""
+    has_namespaces = any(map(read, [folder, *folder.glob("nodes/*/")]))
+    if has_namespaces and os.geteuid() != 0 and shutil.which("unshare"):
+        unshare = unshare_commands()[0]
+        if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode == 0:
+            return unshare
+    return []
+
+
 def remove_container_files(folder: str) -> None:
     """Remove a cluster's images and node directories, which may belong to subordinate IDs."""
     paths = [path for name in ("nodes", "images") if (path := Path(folder, name)).exists()]

@@ -132,6 +132,9 @@ cluster_roles:
     - create core serviceaccounts/token
   raykube:host-ports:
     - list,watch core pods
+  raykube:images:
+    - list core nodes
+    - get core nodes/images
   raykube:network-policies:
     - list,watch networking.k8s.io networkpolicies
     - list,watch core pods,namespaces
@@ -472,6 +475,8 @@ cluster_bindings:
     - user:system:kube-controller-manager
   raykube:host-ports:
     - user:system:kube-proxy
+  raykube:images:
+    - user:system:images
   raykube:network-policies:
     - user:system:kube-proxy
   raykube:ingress:
@@ -522,6 +527,10 @@ roles:
     rules:
       - list,watch,create,patch core configmaps raykube-rejected-services
     subjects: [user:system:kube-proxy]
+  kube-system/raykube:images:
+    rules:
+      - get,list,watch,create,patch core configmaps raykube-images
+    subjects: [user:system:images]
   kube-system/raykube:ingress:
     rules:
       - create,patch discovery.k8s.io endpointslices

@@ -17,7 +17,7 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group("images", epilog=EXIT_CODES)
 def image() -> None:
-    """Load, list and remove images for the nodes on this host."""
+    """Load, list and remove the images of a cluster."""
 
 
 @image.command("load", epilog=EXIT_CODES)
@@ -26,7 +26,7 @@ def image() -> None:
 @click.option("--as", "tag", default="", metavar="NAME",
               help="The image's name, e.g. app:1; required if the source has no name.")  # fmt: skip
 def load(**options: Any) -> None:
-    """Load images from each SOURCE:
+    """Load images for all nodes from each SOURCE:
 
     \b
     docker:NAME       an image from the local Docker
@@ -44,7 +44,7 @@ def load(**options: Any) -> None:
 @NAME
 @OUTPUT
 def list_(**options: Any) -> None:
-    """List the images on this host."""
+    """List the loaded images, and those that this host has pulled."""
     _run("list_", **options)
 
 
@@ -52,5 +52,5 @@ def list_(**options: Any) -> None:
 @NAME
 @click.argument("image")
 def remove(**options: Any) -> None:
-    """Remove IMAGE, by name or ID. Fails if a container uses the image."""
+    """Remove IMAGE, by name or ID. Fails if a container on this host uses the image."""
     _run("remove", **options)

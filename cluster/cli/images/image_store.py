@@ -2,106 +2,163 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 import click
 
 from cluster.cli import tables
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.images import image_sources
+from cluster.cli.images import image_sources, sharing
+from cluster.cli.images.load_progress import LoadProgress
+from cluster.compose import copies
 from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import packing
 from cluster.kubelet.images.documents import BadImage
+from cluster.kubelet.images.layers import Bounds
 from cluster.kubelet.images.names import InvalidName, Reference, parse
 from cluster.kubelet.images.roots import InUse, Roots
-from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.kubelet.images.store import ALL_BLOBS, ImageStore
 from cluster.lifecycle.directory import clusters
+from cluster.rootless import namespaces
+
+
+@dataclass(frozen=True)
+class _ListedImage:
+    image_id: str
+    size_bytes: int
+    tags: tuple[str, ...]
+    digests: tuple[str, ...]
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return self.tags or self.digests or (self.image_id,)
 
 
 def load(name: str, sources: Sequence[str], tag: str) -> None:
-    store = _store(name)
     if tag and len(sources) > 1:
         raise CommandError("--as requires a single SOURCE", code=USAGE)
-    for source in sources:
-        kind, colon, image = source.partition(":")
-        if colon and kind in ("docker", "containerd"):
-            with tempfile.NamedTemporaryFile(dir=store.folder) as archive:
-                image_sources.save(kind, image, archive)
-                archive.flush()
-                _load(store, archive.name, source, tag)
-        elif os.path.exists(source):
-            _load(store, source, source, tag)
-        else:
-            hint = f"for a Docker image: raykube images load docker:{source}"
-            raise CommandError(f"there is no file {source}", hint=hint, code=USAGE)
+    with LoadProgress() as progress:
+        store, roots = _open(name, progress)
+        for source in sources:
+            progress.begin(f"reading {source}")
+            try:
+                with _exported(source, store) as path:
+                    _load(store, roots, path, tag, progress)
+            except BadImage as error:
+                is_unnamed = isinstance(error, packing.UnnamedImage)
+                hint = "give it one with --as NAME" if is_unnamed else ""
+                raise CommandError(f"{source}: {error}", hint=hint) from None
+            finally:
+                roots.collect()
+        sharing.share(name, store, roots, progress)
 
 
-def _load(store: ImageStore, path: str, source: str, tag: str) -> None:
-    """Load the images at `path`. `source` is the name that the user gave for it."""
-    known = {each for image in store.images() for each in image.tags}
-    try:
-        found = packing.load(store, path, architecture(), _parse(tag) if tag else None)
-        for image in found:
-            os.close(Roots(store).use(image))
-            for each in [new for new in image.tags if new not in known] or [_name(image)]:
+@contextlib.contextmanager
+def _exported(source: str, store: ImageStore) -> Iterator[str]:
+    """Yield the path of an archive or a directory with a source's images."""
+    kind, colon, image = source.partition(":")
+    if colon and kind in ("docker", "containerd"):
+        with tempfile.NamedTemporaryFile(dir=store.folder) as archive:
+            image_sources.save(kind, image, archive)
+            archive.flush()
+            yield archive.name
+    elif os.path.exists(source):
+        yield source
+    else:
+        hint = f"for a Docker image: raykube images load docker:{source}"
+        raise CommandError(f"there is no file {source}", hint=hint, code=USAGE)
+
+
+def _load(store: ImageStore, roots: Roots, path: str, tag: str, progress: LoadProgress) -> None:
+    # An image is unpacked before it gets its name, so that a broken one replaces nothing.
+    with store.lease([ALL_BLOBS]):
+        for manifest, names in packing.read(
+            store, path, architecture(), _parse(tag) if tag else None
+        ):
+            image, shown = store.describe(manifest), [each.tagged or str(each) for each in names]
+            progress.begin(f"unpacking {shown[0]}", image.size_bytes)
+            with open(roots.use(image, progress.advance), "rb"):
+                store.name(manifest, names, loaded=True)
+            for each in shown:
                 click.echo(f"loaded {each}")
-    except BadImage as error:
-        hint = "give it one with --as NAME" if isinstance(error, packing.UnnamedImage) else ""
-        raise CommandError(f"{source}: {error}", hint=hint) from None
 
 
 def list_(name: str, output: str) -> None:
-    store = _store(name)
+    store, roots = _open(name, LoadProgress())
+    sharing.share(name, store, roots, LoadProgress())
     for problem in store.lost().values():
         click.echo(f"warning: {problem}", err=True)
-    images = sorted(store.images(), key=_name)
+    images = sorted(_listed(store), key=lambda image: image.names[0])
     if output == "json":
         click.echo(json.dumps([_described(image) for image in images], indent=2))
         return
     rows = [("IMAGE", "ID", "SIZE")]
     for image in images:
         size = f"{image.size_bytes / 1e6:.1f} MB"
-        for each in image.tags or image.digests:
+        for each in image.names:
             rows.append((each, image.image_id.removeprefix("sha256:")[:12], size))
     click.echo(tables.lines(rows))
 
 
 def remove(name: str, image: str) -> None:
-    store = _store(name)
-    found = _find(store, image)
-    if found is None and (lost := str(_parse(image))) in store.lost():
-        store.forget_name(lost)
-        click.echo(f"removed {lost}")
-        return
-    if found is None:
-        hint = "see `raykube images list`"
-        raise CommandError(f"no image {image!r} is here", hint=hint)
-    try:
-        Roots(store).remove(found.image_id)
-    except InUse:
-        hint = "delete the pods that use it first"
-        raise CommandError(f"a container uses {image}", hint=hint) from None
-    store.forget(found.image_id)
-    click.echo(f"removed {_name(found)}")
+    store, roots = _open(name, LoadProgress())
+    sharing.share(name, store, roots, LoadProgress())
+    if listed := _find(store, image):
+        try:
+            roots.remove(listed.image_id)
+        except InUse:
+            hint = "delete the pods that use it first"
+            raise CommandError(f"a container uses {image}", hint=hint) from None
+        removed = listed.names[0]
+    elif (removed := str(_parse(image))) in store.lost():
+        store.forget_name(removed)
+    else:
+        raise CommandError(f"no image {image!r} is here", hint="see `raykube images list`")
+    for key, entry in store.catalog().items():  # This host may not have fetched all names.
+        if listed and entry.image_id == listed.image_id:
+            store.forget_name(key)
+    roots.collect()
+    sharing.share(name, store, roots, LoadProgress())
+    click.echo(f"removed {removed}")
 
 
-def _store(name: str) -> ImageStore:
-    store = ImageStore(str(clusters.directory_here(name) / "images"))
+def _open(name: str, progress: LoadProgress) -> tuple[ImageStore, Roots]:
+    directory = clusters.directory_here(name)
+    store = ImageStore(str(directory / "images"), progress.advance)
     store.create()
-    return store
+    kubelet = (copies.read_spec(copies.best(str(directory))) or {}).get("kubelet") or {}
+    bounds = Bounds(kubelet.get("image_size_bytes_max", Bounds.size_bytes))
+    return store, Roots(store, bounds, namespaces.mapping_launcher(directory))
 
 
-def _find(store: ImageStore, text: str) -> StoredImage | None:
-    ids = [each for each in store.images() if _is_id(each, text)]
-    return ids[0] if len(ids) == 1 else store.find(_parse(text))
+def _listed(store: ImageStore) -> list[_ListedImage]:
+    """Return the images of this host, and then those that were loaded on other hosts."""
+    images = [
+        _ListedImage(each.image_id, each.size_bytes, each.tags, each.digests)
+        for each in store.images()
+    ]
+    here = {(name, each.image_id) for each in images for name in (*each.tags, *each.digests)}
+    lost = store.lost()
+    for name, entry in store.catalog().items():
+        if entry.manifest and (name, entry.image_id) not in here and name not in lost:
+            tags, digests = ((), (name,)) if "@" in name else ((name,), ())
+            images.append(_ListedImage(entry.image_id, entry.size_bytes, tags, digests))
+    return images
 
 
-def _is_id(image: StoredImage, text: str) -> bool:
-    short = text.removeprefix("sha256:")
-    return len(short) >= 6 and image.image_id.removeprefix("sha256:").startswith(short)
+def _find(store: ImageStore, text: str) -> _ListedImage | None:
+    images, short = _listed(store), text.removeprefix("sha256:")
+    by_id = {each.image_id: each for each in images if each.image_id.startswith(f"sha256:{short}")}
+    if len(short) >= 6 and len(by_id) == 1:
+        return by_id.popitem()[1]
+    reference = _parse(text)
+    name = f"{reference.name}@{reference.digest}" if reference.digest else reference.tagged
+    return next((each for each in images if name in (*each.tags, *each.digests)), None)
 
 
 def _parse(text: str) -> Reference:
@@ -111,10 +168,6 @@ def _parse(text: str) -> Reference:
         raise CommandError(str(error), code=USAGE) from None
 
 
-def _name(image: StoredImage) -> str:
-    return (image.tags or image.digests or (image.image_id,))[0]
-
-
-def _described(image: StoredImage) -> dict[str, object]:
+def _described(image: _ListedImage) -> dict[str, object]:
     names = {"tags": list(image.tags), "digests": list(image.digests)}
     return {"id": image.image_id, "sizeBytes": image.size_bytes} | names

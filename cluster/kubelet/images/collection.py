@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from actors.seams import Clock
 from actors.tasks import Tasks
+from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.roots import InUse
 from cluster.kubelet.runtimes.images import Image, ImageService
@@ -129,7 +130,7 @@ class ImageCollector:
         self._service, self._clock, self._disk = service, clock, disk
         self._thresholds, self._tell, self._records = thresholds, tell, records
         self._seen: dict[str, ImageUsage] = {}
-        self._tasks = Tasks(clock)
+        self._tasks, self._started_s = Tasks(clock), clock.now()
 
     def start(self) -> None:
         self._tasks.keep("image garbage collection", self._repeat)
@@ -163,6 +164,10 @@ class ImageCollector:
     async def free(self, wanted_bytes: int, min_age_s: float = 0.0, unused_s: float = 0.0) -> int:
         """Remove unused images until `wanted_bytes` are freed, and return the bytes freed."""
         now_s, freed = self._clock.wall(), 0
+        is_settled = self._clock.now() - self._started_s >= PERIOD_S
+        # An image that lost its name while containers used it is in no list.
+        if isinstance(self._service, LocalImages) and (wanted_bytes or is_settled):
+            await self._service.collect(former_trees=is_settled)
         images, in_use = await self._service.list(), await self._service.in_use()
         if self._records is not None:
             self._records.keep_only([image.id for image in images], now_s)

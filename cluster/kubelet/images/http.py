@@ -1,4 +1,4 @@
-"""HTTP GET for registries, with proxies, redirects and size limits. No connection is reused."""
+"""HTTP for registries, with proxies, redirects and size limits. No connection is reused."""
 
 from __future__ import annotations
 
@@ -44,11 +44,12 @@ class StreamedResponse:
     headers: Mapping[str, str]
     connection: Connection
     redirected: bool = False
+    has_body: bool = True
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the body in chunks. Raises RequestFailed if it is interrupted."""
         try:
-            while True:
+            while self.has_body:
                 async with asyncio.timeout(SILENT_S):
                     data = await self.connection.chunk()
                 if not data:
@@ -70,10 +71,14 @@ class StreamedResponse:
 
 
 @contextlib.asynccontextmanager
-async def get(
-    network: Network, endpoint: Endpoint, target: str, headers: Mapping[str, str]
+async def request(
+    network: Network,
+    endpoint: Endpoint,
+    target: str,
+    headers: Mapping[str, str],
+    method: str = "GET",
 ) -> AsyncIterator[StreamedResponse]:
-    """Send a GET request and follow redirects. Raises RequestFailed.
+    """Send a GET or HEAD request and follow redirects. Raises RequestFailed.
 
     The Authorization header is not forwarded to other hosts.
     """
@@ -86,7 +91,7 @@ async def get(
                 raise
             raise RequestFailed(f"redirected by {endpoint.authority} to {error}") from None
         try:
-            response = await _ask(connection, at, target, sent)
+            response = await _ask(connection, at, method, target, sent)
             url = _redirect(at, target, response)
             if url is None:
                 yield replace(response, redirected=at != endpoint)
@@ -145,31 +150,33 @@ async def _connect_by(
 
 
 async def _ask(
-    connection: Connection, at: Endpoint, target: str, headers: Mapping[str, str]
+    connection: Connection, at: Endpoint, method: str, target: str, headers: Mapping[str, str]
 ) -> StreamedResponse:
     proxy = None if at.tls else proxies.choose(at.proxies, at.host, at.port, tls=False)
     try:
-        connection.send(_head("GET", _url(at, target) if proxy else target, at, proxy, headers))
+        connection.send(_head(method, _url(at, target) if proxy else target, at, proxy, headers))
         async with asyncio.timeout(SILENT_S):
             status, found = await connection.head()
     except TimeoutError:
         raise RequestFailed(f"{at.authority} sent nothing for {SILENT_S:.0f} s") from None
     except (ConnectionLost, ValueError) as error:
         raise RequestFailed(f"{at.authority}: {error}") from None
-    return StreamedResponse(status, dict(found), connection)
+    return StreamedResponse(status, dict(found), connection, has_body=method != "HEAD")
 
 
 def _head(
     method: str, target: str, at: Endpoint, proxy: Proxy | None, more: Mapping[str, str]
 ) -> bytes:
     lines = {"user-agent": "raykube"}
-    lines |= {"connection": "close"} if method == "GET" else {}
+    lines |= {"connection": "close"} if method != "CONNECT" else {}
     lines |= {"proxy-authorization": proxy.authorization} if proxy and proxy.authorization else {}
     return encode_request(method, target, at.authority, (lines | dict(more)).items())
 
 
 def _context(at: Endpoint) -> ssl.SSLContext:
     """Trust `ca` in addition to the host's CAs, because a registry may redirect to a CDN."""
+    if at.identity:
+        return tls.client_context(at.identity)
     context = tls.public_context("")
     try:
         if at.ca:

@@ -1,6 +1,6 @@
-"""Unpacks the layers of an untrusted image into one directory.
+"""Unpacks a layer of an untrusted image into a directory that overlayfs can stack on lower layers.
 
-Every path in a layer is resolved by file descriptor, one component at a time, as if the directory
+Every path in a layer is resolved against all layers, one component at a time, as if their root
 were `/`. The kernel is never asked to follow a symbolic link or `..`. Attributes are set through an
 entry's descriptor when the entry is created, because a later entry may replace any part of its
 path. Device nodes are skipped, since containers have their own /dev. Sizes and counts are bounded.
@@ -13,7 +13,6 @@ import contextlib
 import errno
 import gzip
 import hashlib
-import io
 import lzma
 import os
 import shutil
@@ -25,21 +24,22 @@ from dataclasses import dataclass
 from typing import IO, cast
 
 from actors.zstandard import zstd
+from cluster.kubelet.images import flattening, layer_stack
 from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.runtimes.helpers import id_maps
+from cluster.kubelet.images.layer_stack import DEPTH_MAX, PATH_BYTES_MAX, StackEntry, opened
+from cluster.kubelet.runtimes.helpers import capabilities, file_owners, id_maps
+from cluster.kubelet.runtimes.helpers.file_owners import Ownership
 
 _WHITEOUT = ".wh."
 _OPAQUE = ".wh..wh..opq"
 _METADATA_SIZE_BYTES_MAX = 1 << 20
 _COPY_BYTES = 1 << 20
 _DISK_LEFT_BYTES = 512 << 20
-_LINKS_MAX = 255
-_DEPTH_MAX = 256
-_PATH_BYTES_MAX = 4095
-_NO_FOLLOW = os.O_NOFOLLOW | os.O_CLOEXEC
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | _NO_FOLLOW
+_DISK_CHECK_BYTES = 16 << 20
 _XATTR = "SCHILY.xattr."
 _XATTRS_KEPT = ("security.capability", "user.")
+_XATTRS_RESERVED = ("user.overlay.", file_owners.ATTRIBUTE)
+_SIZE_REMEDY = "raise `imageMaximumSize` in the KubeletConfiguration"
 
 _EXTENSIONS = (
     tarfile.XHDTYPE,
@@ -69,8 +69,12 @@ _IMPOSSIBLE = (FileNotFoundError, NotADirectoryError, FileExistsError, IsADirect
 class Bounds:
     """Limits for all unpacked layers of an image together."""
 
-    size_bytes: int = 32 << 30
+    size_bytes: int = 128 << 30
     entries: int = 2_000_000
+
+    def check_size(self, size_bytes: int) -> None:
+        if size_bytes > self.size_bytes:
+            raise BadImage(f"the image has more than {self.size_bytes} bytes: {_SIZE_REMEDY}")
 
 
 @dataclass
@@ -80,6 +84,7 @@ class UnpackTotals:
     size_bytes: int = 0
     entries: int = 0
     skipped: int = 0
+    portable_whiteouts: int = 0
 
 
 class _Member(tarfile.TarInfo):
@@ -91,26 +96,49 @@ class _Member(tarfile.TarInfo):
         return super()._proc_member(tar)  # type: ignore[misc, no-any-return]
 
 
-class _HashingReader(io.RawIOBase):
-    """A stream wrapper that computes the digest and the length."""
+class _HashingReader:
+    """A stream that computes its digest, and can only seek forwards.
+
+    tarfile's own stream mode would copy the data several more times.
+    """
 
     def __init__(self, source: IO[bytes], size_bytes_max: int) -> None:
         self._source, self._left = source, size_bytes_max
         self._hasher = hashlib.sha256()
+        self._buffer, self._position = memoryview(b""), 0
 
-    def read(self, size: int = -1) -> bytes:
-        data = self._source.read(_COPY_BYTES if size < 0 else size)
-        self._left -= len(data)
-        if self._left < 0:
-            raise BadImage("the unpacked layers exceed the size limit")
-        self._hasher.update(data)
-        return data
+    def pieces(self, size: int) -> Iterator[memoryview]:
+        while size > 0 and (self._buffer or self._fill()):
+            piece, self._buffer = self._buffer[:size], self._buffer[size:]
+            size -= len(piece)
+            self._position += len(piece)
+            yield piece
+
+    def read(self, size: int) -> bytes:
+        return b"".join(self.pieces(size))
+
+    def tell(self) -> int:
+        return self._position
+
+    def seek(self, position: int) -> None:
+        if position < self._position:
+            raise tarfile.StreamError("an entry overlaps the previous one")
+        for _ in self.pieces(position - self._position):
+            pass
 
     def digest(self) -> str:
         """Return the digest of the whole stream, including data after the archive."""
-        while self.read(_COPY_BYTES):
+        while self._fill():
             pass
         return "sha256:" + self._hasher.hexdigest()
+
+    def _fill(self) -> bool:
+        self._buffer = memoryview(self._source.read(_COPY_BYTES))
+        self._left -= len(self._buffer)
+        if self._left < 0:
+            raise BadImage(f"the unpacked layers exceed the size limit: {_SIZE_REMEDY}")
+        self._hasher.update(self._buffer)
+        return bool(self._buffer)
 
 
 def decompressed(file: IO[bytes]) -> IO[bytes]:
@@ -127,9 +155,14 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
 
 
 def unpack(
-    layer: IO[bytes], root: str, bounds: Bounds, so_far: UnpackTotals, diff_id: str = ""
+    layer: IO[bytes],
+    root: str,
+    bounds: Bounds,
+    so_far: UnpackTotals,
+    diff_id: str = "",
+    lower: Sequence[str] = (),
 ) -> None:
-    """Unpack one layer into `root`.
+    """Unpack one layer into `root`. `lower` has the directories of the layers below, top first.
 
     Raises BadImage if it is invalid or does not match `diff_id`.
     """
@@ -138,10 +171,10 @@ def unpack(
         most = (bounds.size_bytes - so_far.size_bytes) + (bounds.entries + 1) * 2048
         stream = _HashingReader(decompressed(layer), most)
         with (
-            _opened(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC) as descriptor,
-            tarfile.open(fileobj=stream, mode="r|", tarinfo=_Member, errorlevel=2) as tar,
+            layer_stack.open_root([root, *lower]) as merged,
+            tarfile.TarFile(fileobj=cast(IO[bytes], stream), tarinfo=_Member, errorlevel=2) as tar,
         ):
-            _Layer(tar, descriptor, bounds, so_far).run()
+            _Layer(tar, stream, merged, bounds, so_far).run()
         found = stream.digest()
     except _MALFORMED as error:
         raise BadImage(f"a layer is malformed: {error}") from None
@@ -165,6 +198,9 @@ class _Entry:
     def name(self) -> str:
         return self.path[-1]
 
+    def exists(self) -> bool:
+        return os.access(self.name, os.F_OK, dir_fd=self.parent, follow_symlinks=False)
+
     def is_directory(self) -> bool:
         try:
             return stat.S_ISDIR(os.lstat(self.name, dir_fd=self.parent).st_mode)
@@ -172,51 +208,116 @@ class _Entry:
             return False
 
     def open(self, flags: int) -> contextlib.AbstractContextManager[int]:
-        return _opened(self.name, flags | _NO_FOLLOW, self.parent)
+        return opened(self.name, flags, self.parent)
 
     def remove(self) -> None:
-        if self.is_directory():
+        try:
+            os.unlink(self.name, dir_fd=self.parent)
+        except FileNotFoundError:
+            pass
+        except IsADirectoryError:
             shutil.rmtree(self.name, dir_fd=self.parent)
-        else:
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(self.name, dir_fd=self.parent)
 
 
 class _Layer:
     def __init__(
-        self, tar: tarfile.TarFile, root: int, bounds: Bounds, so_far: UnpackTotals
+        self,
+        tar: tarfile.TarFile,
+        stream: _HashingReader,
+        merged: StackEntry,
+        bounds: Bounds,
+        so_far: UnpackTotals,
     ) -> None:
-        self._tar, self._root, self._bounds, self._so_far = tar, root, bounds, so_far
+        self._tar, self._stream, self._bounds, self._so_far = tar, stream, bounds, so_far
+        self._merged, self._root = merged, merged.roots[0]
+        self._lower = merged._replace(roots=merged.roots[1:])
         self._own: set[tuple[str, ...]] = set()
         """Paths that this layer wrote, and their parents. Whiteouts do not remove these paths."""
         self._ids = id_maps.available()
+        self._has_single_id = self._ids.is_single
+        self._records_owners = self._has_single_id or "SYS_ADMIN" not in capabilities.available()
+        """Whether the containers of this node have emulated users."""
+        self._parent: tuple[list[str], int] | None = None
+        """The path and the descriptor of the latest entry's directory, which most entries share."""
+        self._leave_parent = contextlib.ExitStack()
+        self._disk_checked_at_bytes = -_DISK_CHECK_BYTES
 
     def run(self) -> None:
-        for member in self._tar:
-            self._tar.members = []  # type: ignore[attr-defined]  # the library keeps them all
-            self._so_far.entries += 1
-            if self._so_far.entries > self._bounds.entries:
-                raise BadImage(f"more than {self._bounds.entries} files")
-            self._apply(member)
+        if self._lower.roots:
+            below = self._lower._replace(status=os.fstat(self._lower.roots[0]))
+            flattening.copy_attributes(below, self._root)
+        else:
+            self._set_default_attributes(self._root)
+        with self._leave_parent:
+            while member := self._tar.next():
+                self._tar.members = []  # type: ignore[attr-defined]  # the library keeps them all
+                self._count_entry()
+                self._apply(member)
+
+    def _count_entry(self) -> None:
+        self._so_far.entries += 1
+        if self._so_far.entries > self._bounds.entries:
+            raise BadImage(f"more than {self._bounds.entries} files")
 
     def _apply(self, member: tarfile.TarInfo) -> None:
         parts = _parts(member.name)
         if not parts:
             if member.isdir():
+                self._close_parent()
                 self._set_attributes(self._root, member)
             return
         try:
-            with _located(self._root, parts, create=True) as entry, _times_kept(entry.parent):
-                if entry.name.startswith(_WHITEOUT):
-                    self._whiteout(entry)
-                else:
-                    self._write(member, entry)
+            entry = self._locate(parts)
+            if entry.name.startswith(_WHITEOUT):
+                self._whiteout(entry)
+            else:
+                self._write(member, entry)
         except (*_IMPOSSIBLE, ValueError) as error:
             raise BadImage(f"{member.name!r} cannot be unpacked: {error}") from None
         except OSError as error:
             if error.errno in (errno.ENAMETOOLONG, errno.ELOOP):
                 raise BadImage(f"{member.name!r} cannot be unpacked: {error}") from None
             raise
+
+    def _locate(self, parts: list[str]) -> _Entry:
+        """Open the parent directory of a path in this layer, and create it if necessary."""
+        if self._parent is None or self._parent[0] != parts[:-1]:
+            self._close_parent()
+            path, directory = layer_stack.resolve(self._merged, parts[:-1]), self._root
+            for depth in range(len(path)):
+                ancestor = _Entry(directory, tuple(path[: depth + 1]))
+                if not ancestor.is_directory():
+                    with _times_kept(directory):
+                        self._create_directory(ancestor)
+                directory = self._leave_parent.enter_context(ancestor.open(os.O_DIRECTORY))
+            self._leave_parent.enter_context(_times_kept(directory))
+            self._parent = path, directory
+        entry = _Entry(self._parent[1], (*self._parent[0], parts[-1]))
+        if len(os.fsencode("/".join(entry.path))) >= PATH_BYTES_MAX - 1:
+            raise ValueError(f"the path does not fit into {PATH_BYTES_MAX} bytes")
+        return entry
+
+    def _close_parent(self) -> None:
+        self._parent = None
+        self._leave_parent.close()
+
+    def _create_directory(self, entry: _Entry) -> None:
+        """Add a directory to this layer. It continues a lower directory only if that is visible."""
+        visible = self._merged.find(entry.path) if self._lower.roots else None
+        entry.remove()
+        os.mkdir(entry.name, 0o700, dir_fd=entry.parent)
+        with entry.open(os.O_DIRECTORY) as directory:
+            if visible is not None and visible.is_directory:
+                flattening.copy_attributes(visible, directory)
+            else:
+                self._set_default_attributes(directory)
+                if self._lower.find(entry.path):
+                    self._hide_children(directory, entry.path)
+
+    def _set_default_attributes(self, directory: int) -> None:
+        os.chmod(directory, 0o755)  # Unlike mkdir, chmod ignores the umask.
+        if self._records_owners:
+            file_owners.write(directory, Ownership(0, 0, 0o755))
 
     def _whiteout(self, marker: _Entry) -> None:
         if marker.name == _OPAQUE:
@@ -229,18 +330,27 @@ class _Layer:
             self._hide(_Entry(marker.parent, (*marker.path[:-1], target)))
 
     def _hide(self, entry: _Entry) -> None:
-        """Apply a whiteout: remove what lower layers put at `entry`, but keep this layer's
-        files.
-        """
-        if entry.path not in self._own:
+        """Hide what lower layers have at `entry`, but keep this layer's files."""
+        if entry.path not in self._own or not entry.exists():
             entry.remove()
+            if self._lower.find(entry.path):
+                self._create_whiteout(entry)
         elif entry.is_directory():
-            with entry.open(_DIRECTORY) as directory, _times_kept(directory):
+            with entry.open(os.O_DIRECTORY) as directory, _times_kept(directory):
                 self._hide_children(directory, entry.path)
 
     def _hide_children(self, directory: int, path: tuple[str, ...]) -> None:
-        for name in os.listdir(directory):
+        merged = self._merged.find(path)
+        for name in merged.children() if merged else ():
             self._hide(_Entry(directory, (*path, name)))
+
+    def _create_whiteout(self, entry: _Entry) -> None:
+        self._count_entry()
+        try:
+            os.mknod(entry.name, stat.S_IFCHR, os.makedev(0, 0), dir_fd=entry.parent)
+        except OSError:  # Linux before 5.8 and some file systems refuse, including overlayfs.
+            os.symlink(layer_stack.PORTABLE_WHITEOUT, entry.name, dir_fd=entry.parent)
+            self._so_far.portable_whiteouts += 1
 
     def _write(self, member: tarfile.TarInfo, entry: _Entry) -> None:
         if member.isdir():
@@ -256,7 +366,7 @@ class _Layer:
         else:
             self._so_far.skipped += 1
             return
-        if not (member.isdir() and entry.is_directory()):
+        if not member.isdir():
             entry.remove()
         create(member, entry)
         path = entry.path
@@ -265,27 +375,43 @@ class _Layer:
             path = path[:-1]
 
     def _directory(self, member: tarfile.TarInfo, entry: _Entry) -> None:
-        with contextlib.suppress(FileExistsError):
-            os.mkdir(entry.name, 0o700, dir_fd=entry.parent)
-        with entry.open(_DIRECTORY) as directory:
+        if not entry.is_directory():
+            self._create_directory(entry)
+        with entry.open(os.O_DIRECTORY) as directory:
             self._set_attributes(directory, member)
 
     def _file(self, member: tarfile.TarInfo, entry: _Entry) -> None:
         self._count(member.size)
-        disk = os.statvfs(self._root)
-        if member.size > disk.f_bavail * disk.f_frsize - _DISK_LEFT_BYTES:
-            raise OSError(errno.ENOSPC, "the disk is too full for the image")
-        source = self._tar.extractfile(member)
-        assert source is not None
+        regions = cast("list[tuple[int, int]] | None", member.sparse) or [(0, member.size)]
         with entry.open(os.O_WRONLY | os.O_CREAT | os.O_EXCL) as file:
-            with open(file, "wb", closefd=False) as target:
-                shutil.copyfileobj(source, target, _COPY_BYTES)
+            for offset, size in regions:
+                if not 0 <= offset <= offset + size <= member.size:
+                    raise ValueError("invalid sparse file")
+                self._copy(file, offset, size)
+            if member.issparse():
+                os.ftruncate(file, member.size)
             self._set_attributes(file, member)
+
+    def _copy(self, file: int, offset: int, size: int) -> None:
+        end = offset + size
+        for piece in self._stream.pieces(size):
+            written = 0
+            while written < len(piece):
+                written += os.pwrite(file, piece[written:], offset + written)
+            offset += written
+        if offset < end:
+            raise EOFError("unexpected end of data")
 
     def _count(self, size_bytes: int) -> None:
         self._so_far.size_bytes += size_bytes
-        if size_bytes < 0 or self._so_far.size_bytes > self._bounds.size_bytes:
-            raise BadImage(f"more than {self._bounds.size_bytes} bytes when unpacked")
+        self._bounds.check_size(self._so_far.size_bytes)
+        # Each small file takes a block.
+        written_bytes = self._so_far.size_bytes + self._so_far.entries * 4096
+        if written_bytes >= self._disk_checked_at_bytes + _DISK_CHECK_BYTES:
+            self._disk_checked_at_bytes = written_bytes
+            disk = os.statvfs(self._root)
+            if size_bytes > disk.f_bavail * disk.f_frsize - _DISK_LEFT_BYTES:
+                raise OSError(errno.ENOSPC, "the disk is too full for the image")
 
     def _fifo(self, member: tarfile.TarInfo, entry: _Entry) -> None:
         os.mkfifo(entry.name, 0o600, dir_fd=entry.parent)
@@ -293,12 +419,12 @@ class _Layer:
             self._set_attributes(fifo, member)
 
     def _symbolic_link(self, member: tarfile.TarInfo, entry: _Entry) -> None:
-        """Create a symbolic link. Any target is safe, because `_located` never leaves the root."""
-        if not member.linkname or len(os.fsencode(member.linkname)) > _PATH_BYTES_MAX:
+        """Create a symbolic link. Any target is safe, because `_locate` never leaves the root."""
+        if not member.linkname or len(os.fsencode(member.linkname)) > PATH_BYTES_MAX:
             raise BadImage(f"{member.name!r}: invalid link")
         name, parent = entry.name, entry.parent
         os.symlink(member.linkname, name, dir_fd=parent)
-        if not self._ids.is_single:
+        if not self._has_single_id:
             os.chown(name, *self._owner(member), dir_fd=parent, follow_symlinks=False)
         with contextlib.suppress(OverflowError, OSError):
             os.utime(name, _times(member), dir_fd=parent, follow_symlinks=False)
@@ -307,16 +433,16 @@ class _Layer:
         parts = _parts(member.linkname)
         if not parts:
             raise BadImage(f"{member.name!r} links to the root")
-        with _located(self._root, parts, create=False) as source:
-            if source.is_directory():
-                raise BadImage(f"{member.name!r} is a hard link to a directory")
-            os.link(
-                source.name,
-                entry.name,
-                src_dir_fd=source.parent,
-                dst_dir_fd=entry.parent,
-                follow_symlinks=False,
-            )
+        source = self._merged.find([*layer_stack.resolve(self._merged, parts[:-1]), parts[-1]])
+        if source is None or source.is_directory:
+            raise BadImage(f"{member.name!r} is a hard link to a directory or a missing file")
+        os.link(
+            source.path,
+            entry.name,
+            src_dir_fd=source.roots[0],
+            dst_dir_fd=entry.parent,
+            follow_symlinks=False,
+        )
 
     def _owner(self, member: tarfile.TarInfo) -> tuple[int, int]:
         """Return the arguments for chown. Root keeps a file whose ID the namespace does not map."""
@@ -325,14 +451,16 @@ class _Layer:
 
     def _set_attributes(self, descriptor: int, member: tarfile.TarInfo) -> None:
         """Set the owner, extended attributes, mode and times of an open file."""
-        if self._ids.is_single:
-            # One user owns all files, and must be able to copy and remove them without privileges.
-            os.chmod(descriptor, member.mode & 0o1777 | (0o700 if member.isdir() else 0o600))
+        if self._has_single_id:
+            os.chmod(descriptor, file_owners.real_mode(member.mode, is_directory=member.isdir()))
         else:
             # The owner comes first, because chown clears set-user-ID bits and file capabilities.
             os.chown(descriptor, *(owner := self._owner(member)))
             _set_extended_attributes(descriptor, member)
             os.chmod(descriptor, member.mode & (0o1777 if -1 in owner else 0o7777))
+        if self._records_owners:
+            ownership = Ownership(_id(member.uid), _id(member.gid), member.mode & 0o7777)
+            file_owners.write(descriptor, ownership)
         with contextlib.suppress(OverflowError, OSError):
             os.utime(descriptor, _times(member))
 
@@ -340,7 +468,8 @@ class _Layer:
 def _set_extended_attributes(descriptor: int, member: tarfile.TarInfo) -> None:
     for key, value in member.pax_headers.items():
         name = key.removeprefix(_XATTR)
-        if key.startswith(_XATTR) and name.startswith(_XATTRS_KEPT):
+        is_kept = name.startswith(_XATTRS_KEPT) and not name.startswith(_XATTRS_RESERVED)
+        if key.startswith(_XATTR) and is_kept:
             with contextlib.suppress(OSError):  # Some file systems have no extended attributes.
                 os.setxattr(descriptor, name, value.encode("utf-8", "surrogateescape"))
 
@@ -366,87 +495,9 @@ def _parts(name: str) -> list[str]:
             del found[-1:]
         elif part not in ("", "."):
             found.append(part)
-    if len(found) > _DEPTH_MAX:
-        raise BadImage(f"a path deeper than {_DEPTH_MAX} directories")
+    if len(found) > DEPTH_MAX:
+        raise BadImage(f"a path deeper than {DEPTH_MAX} directories")
     return found
-
-
-@contextlib.contextmanager
-def _located(root: int, parts: Sequence[str], *, create: bool) -> Iterator[_Entry]:
-    """Open the parent directory of a path. If `create` is set, create missing directories."""
-    with contextlib.ExitStack() as stack:
-        path = (*_resolve(root, parts[:-1]), parts[-1])
-        parent = root
-        for name in path[:-1]:
-            if create:
-                _ensure_directory(_Entry(parent, (name,)))
-            parent = stack.enter_context(_opened(name, _DIRECTORY, parent))
-        yield _Entry(parent, path)
-
-
-def _ensure_directory(entry: _Entry) -> None:
-    if not entry.is_directory():
-        with _times_kept(entry.parent):
-            entry.remove()  # A lower layer may have a file where this layer implies a directory.
-            os.mkdir(entry.name, 0o700, dir_fd=entry.parent)
-        with entry.open(_DIRECTORY) as directory:
-            os.chmod(directory, 0o755)  # Unlike mkdir, chmod ignores the umask.
-
-
-def _resolve(root: int, parts: Sequence[str]) -> list[str]:
-    """Resolve the symbolic links in a path, as if the directory `root` were `/`.
-
-    The path is given and returned as a list of components. Components that do not exist are
-    returned unchanged. Raises ValueError.
-    """
-    waiting, links = list(reversed(parts)), 0
-    path: list[str] = []
-    directories: list[int] = []  # One descriptor for each leading component of `path` that exists.
-    try:
-        while waiting:
-            name = waiting.pop()
-            parent = directories[-1] if directories else root
-            exists = len(directories) == len(path)
-            if name == "..":
-                del path[-1:]
-            elif exists and (target := _link_target(parent, name)):
-                links += 1
-                path = [] if target.startswith("/") else path
-                waiting += [each for each in reversed(target.split("/")) if each not in ("", ".")]
-            else:
-                path.append(name)
-                if exists:
-                    with contextlib.suppress(FileNotFoundError, NotADirectoryError):
-                        directories.append(os.open(name, _DIRECTORY, dir_fd=parent))
-            while len(directories) > len(path):
-                os.close(directories.pop())
-            if links > _LINKS_MAX:
-                raise ValueError(f"the path has more than {_LINKS_MAX} symbolic links")
-            if len(path) > _DEPTH_MAX:
-                raise ValueError(f"the path is more than {_DEPTH_MAX} directories deep")
-    finally:
-        for directory in directories:
-            os.close(directory)
-    if len(os.fsencode("/".join(path))) > _PATH_BYTES_MAX:
-        raise ValueError(f"the path is longer than {_PATH_BYTES_MAX} bytes")
-    return path
-
-
-def _link_target(directory: int, name: str) -> str:
-    """Return the target of a symbolic link, or "" if `name` is missing or is not a link."""
-    try:
-        return os.readlink(name, dir_fd=directory)
-    except OSError:
-        return ""
-
-
-@contextlib.contextmanager
-def _opened(name: str, flags: int, directory: int | None = None) -> Iterator[int]:
-    descriptor = os.open(name, flags, 0o600, dir_fd=directory)
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
 
 
 @contextlib.contextmanager

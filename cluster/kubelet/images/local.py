@@ -10,19 +10,24 @@ import asyncio
 import contextlib
 import os
 import threading
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakValueDictionary
 
 from actors.seams import Seams
 from actors.state_files import DamagedFile
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import settings
+from cluster.client import Client, ClientConfig
+from cluster.kubelet.images import catalog, settings
+from cluster.kubelet.images.catalog_sync import CatalogSync
 from cluster.kubelet.images.documents import BadImage, ImageConfig
+from cluster.kubelet.images.layers import Bounds
 from cluster.kubelet.images.names import InvalidName, Reference, parse
+from cluster.kubelet.images.peers import Peers
 from cluster.kubelet.images.pulling import Puller
 from cluster.kubelet.images.roots import Roots
 from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.kubelet.images.transfers import Phase, Transfer, Transfers
 from cluster.kubelet.runtimes.images import (
     HOST_IMAGE,
     HOST_NAME,
@@ -36,13 +41,17 @@ HOST_FILES = ("never", "offline", "always")
 """When containers run on the host's files. `offline`: while the image's registry is unreachable.
 `always`: for every missing image whose registry is not configured; no other registry is contacted.
 """
+_UNPACKERS_MAX = 3
+"""Each unpacking process occupies a thread of the pool that the whole node shares."""
 
 
 @dataclass(frozen=True)
 class UnpackedImage:
     """An unpacked image. It cannot be removed until the caller closes the descriptor `lock`."""
 
-    root: str
+    layers: Sequence[str]
+    """The directories of the layers, top first."""
+    is_mountable: bool
     lock_path: str
     lock: int
     reference: str
@@ -52,12 +61,13 @@ class UnpackedImage:
 def from_config(config: Mapping[str, Any], data_dir: str, seams: Seams) -> LocalImages:
     """Build the image service from the kubelet's settings. Raises ValueError.
 
-    The settings used are `image_store` (default DATA/images), `registries`, `proxies` and
-    `host_files`.
+    The settings used are `image_store` (default DATA/images), `registries`, `proxies`,
+    `host_files` and `image_size_bytes_max`.
     """
     store = ImageStore(config["image_store"] or os.path.join(data_dir, "images"))
     registries = settings.parse(config["registries"] or {}, config["proxies"])
-    return LocalImages(store, registries, seams, config["host_files"])
+    bounds = Bounds(config["image_size_bytes_max"])
+    return LocalImages(store, registries, seams, config["host_files"], bounds)
 
 
 class LocalImages:
@@ -69,21 +79,46 @@ class LocalImages:
         registries: settings.Registries,
         seams: Seams | None = None,
         host_files: str = "always",
+        bounds: Bounds = Bounds(),  # noqa: B008  # It is immutable.
     ) -> None:
         if host_files not in HOST_FILES:
             raise ValueError(
                 f"host_files must be one of {', '.join(HOST_FILES)}, not {host_files!r}"
             )
-        self.store, self.roots = store, Roots(store)
+        self.store, self.roots = store, Roots(store, bounds)
         self.host_files = host_files
         self._registries = registries
-        self._puller = Puller(seams, store, registries, architecture()) if seams else None
+        self.transfers = Transfers()
+        self._puller = Puller(seams, store, registries, bounds, self.transfers) if seams else None
+        self._catalog_sync: CatalogSync | None = None
+        self._unpackers = asyncio.Semaphore(_UNPACKERS_MAX)
+        self._unpacking: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    def share(
+        self, identity: Mapping[str, Any], seams: Seams, node_name: str
+    ) -> Callable[[], Awaitable[None]]:
+        """Start to share images with other hosts, and return the function that stops it."""
+        assert self._puller is not None
+        client = Client(ClientConfig.from_dict(identity), seams, f"images/{node_name}")
+        self._puller.peers = Peers(client, seams.on_host(), node_name, identity)
+        sync = self._catalog_sync = CatalogSync(client, seams.clock, self.store, self.roots)
+        sync.start()
+
+        async def stop() -> None:
+            await sync.stop()
+            await client.close()
+
+        return stop
 
     async def find(self, reference: str) -> Image | None:
         name = _parse(reference)
+        if self._catalog_sync is not None and name.name != HOST_NAME:
+            await self._catalog_sync.refresh(is_missing=self.store.find(name) is None)
         stored = self._find(reference, name)
         if stored is not None:
             return _image(stored)
+        if loaded := catalog.find(self.store.catalog(), name, reference):
+            return Image(loaded[1].image_id, loaded=True, is_remote=True)
         is_host = name.name == HOST_NAME or not self._asks(name)
         return HOST_IMAGE if is_host else None
 
@@ -97,6 +132,8 @@ class LocalImages:
         """Return a stored image. Raises PullFailed, so that nothing replaces a lost image."""
         if stored := self.store.by_id(reference) or self.store.find(name):
             return stored
+        if self._catalog_sync is not None and catalog.find(self.store.catalog(), name):
+            return None  # Another node may have an intact copy.
         try:
             problem = self.store.lost().get(str(name)) if name.name != HOST_NAME else None
         except DamagedFile as error:
@@ -109,17 +146,36 @@ class LocalImages:
         name = _parse(reference)
         if self._puller is None or not self._asks(name):
             raise PullFailed(f"the registry {name.registry} is not set up on this node")
+        previous = self.store.find(name)
         try:
             stored = await self._puller.pull(name, credentials)
         except Unreachable as error:
             raise Unreachable(str(error), self._instead(reference, name)) from None
+        if previous is not None and previous.image_id != stored.image_id:
+            await asyncio.to_thread(self.roots.collect)
+        return await self._unpack(name, stored)
+
+    async def fetch(self, reference: str) -> Image:
+        """Fetch an image that was loaded on another host. Raises PullFailed."""
+        name = _parse(reference)
+        loaded = catalog.find(self.store.catalog(), name, reference)
+        if loaded is None or self._puller is None:
+            raise PullFailed(f"the loaded image {reference} was removed")
+        key, entry = loaded
+        return await self._unpack(name, await self._puller.fetch_loaded(key, entry.manifest))
+
+    def progress(self, reference: str) -> str:
+        return str(self.transfers.find(_parse(reference)) or "")
+
+    async def _unpack(self, name: Reference, stored: StoredImage) -> Image:
         try:
-            os.close(await self._use(stored))
+            os.close(await self._use(name, stored))
         except (BadImage, OSError) as error:
             # A malformed image can never be unpacked, so it must not count as present.
-            if isinstance(error, BadImage):
-                await asyncio.to_thread(self._drop, stored.image_id)
-            raise PullFailed(f"failed to unpack image {reference!r}: {error}") from None
+            if isinstance(error, BadImage) and not stored.loaded:
+                await asyncio.to_thread(self.store.forget, stored.image_id)
+                await asyncio.to_thread(self.roots.collect)
+            raise PullFailed(f"failed to unpack image {str(name)!r}: {error}") from None
         return _image(stored)
 
     def _instead(self, reference: str, name: Reference) -> Image | None:
@@ -130,8 +186,9 @@ class LocalImages:
         """
         if self.host_files != "offline":
             return None
-        stored = self._find(reference, name)
-        return HOST_IMAGE if stored is None else _image(stored)
+        if stored := self._find(reference, name):
+            return _image(stored)
+        return None if catalog.find(self.store.catalog(), name) else HOST_IMAGE
 
     async def prepare(self, reference: str) -> UnpackedImage | None:
         """Unpack and lock an image, or return None if it is not present. Raises PullFailed."""
@@ -139,24 +196,34 @@ class LocalImages:
         if stored is None:
             return None
         try:
-            lock = await self._use(stored)
+            lock = await self._use(_parse(reference), stored)
         except (BadImage, OSError) as error:
             raise PullFailed(f"failed to unpack image {reference!r}: {error}") from None
         return UnpackedImage(
-            root=self.roots.root(stored.image_id),
-            lock_path=os.path.join(self.roots.path(stored.image_id), "lock"),
+            layers=self.roots.layers(stored),
+            is_mountable=self.roots.is_mountable(stored),
+            lock_path=str(self.roots.lock_path(stored.image_id)),
             lock=lock,
             reference=_image(stored).reference,
             config=stored.config,
         )
 
-    async def _use(self, stored: StoredImage) -> int:
+    async def _use(self, name: Reference, stored: StoredImage) -> int:
+        transfer = Transfer(name, Phase.UNPACKING, stored.size_bytes)
+        async with self._unpacking.setdefault(stored.image_id, asyncio.Lock()):
+            if not self.roots.is_unpacked(stored):
+                with self.transfers.track(transfer):
+                    async with self._unpackers:
+                        return await self._lock(stored, transfer)
+        return await self._lock(stored, transfer)
+
+    async def _lock(self, stored: StoredImage, transfer: Transfer) -> int:
         """Lock an image without leaking the lock if the caller is cancelled."""
         locks: list[int] = []
         gave_up = threading.Event()
 
         def use() -> None:
-            locks.append(self.roots.use(stored))
+            locks.append(self.roots.use(stored, transfer.advance))
             if gave_up.is_set():
                 _release(locks)
 
@@ -173,17 +240,11 @@ class LocalImages:
 
     async def remove(self, image_id: str) -> None:
         """Remove an image. If the image is in use, raise InUse and remove nothing."""
-        await asyncio.to_thread(self._remove, image_id)
+        await asyncio.to_thread(self.roots.remove, image_id)
 
-    def _remove(self, image_id: str) -> None:
-        self.roots.remove(image_id)
-        self._drop(image_id)
-
-    def _drop(self, image_id: str) -> None:
-        """Remove an image and the blobs and directories that are no longer needed."""
-        self.store.forget(image_id)
-        self.store.collect()
-        self.roots.sweep()
+    async def collect(self, *, former_trees: bool = False) -> None:
+        if os.path.isdir(self.store.folder):
+            await asyncio.to_thread(self.roots.collect, former_trees=former_trees)
 
     async def in_use(self) -> set[str]:
         """Return the IDs of the images that any node sharing the store is using."""

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from actors.seams import Clock
-from actors.tasks import Tasks, end
+from actors.tasks import Tasks, alongside, end
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.images.access import ImageAccess, Secrets
+from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.names import InvalidName, parse
 from cluster.kubelet.runtimes.images import (
     HOST_IMAGE,
@@ -25,6 +26,8 @@ from cluster.kubelet.runtimes.images import (
 from cluster.machinery.meta import Object
 
 _ON_ITS_WAY = ("ContainerCreating", "", 60.0)
+FIRST_PROGRESS_S = 10.0
+"""Report a pull's progress after this time, and then at doubling intervals."""
 Tell = Callable[[str, str, str], None]
 """Records a pod event: (type, reason, message)."""
 _REMEDY = "Load the image with `raykube images load`, or name a mirror in `raykube up --registries`"
@@ -124,10 +127,14 @@ class ImageManager:
     async def ensure(self, request: Request, tell: Tell) -> Image:
         """Return the image once the pull policy is satisfied. Raises ImageNotReady."""
         if request.key in self._pulls:
-            return self._finished(request, tell)
+            image = self._finished(request, tell)
+            if not image.is_remote:  # The pull policy applies to a fetched image as on its host.
+                return image
         found = await self._present(request, tell)
         if found == HOST_IMAGE:
             return found
+        if found is not None and found.is_remote:
+            raise self._start_pull(request, tell, is_remote=True)
         if found is not None and request.policy != "Always" and await self._may_use(request, found):
             tell("Normal", "Pulled", _PRESENT.format(request.image))
             return found
@@ -135,12 +142,17 @@ class ImageManager:
             text = f'Container image "{request.image}" is not present with pull policy of Never'
             tell("Warning", "ErrImageNeverPull", text)
             raise self._not_ready(tell, "ErrImageNeverPull", text)
+        raise self._start_pull(request, tell, is_remote=False)
+
+    def _start_pull(self, request: Request, tell: Tell, *, is_remote: bool) -> ImageNotReady:
         self._hold_back(request, tell)
-        tell("Normal", "Pulling", f'Pulling image "{request.image}"')
-        task = self._tasks.run("pull", self._pull(request), request.image, expected=PullFailed)
+        source = " from other nodes" if is_remote else ""
+        tell("Normal", "Pulling", f'Pulling image "{request.image}"{source}')
+        pull = self._pull(request, tell, is_remote=is_remote)
+        task = self._tasks.run("pull", pull, request.image, expected=PullFailed)
         self._pulls[request.key] = task
         task.add_done_callback(lambda _: request.changed())
-        raise ImageNotReady(*_ON_ITS_WAY)
+        return ImageNotReady(*_ON_ITS_WAY)
 
     async def _may_use(self, request: Request, image: Image) -> bool:
         return await self._access.may_use(request.image, image, request.secrets, request.pod)
@@ -174,11 +186,24 @@ class ImageManager:
             tell("Warning", "Failed", "Error: ImagePullBackOff")
         raise ImageNotReady("ImagePullBackOff", whole, failed.until_s - now_s)
 
-    async def _pull(self, request: Request) -> tuple[Image, float]:
+    async def _pull(self, request: Request, tell: Tell, *, is_remote: bool) -> tuple[Image, float]:
         """Pull an image, and return it with the duration in seconds."""
-        begun_s = self._clock.now()
-        image = await self._access.pull(request.image, request.secrets, request.pod)
+        begun_s, service = self._clock.now(), self._access.service
+        async with alongside(self._report_progress(request.image, tell)):
+            if is_remote and isinstance(service, LocalImages):
+                image = replace(await service.fetch(request.image), is_remote=True)
+            else:
+                image = await self._access.pull(request.image, request.secrets, request.pod)
         return image, self._clock.now() - begun_s
+
+    async def _report_progress(self, reference: str, tell: Tell) -> None:
+        service, passed_s = self._access.service, 0.0
+        while isinstance(service, LocalImages):
+            wait_s = passed_s or FIRST_PROGRESS_S
+            await self._clock.sleep(wait_s)
+            passed_s += wait_s
+            state = service.progress(reference) or "waiting for the registry or another pull"
+            tell("Normal", "PullProgress", f'Image "{reference}" after {passed_s:.0f}s: {state}')
 
     def _finished(self, request: Request, tell: Tell) -> Image:
         if not self._pulls[request.key].done():

@@ -20,11 +20,13 @@ from cluster.kubelet.images import documents
 from cluster.kubelet.images.documents import BadImage, Descriptor
 from cluster.kubelet.images.layers import decompressed
 from cluster.kubelet.images.names import InvalidName, Reference, parse
-from cluster.kubelet.images.store import ImageStore, StoredImage, read_chunks
+from cluster.kubelet.images.store import ALL_BLOBS, ImageStore, StoredImage, read_chunks
 from cluster.machinery.meta import Object
 
 Open = Callable[[str], IO[bytes]]
 """Opens a file of the source by name. Raises KeyError or FileNotFoundError."""
+Imported = tuple[Descriptor, list[Reference]]
+"""The manifest of an image whose blobs are stored, and the names that the image should get."""
 
 _NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 _MEMBERS_MAX = 100_000
@@ -41,9 +43,20 @@ def load(
 
     `name` is used for images that have no name.
     """
-    store.create()
-    if os.path.isdir(path):
-        return _load_folder(store, path, architecture, name)
+    with store.lease([ALL_BLOBS]):
+        images = read(store, path, architecture, name)
+        return [store.name(manifest, names, loaded=True) for manifest, names in images]
+
+
+def read(store: ImageStore, path: str, architecture: str, name: Reference | None) -> list[Imported]:
+    """Do the part of `load` that stores the blobs. The caller must lease all blobs."""
+    load_source = _load_folder if os.path.isdir(path) else _load_file
+    return load_source(store, path, architecture, name)
+
+
+def _load_file(
+    store: ImageStore, path: str, architecture: str, name: Reference | None
+) -> list[Imported]:
     with open(path, "rb") as raw, tempfile.TemporaryFile(dir=store.folder) as plain:
         if raw.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
             why = "it was saved as text, as with PowerShell's `>`; use `docker save -o FILE IMAGE`"
@@ -60,7 +73,7 @@ def load(
 
 def _load_folder(
     store: ImageStore, path: str, architecture: str, name: Reference | None
-) -> list[StoredImage]:
+) -> list[Imported]:
     def opened(inside: str) -> IO[bytes]:
         whole = os.path.realpath(os.path.join(path, inside))
         if not whole.startswith(os.path.realpath(path) + "/"):
@@ -73,12 +86,12 @@ def _load_folder(
         return _load_from(store, opened, names, architecture, name)
     if name is None:
         raise UnnamedImage(f"{path} is a root directory, which has no image name; specify one")
-    return [from_root(store, path, architecture, name)]
+    return [(_pack_root(store, path, architecture, None), [name])]
 
 
 def _load_archive(
     store: ImageStore, file: IO[bytes], path: str, architecture: str, name: Reference | None
-) -> list[StoredImage]:
+) -> list[Imported]:
     try:
         with tarfile.open(fileobj=file, mode="r:") as tar:
             members = {}
@@ -101,7 +114,7 @@ def _load_archive(
 
 def _load_from(
     store: ImageStore, opened: Open, names: set[str], architecture: str, name: Reference | None
-) -> list[StoredImage]:
+) -> list[Imported]:
     try:
         if "index.json" in names:
             return _load_layout(store, opened, architecture, name)
@@ -117,12 +130,12 @@ def _load_from(
 
 def _load_layout(
     store: ImageStore, opened: Open, architecture: str, name: Reference | None
-) -> list[StoredImage]:
+) -> list[Imported]:
     found = []
     for entry in documents.index(_document(opened, "index.json")):
         reference = _named(entry, name)
         manifest = _copy_manifest(store, opened, entry, architecture)
-        found.append(store.name(manifest, [reference.with_digest(entry.digest)], loaded=True))
+        found.append((manifest, [reference.with_digest(entry.digest)]))
     if not found:
         raise BadImage("the layout's index names no image")
     return found
@@ -174,7 +187,7 @@ def _document(opened: Open, path: str, wanted: Descriptor | None = None) -> Obje
 
 def _load_saved(
     store: ImageStore, opened: Open, architecture: str, name: Reference | None
-) -> list[StoredImage]:
+) -> list[Imported]:
     with opened("manifest.json") as file:
         entries = json.loads(file.read(documents.DOCUMENT_SIZE_BYTES_MAX))
     if not isinstance(entries, list):
@@ -184,7 +197,7 @@ def _load_saved(
 
 def _load_saved_image(
     store: ImageStore, opened: Open, entry: Object, name: Reference | None
-) -> StoredImage:
+) -> Imported:
     with opened(entry["Config"]) as file:
         config = file.read(documents.DOCUMENT_SIZE_BYTES_MAX)
     layers = []
@@ -197,7 +210,7 @@ def _load_saved_image(
         raise BadImage(str(error)) from None
     if not names:
         raise UnnamedImage("the archive contains no image name; specify one")
-    return store.name(_add_manifest(store, config, layers), names, loaded=True)
+    return _add_manifest(store, config, layers), names
 
 
 def _add_manifest(store: ImageStore, config: bytes, layers: list[Descriptor]) -> Descriptor:
@@ -223,7 +236,11 @@ def from_root(
     store: ImageStore, path: str, architecture: str, name: Reference, run: Object | None = None
 ) -> StoredImage:
     """Import a directory as a one-layer image. `run` is the image's `config` (Cmd, Env, ...)."""
-    store.create()
+    with store.lease([ALL_BLOBS]):
+        return store.name(_pack_root(store, path, architecture, run), [name], loaded=True)
+
+
+def _pack_root(store: ImageStore, path: str, architecture: str, run: Object | None) -> Descriptor:
     with tempfile.TemporaryFile(dir=store.folder) as plain:
         with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
             tar.add(path, ".", filter=_reproducible)
@@ -238,8 +255,7 @@ def from_root(
         "rootfs": {"type": "layers", "diff_ids": [diff_id]},
         "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(0)),
     }
-    manifest = _add_manifest(store, json.dumps(config, sort_keys=True).encode(), [layer])
-    return store.name(manifest, [name], loaded=True)
+    return _add_manifest(store, json.dumps(config, sort_keys=True).encode(), [layer])
 
 
 def _reproducible(member: tarfile.TarInfo) -> tarfile.TarInfo | None:

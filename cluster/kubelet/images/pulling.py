@@ -1,40 +1,44 @@
-"""Pulls an image from its registry or a mirror into the store."""
+"""Pulls an image from its registry, a mirror or other nodes into the store."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
+import hashlib
 import os
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator
 
 from actors.seams import Seams
-from cluster.kubelet.images import documents, http
+from cluster.kubelet.host.node_object import architecture
+from cluster.kubelet.images import file_locks, http
 from cluster.kubelet.images.documents import BadImage, Descriptor
-from cluster.kubelet.images.names import Reference
+from cluster.kubelet.images.downloading import Download
+from cluster.kubelet.images.layers import Bounds
+from cluster.kubelet.images.names import Reference, parse
+from cluster.kubelet.images.peers import Offer, Peers
 from cluster.kubelet.images.registry import RegistryError, RepositoryClient
 from cluster.kubelet.images.settings import Registries
 from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.kubelet.images.transfers import Phase, Transfer, Transfers
 from cluster.kubelet.runtimes.images import Credentials, PullFailed, Unreachable
 
-log = logging.getLogger(__name__)
-
-_AT_ONCE = 3
-IMAGE_SIZE_BYTES_MAX = 64 << 30
-"""The limit for an image's compressed size, according to its manifest."""
 UNREACHABLE_S = 30.0
 """Retry an unreachable registry after this time. Until then, pulls fail immediately."""
-_FIRST_PROGRESS_S = 10.0
-"""Log a pull's progress after this time, and then at doubling intervals."""
+_FAILURES = (RegistryError, http.RequestFailed, BadImage, OSError)
 
 
 class Puller:
     def __init__(
-        self, seams: Seams, store: ImageStore, registries: Registries, architecture: str
+        self,
+        seams: Seams,
+        store: ImageStore,
+        registries: Registries,
+        bounds: Bounds,
+        transfers: Transfers,
     ) -> None:
         self._seams, self._store, self._registries = seams, store, registries
-        self._architecture = architecture
-        self._fetching: dict[str, asyncio.Lock] = {}
+        self._bounds, self._transfers = bounds, transfers
+        self.peers: Peers | None = None
         self._unreachable: dict[str, tuple[float, str]] = {}
         """By registry: the time of the next attempt and the last error."""
 
@@ -46,10 +50,10 @@ class Puller:
             raise Unreachable(why)
         failures: list[Exception] = []
         is_reachable = False
-        async for client in self._clients(name, credentials):
+        for client in self._clients(name, credentials):
             try:
                 return await self._pull_from(client, name)
-            except (RegistryError, http.RequestFailed, BadImage, OSError) as error:
+            except _FAILURES as error:
                 failures.append(error)
                 is_reachable |= client.has_responded or not isinstance(error, http.Unreachable)
         causes = "; ".join(map(str, failures))
@@ -61,74 +65,73 @@ class Puller:
         self._unreachable = known | {name.registry: (until_s, why)}
         raise Unreachable(why)
 
-    async def _clients(
-        self, name: Reference, credentials: Credentials | None
-    ) -> AsyncIterator[RepositoryClient]:
-        """Yield a registry client for each mirror, and then one for the image's own registry.
+    async def fetch_loaded(self, key: str, manifest_digest: str) -> StoredImage:
+        """Fetch an image of the catalog from other nodes. Raises PullFailed."""
+        name = parse(key).with_digest(manifest_digest)
+        try:
+            async with self._exclusively(name):
+                if stored := self._store.find(parse(key)):
+                    return stored
+                async with self._downloaded(name, None) as manifest:
+                    return await asyncio.to_thread(self._store.name_fetched, manifest, key)
+        except _FAILURES as error:
+            remedy = "load it again, or remove it with `raykube images remove`"
+            raise PullFailed(
+                f"failed to fetch the loaded image {key} ({error}): {remedy}"
+            ) from None
 
-        Only the last client is given the credentials.
-        """
-        endpoints = self._registries.endpoints(name.registry)
-        for at in endpoints[:-1]:
-            yield RepositoryClient(self._seams, at, name, None, retries=0)  # The next one may work.
-        yield RepositoryClient(self._seams, endpoints[-1], name, credentials)
+    def _clients(
+        self, name: Reference, credentials: Credentials | None
+    ) -> Iterator[RepositoryClient]:
+        """Yield a client for each mirror, and then for the registry with the pod's credentials."""
+        *mirrors, own = self._registries.endpoints(name.registry)
+        for at in mirrors:  # A mirror gets no retries, because the next endpoint may work.
+            yield RepositoryClient(self._seams, at, name, at.credentials, retries=0)
+        yield RepositoryClient(self._seams, own, name, credentials or own.credentials)
 
     async def _pull_from(self, client: RepositoryClient, name: Reference) -> StoredImage:
-        top, data = await client.manifest(name.wanted)
-        document = documents.decode(data)
-        found, body = top, data
-        search = documents.ManifestSearch(self._architecture)
-        while documents.is_index(document, found.media_type):
-            found, body = await client.manifest(search.next_after(document).digest)
-            document = documents.decode(body)
-        manifest = documents.manifest(document)
-        if manifest.config.size_bytes > documents.DOCUMENT_SIZE_BYTES_MAX:
-            raise BadImage("the image's config is too large")
-        blobs = list({blob.digest: blob for blob in (manifest.config, *manifest.layers)}.values())
-        if sum(blob.size_bytes for blob in blobs) > IMAGE_SIZE_BYTES_MAX:
-            raise BadImage(f"the image has more than {IMAGE_SIZE_BYTES_MAX} bytes")
+        # Each pod asks the registry with its own credentials, and only the download is joined.
+        name = name.with_digest(await client.resolve())
+        if stored := self._present(name):
+            return stored
+        async with self._exclusively(name):
+            if stored := self._present(name):
+                return stored
+            async with self._downloaded(name, client) as manifest:
+                return await asyncio.to_thread(self._store.name, manifest, [name])
+
+    def _present(self, name: Reference) -> StoredImage | None:
+        stored = self._store.find(name)
+        return stored if stored and (not name.tag or name.tagged in stored.tags) else None
+
+    @contextlib.asynccontextmanager
+    async def _exclusively(self, name: Reference) -> AsyncIterator[None]:
+        """Wait until no other pull on this host is downloading the image."""
         self._store.create()
-        await self._fetch(client, name, blobs)
-        await asyncio.to_thread(self._store.add, body)
-        named = name.with_digest(name.digest or top.digest)
-        return await asyncio.to_thread(self._store.name, found, [named])
+        key = hashlib.sha256(f"{name.name}@{name.digest}".encode()).hexdigest()
+        path = os.path.join(self._store.folder, f"pull-{key}.lock")
+        with await file_locks.acquire(path, self._seams.clock):
+            try:
+                yield
+            finally:
+                os.unlink(path)
 
-    async def _fetch(
-        self, client: RepositoryClient, name: Reference, blobs: Sequence[Descriptor]
-    ) -> None:
-        places = asyncio.Semaphore(_AT_ONCE)
-
-        async def fetch(blob: Descriptor) -> None:
-            lock = self._fetching.setdefault(blob.digest, asyncio.Lock())
-            async with places, lock:
-                if not self._store.has(blob.digest):
-                    await client.fetch(blob, self._store)
-
-        try:
-            async with asyncio.TaskGroup() as group:
-                progress = group.create_task(self._tell_progress(name, blobs))
-                await asyncio.wait([group.create_task(fetch(blob)) for blob in blobs])
-                progress.cancel()
-        except ExceptionGroup as failures:
-            raise failures.exceptions[0] from None
-        finally:
-            for blob in blobs:
-                lock = self._fetching.get(blob.digest)
-                if lock is not None and not lock.locked():
-                    del self._fetching[blob.digest]
-
-    async def _tell_progress(self, name: Reference, blobs: Sequence[Descriptor]) -> None:
-        whole, passed_s, wait_s = sum(blob.size_bytes for blob in blobs), 0.0, _FIRST_PROGRESS_S
-        while True:
-            await self._seams.clock.sleep(wait_s)
-            passed_s, wait_s = passed_s + wait_s, passed_s + wait_s
-            here = sum(self._here_bytes(blob) for blob in blobs)
-            text = "pulling %s: %.1f of %.1f MB after %d s"
-            log.info(text, name, here / 1e6, whole / 1e6, passed_s)
-
-    def _here_bytes(self, blob: Descriptor) -> int:
-        if self._store.has(blob.digest):
-            return blob.size_bytes
-        with contextlib.suppress(FileNotFoundError):
-            return os.path.getsize(self._store.part_path(blob.digest))
-        return 0
+    @contextlib.asynccontextmanager
+    async def _downloaded(
+        self, name: Reference, registry: RepositoryClient | None
+    ) -> AsyncIterator[Descriptor]:
+        """Download an image, and yield its manifest while a lease protects the blobs."""
+        with self._transfers.track(Transfer(name, Phase.ASKING)) as transfer:
+            own_blobs = await asyncio.to_thread(self._store.blobs_of, name.name)
+            offers: list[Offer] = []
+            if self.peers is not None:
+                offers = await (
+                    self.peers.offers(transfer) if registry else self.peers.search(name)
+                )
+            transfer.phase = Phase.DOWNLOADING
+            download = Download(self._store, transfer, own_blobs, offers, registry)
+            manifest, blobs = await download.find_manifest(architecture())
+            digests = [*download.manifests, *(blob.digest for blob in blobs)]
+            with await asyncio.to_thread(self._store.lease, digests):
+                await download.fetch(blobs, self._bounds)
+                yield manifest

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import json
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import replace
 from email.utils import mktime_tz, parsedate_tz
 from typing import BinaryIO
@@ -15,7 +14,7 @@ from urllib.parse import urlsplit
 
 from actors.backoff import exponential_s
 from actors.seams import Seams
-from cluster.kubelet.images import challenge, documents, http
+from cluster.kubelet.images import challenge, documents, file_locks, http
 from cluster.kubelet.images.documents import Descriptor
 from cluster.kubelet.images.http import RequestFailed, StreamedResponse
 from cluster.kubelet.images.names import Reference, is_digest
@@ -27,13 +26,11 @@ _ACCEPT = ", ".join([*documents.INDEXES, *documents.MANIFESTS])
 _ERROR_SIZE_BYTES_MAX = 64 << 10
 _TOKEN_SIZE_BYTES_MAX = 1 << 20
 _MESSAGE_LENGTH_MAX = 300
-_TRIES = 5
-_LOCKED_S = 0.2
 
 RETRIES = 4
 DELAY_S_MAX = 30.0
 """A longer Retry-After fails the pull, which leaves the waiting to the kubelet's back-off."""
-_FIRST_DELAY_S = 0.5
+_FIRST_DELAY_S, _RESUME_DELAY_S = 0.5, 0.1
 _TRANSIENT = (429, 500, 502, 503, 504)
 
 
@@ -55,66 +52,87 @@ class RepositoryClient:
         self._seams, self._at, self._name = seams, at, name
         self._credentials, self._retries = credentials, retries
         self._authorization = ""
+        self._manifests: dict[str, bytes] = {}
         self.has_responded = False
         if credentials is not None and credentials.registry_token:
             self._authorization = f"Bearer {credentials.registry_token}"
 
-    async def manifest(self, wanted: str) -> tuple[Descriptor, bytes]:
-        """Get a manifest by tag or digest, and verify the digest. Raises RegistryError."""
+    async def resolve(self) -> str:
+        """Return the image's digest, if the registry grants access. Raises RegistryError."""
         try:
-            return await self._manifest(wanted)
+            return await self._resolve()
         except http.NotTls:
             if not (self._at.tls and self._at.is_tls_optional):
                 raise
         self._at = replace(self._at, tls=False)
-        return await self._manifest(wanted)
+        return await self._resolve()
 
-    async def _manifest(self, wanted: str) -> tuple[Descriptor, bytes]:
-        target = f"{self._base}/manifests/{wanted}"
-        async with self._get(target, {"accept": _ACCEPT}) as response:
+    async def _resolve(self) -> str:
+        """Prefer HEAD, which Docker Hub does not count as a pull."""
+        target = f"{self._base}/manifests/{self._name.wanted}"
+        async with self._authorized(target, {"accept": _ACCEPT}, "HEAD") as response:
+            digest = self._name.digest or response.headers.get("docker-content-digest", "")
+            if response.status == 200 and is_digest(digest):
+                return digest
+            if response.status in _TRANSIENT:
+                raise await self._error(response)
+        # Some registries lack HEAD or the header, and only the response to a GET explains an error.
+        return documents.digest_of(await self.manifest(self._name.wanted))
+
+    async def manifest(self, wanted: str) -> bytes:
+        """Get a manifest by tag or digest, and verify the digest. Raises RegistryError."""
+        if wanted in self._manifests:
+            return self._manifests[wanted]
+        async with self._get(f"{self._base}/manifests/{wanted}", {"accept": _ACCEPT}) as response:
             data = await response.body(documents.DOCUMENT_SIZE_BYTES_MAX)
-            kind = response.headers.get("content-type", "").partition(";")[0].strip()
         digest = documents.digest_of(data)
         if is_digest(wanted) and digest != wanted:
             raise RegistryError(f"the manifest {wanted} was received with digest {digest}")
-        return Descriptor(digest, len(data), kind), data
+        self._manifests[digest] = data
+        return data
 
-    async def fetch(self, blob: Descriptor, store: ImageStore) -> None:
+    async def fetch(
+        self, blob: Descriptor, store: ImageStore, on_read: Callable[[int], None]
+    ) -> None:
         """Download a blob into the store, resuming any partial download.
 
         Raises RegistryError or BadImage.
         """
-        with await self._part(store.part_path(blob.digest)) as part:
-            if store.has(blob.digest):  # Another node on this host finished first.
+        with await file_locks.acquire(store.part_path(blob.digest), self._seams.clock) as part:
+            if store.has(blob.digest):  # Another pull on this host finished first.
                 os.unlink(part.name)
+                on_read(blob.size_bytes)
                 return
-            for left in reversed(range(_TRIES)):
-                try:
-                    await self._append(blob, part)
-                    break
-                except RequestFailed as error:
-                    if not left:
-                        raise RegistryError(f"blob {blob.digest}: {error}") from None
+            await self._download(blob, part, on_read)
             await asyncio.to_thread(store.finish_part, blob)
 
-    async def _part(self, path: str) -> BinaryIO:
-        """Open the file of a partial download, waiting until it can be locked.
-
-        The lock is needed because all nodes on a host share one image store.
-        """
+    async def _download(
+        self, blob: Descriptor, part: BinaryIO, on_read: Callable[[int], None]
+    ) -> None:
+        """Complete a partial download. Only attempts without progress count as retries."""
+        failures, most_bytes = 0, part.seek(0, os.SEEK_END)
         while True:
-            part = _locked(path)
-            if part is not None:
-                return part
-            await self._seams.clock.sleep(_LOCKED_S)
+            try:
+                return await self._append(blob, part, on_read)
+            except RequestFailed as error:
+                size_bytes = part.seek(0, os.SEEK_END)
+                failures = 0 if size_bytes > most_bytes else failures + 1
+                most_bytes = max(most_bytes, size_bytes)
+                if failures > self._retries:
+                    raise RegistryError(f"blob {blob.digest}: {error}") from None
+            if failures:
+                await self._seams.clock.sleep(exponential_s(failures, _RESUME_DELAY_S, DELAY_S_MAX))
 
-    async def _append(self, blob: Descriptor, part: BinaryIO) -> None:
+    async def _append(
+        self, blob: Descriptor, part: BinaryIO, on_read: Callable[[int], None]
+    ) -> None:
         have = part.seek(0, os.SEEK_END)
         if have >= blob.size_bytes:
             return
         headers = {"range": f"bytes={have}-"} if have else {}
         async with self._get(f"{self._base}/blobs/{blob.digest}", headers) as response:
             if response.status == 200 and have:  # The registry ignored the Range header.
+                on_read(-have)
                 have = part.truncate(0)
             async for chunk in response.chunks():
                 have += len(chunk)
@@ -122,6 +140,7 @@ class RepositoryClient:
                     part.truncate(0)
                     raise RegistryError(f"blob {blob.digest} is longer than announced")
                 part.write(chunk)
+                on_read(len(chunk))
         part.flush()
         if have < blob.size_bytes:
             raise RequestFailed("the blob is shorter than announced")
@@ -134,29 +153,36 @@ class RepositoryClient:
     async def _get(
         self, target: str, headers: Mapping[str, str]
     ) -> AsyncIterator[StreamedResponse]:
-        """Yield a successful response, retrying once with credentials if challenged."""
+        """Yield a successful response."""
+        async with self._authorized(target, headers, "GET") as response:
+            if response.status not in (200, 206):
+                raise await self._error(response)
+            yield response
+
+    @contextlib.asynccontextmanager
+    async def _authorized(
+        self, target: str, headers: Mapping[str, str], method: str
+    ) -> AsyncIterator[StreamedResponse]:
+        """Yield a response, retrying once with credentials if challenged."""
         for is_last in (False, True):
             sent = dict(headers)
             if self._authorization:
                 sent["authorization"] = self._authorization
-            async with self._request(self._at, target, sent) as response:
-                if response.status in (200, 206):
+            async with self._request(self._at, target, sent, method) as response:
+                if response.status != 401 or is_last or response.redirected:
                     yield response
                     return
-                if response.status == 401 and not is_last and not response.redirected:
-                    asked = challenge.parse(response.headers.get("www-authenticate", ""))
-                else:
-                    raise await self._error(response)
+                asked = challenge.parse(response.headers.get("www-authenticate", ""))
             self._authorization = await self._answer(asked)
 
     @contextlib.asynccontextmanager
     async def _request(
-        self, at: Endpoint, target: str, headers: Mapping[str, str]
+        self, at: Endpoint, target: str, headers: Mapping[str, str], method: str = "GET"
     ) -> AsyncIterator[StreamedResponse]:
-        """Send a GET request, and repeat it while the server is throttling or failing."""
+        """Send a request, and repeat it while the server is throttling or failing."""
         clock = self._seams.clock
         for attempt in range(self._retries + 1):
-            async with http.get(self._seams.network, at, target, headers) as response:
+            async with http.request(self._seams.network, at, target, headers, method) as response:
                 self.has_responded = True
                 retry_after = response.headers.get("retry-after", "")
                 wait_s = retry_delay_s(response.status, retry_after, attempt, clock.wall())
@@ -217,22 +243,6 @@ def _message(body: bytes) -> str:
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return ""
     return "".join(each if each.isprintable() else " " for each in text)[:_MESSAGE_LENGTH_MAX]
-
-
-def _locked(path: str) -> BinaryIO | None:
-    """Open and lock a partial download.
-
-    Return None if another process holds the lock or has just finished the download.
-    """
-    part: BinaryIO = open(path, "ab")  # noqa: SIM115  # the caller closes it
-    try:
-        fcntl.flock(part, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        if os.path.samestat(os.fstat(part.fileno()), os.stat(path)):
-            return part
-    except (BlockingIOError, FileNotFoundError):
-        pass
-    part.close()
-    return None
 
 
 # The following code decides whether and when to retry a request that a registry rejected.

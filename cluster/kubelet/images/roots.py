@@ -1,204 +1,189 @@
-"""Manages the unpacked root directories of images, which containers share. All calls block.
+"""Provides the unpacked layers of images, and deletes the unreachable ones. All calls block.
 
-`STORE/roots/HEX/fs` is the root directory of the image with the ID HEX. Kubelets and container
-monitors that use the image hold a shared lock on `STORE/roots/HEX/lock`. The kernel releases the
-lock when a process exits, so it cannot leak. Removing an image requires an exclusive lock.
+Kubelets and container monitors that use the image with the ID HEX hold a shared lock on
+`STORE/roots/HEX/lock`. The kernel releases the lock when a process exits, so it cannot leak.
+`STORE/roots/HEX/layers` lists the layers, which a container keeps even if its image loses its name.
 
-The owners of the files depend on the user namespace of the process that unpacks them. Processes
-other than the host's root therefore use `fs-SUFFIX`, with one directory for each ID mapping.
-
-A root directory is synced before it is published. The disposable file `fs.seal` has a hash of its
-files' metadata. Each process compares that once, and unpacks the image again if a file has changed.
+Earlier releases unpacked a whole image to `STORE/roots/HEX/fs*`, and used the same lock.
 """
 
 from __future__ import annotations
 
 import contextlib
-import fcntl
-import glob
 import hashlib
+import json
 import os
-import time
+import subprocess
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Sequence
+from pathlib import Path
 
-from actors import state_files
+from actors import files, state_files
+from actors.hosts.child import python_command
 from actors.state_files import DamagedFile
+from cluster.kubelet.images import unpacker
 from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
+from cluster.kubelet.images.layers import Bounds
 from cluster.kubelet.images.store import ImageStore, StoredImage
-from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.helpers import id_maps
-
-_ABANDONED_S = 3600.0
+from cluster.kubelet.images.unpacker import LayerJob
 
 
 class InUse(Exception):
     """The image cannot be removed because a container is using it."""
 
 
-def _root_name(ids: id_maps.IdMaps) -> str:
-    if ids.is_complete:
-        return "fs"
-    if ids.is_single:
-        return "fs-single"
-    return "fs-" + hashlib.sha256(repr(tuple(ids)).encode()).hexdigest()[:12]
+def layer_keys(image: StoredImage) -> list[str]:
+    """Return the directory names of an image's layers, lowest first.
 
-
-def _delete(path: str) -> None:
-    """Delete a directory. Files of another ID mapping are left to the kubelet that created them."""
-    with contextlib.suppress(PermissionError, FileNotFoundError):
-        records.remove_tree(path)
-
-
-def _seal_of(root: str) -> bytes:
-    """Hash the name, size and change time of every file. Reading the contents would be too slow."""
-    hasher, directories = hashlib.sha256(), [root]
-    while directories:
-        # An image can have directories that are unreadable, or too deep for a path.
-        with contextlib.suppress(OSError):
-            for entry in sorted(os.scandir(directories.pop()), key=lambda each: each.name):
-                status = entry.stat(follow_symlinks=False)
-                hasher.update(os.fsencode(f"{entry.name}/{status.st_size}/{status.st_ctime_ns}/"))
-                if entry.is_dir(follow_symlinks=False):
-                    directories.append(entry.path)
-    return hasher.hexdigest().encode()
+    A key covers the lower layers, whose links and directories decide how a layer is unpacked. It
+    also covers the blob, so that an image cannot obtain a layer by only claiming its diff ID.
+    """
+    keys = [""]
+    for layer, diff_id in zip(image.layers, image.config.diff_ids, strict=True):
+        keys.append(hashlib.sha256(ascii((keys[-1], layer.digest, diff_id)).encode()).hexdigest())
+    return keys[1:]
 
 
 class Roots:
-    def __init__(self, store: ImageStore, bounds: Bounds | None = None) -> None:
-        self._store, self._bounds = store, bounds or Bounds()
-        self._folder = os.path.join(store.folder, "roots")
-        self._root_name = _root_name(id_maps.available())
+    def __init__(
+        self, store: ImageStore, bounds: Bounds | None = None, launcher: Sequence[str] = ()
+    ) -> None:
+        """`launcher` is a command prefix that gives another process the nodes' ID mapping."""
+        self._store, self._bounds, self._launcher = store, bounds or Bounds(), launcher
+        self._roots, self._layers = Path(store.folder, "roots"), Path(store.folder, "layers")
+        self._tree_name = unpacker.tree_name()
         self._verified: set[str] = set()
 
-    def path(self, image_id: str) -> str:
-        return os.path.join(self._folder, image_id.removeprefix("sha256:"))
+    def lock_path(self, image_id: str) -> Path:
+        return self._roots / image_id.removeprefix("sha256:") / "lock"
 
-    def root(self, image_id: str) -> str:
-        return os.path.join(self.path(image_id), self._root_name)
+    def layers(self, image: StoredImage) -> list[str]:
+        """Return the directories of an image's layers, top first. There is at least one."""
+        trees = [f"{self._layers}/{key}/{self._tree_name}" for key in reversed(layer_keys(image))]
+        return trees or [str(self.lock_path(image.image_id).with_name("empty"))]
 
-    def is_unpacked(self, image_id: str) -> bool:
-        return os.path.isdir(self.root(image_id))
+    def is_unpacked(self, image: StoredImage) -> bool:
+        """Whether all layers are present, and this process has had them checked."""
+        is_verified = self._verified.issuperset(layer_keys(image))
+        return is_verified and all(map(os.path.isdir, self.layers(image)))
 
-    def use(self, image: StoredImage) -> int:
-        """Unpack an image if needed, and take a shared lock on it. Raises BadImage.
+    def is_mountable(self, image: StoredImage) -> bool:
+        """Whether overlayfs understands the whiteouts of an unpacked image."""
+        seal = unpacker.read_seal(self.layers(image)[0])
+        return seal is None or not seal[1].portable_whiteouts
+
+    def is_used(self, image_id: str) -> bool:
+        return files.is_locked(self.lock_path(image_id))
+
+    def use(self, image: StoredImage, on_read: Callable[[int], None] = lambda _bytes: None) -> int:
+        """Unpack an image if needed, and take a shared lock on it. Raises BadImage or OSError.
 
         Return the lock's file descriptor, which the caller must close.
         """
-        while True:
-            lock = self._lock(image.image_id)
-            fcntl.flock(lock, fcntl.LOCK_SH)
-            is_ready = image.image_id in self._verified and self.is_unpacked(image.image_id)
-            if is_ready and self._is_current(image.image_id, lock):
-                os.utime(self.path(image.image_id))
-                return lock
+        lock = self._hold(image)
+        try:
+            if not self.is_unpacked(image):
+                with self._store.lease(layer.digest for layer in image.layers):
+                    self._unpack(image, on_read)
+        except BaseException:
             os.close(lock)
-            with self._only_one(image.image_id):
-                if not self._is_intact(image.image_id):
-                    self._unpack(image)
-                self._delete_replaced(image.image_id)
-                self._verified.add(image.image_id)
+            raise
+        return lock
 
-    def _is_intact(self, image_id: str) -> bool:
-        root = self.root(image_id)
-        seal = state_files.read_disposable(f"{root}.seal", bytes)
-        return self.is_unpacked(image_id) and (image_id in self._verified or seal == _seal_of(root))
+    def _hold(self, image: StoredImage) -> int:
+        path, keys = self.lock_path(image.image_id), set(layer_keys(image))
+        with self._store.locked():
+            os.makedirs(path.parent, mode=0o700, exist_ok=True)
+            if not keys:
+                path.with_name("empty").mkdir(exist_ok=True)
+                path.with_name("empty").chmod(0o755)
+            # Images with one ID have different keys if their layers are compressed differently.
+            if not keys <= (listed := _listed_keys(path.parent)):
+                state_files.write_disposable_json(path.with_name("layers"), sorted(keys | listed))
+            return files.share_lock(path)
 
-    def _delete_replaced(self, image_id: str) -> None:
-        replaced = glob.glob(f"{glob.escape(self.root(image_id))}.replaced-*")
-        if replaced and not self.is_used(image_id):
-            for path in replaced:
-                _delete(path)
-
-    def _lock(self, image_id: str) -> int:
-        os.makedirs(self.path(image_id), mode=0o700, exist_ok=True)
-        path = os.path.join(self.path(image_id), "lock")
-        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-
-    def _is_current(self, image_id: str, lock: int) -> bool:
-        """Whether the locked file is still the image's lock file and has not been removed."""
+    def _unpack(self, image: StoredImage, on_read: Callable[[int], None]) -> None:
+        self._bounds.check_size(image.size_bytes)
+        keys = layer_keys(image)
+        blobs = [self._store.path(layer.digest) for layer in image.layers]
+        jobs = [
+            LayerJob(str(self._layers / key), blob, diff_id, key in self._verified)
+            for key, blob, diff_id in zip(keys, blobs, image.config.diff_ids, strict=True)
+        ]
         try:
-            return os.path.samestat(os.fstat(lock), os.stat(self.path(image_id) + "/lock"))
-        except FileNotFoundError:
-            return False
-
-    def _unpack(self, image: StoredImage) -> None:
-        """Unpack an image atomically, by filling a temporary directory and then renaming it."""
-        root, name = self.root(image.image_id), image.image_id.removeprefix("sha256:")
-        new = os.path.join(self._folder, f"new-{name}-{self._root_name}")
-        records.remove_tree(new)  # A crash may have interrupted an earlier attempt.
-        os.makedirs(new, mode=0o700)
-        os.chmod(new, 0o755)
-        try:
-            self._apply_layers(image, new)
-            os.makedirs(self.path(image.image_id), mode=0o700, exist_ok=True)
-            with contextlib.suppress(FileNotFoundError):  # Containers may still use these files.
-                os.rename(root, f"{root}.replaced-{uuid.uuid4().hex}")
-            state_files.publish(new, root)
-            state_files.write_disposable(f"{root}.seal", _seal_of(root))
-        finally:
-            records.remove_tree(new)
-
-    def _apply_layers(self, image: StoredImage, root: str) -> None:
-        totals = UnpackTotals()
-        for layer, diff_id in zip(image.layers, image.config.diff_ids, strict=True):
-            path = self._store.path(layer.digest)
-            try:
-                with open(path, "rb") as file:
-                    unpack(file, root, self._bounds, totals, diff_id)
-            except (BadImage, OSError):
-                # All damaged layers go at once, so that one more pull is enough.
-                lost = [each for each in image.layers if not self._store.verify(each.digest)]
-                if layer not in lost:
-                    raise
+            self._run_unpacker(jobs, on_read)
+        except (BadImage, OSError):
+            # All damaged layers go at once, so that one more pull is enough.
+            if lost := [each for each in image.layers if not self._store.verify(each.digest)]:
+                path = self._store.path(lost[0].digest)
                 raise DamagedFile(f"{path} is damaged: pull or load the image again") from None
+            raise
+        self._verified.update(keys)
 
-    @contextlib.contextmanager
-    def _only_one(self, image_id: str) -> Iterator[None]:
-        os.makedirs(self._folder, mode=0o700, exist_ok=True)
-        name = f".{image_id.removeprefix('sha256:')}.unpacking"
-        with open(os.path.join(self._folder, name), "w", encoding="utf-8") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
-            yield
-
-    def is_used(self, image_id: str) -> bool:
-        if not os.path.isdir(self.path(image_id)):
-            return False
-        lock = self._lock(image_id)
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-        finally:
-            os.close(lock)
-        return False
+    def _run_unpacker(self, jobs: Sequence[LayerJob], on_read: Callable[[int], None]) -> None:
+        command = [*self._launcher, *python_command(f"{unpacker.__name__}:main")]
+        pipe, cause = subprocess.PIPE, ""
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT) as child:
+            assert child.stdin is not None
+            assert child.stdout is not None
+            with contextlib.suppress(BrokenPipeError), child.stdin as request:
+                request.write(json.dumps({"layers": jobs, "bounds": vars(self._bounds)}).encode())
+            for line in child.stdout:
+                if line.strip().isdigit():
+                    on_read(int(line))
+                else:
+                    cause = line.decode(errors="replace").strip()
+        if child.returncode == unpacker.BAD_IMAGE:
+            raise BadImage(cause)
+        if child.returncode:
+            raise OSError(cause or f"the unpacking process exited with code {child.returncode}")
 
     def remove(self, image_id: str) -> None:
-        """Rename an image's directory and then delete it. Raises InUse."""
-        if not os.path.isdir(self.path(image_id)):
-            return
-        lock = self._lock(image_id)
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            gone = os.path.join(self._folder, f"gone-{uuid.uuid4().hex}")
-            os.rename(self.path(image_id), gone)
-            self._verified.discard(image_id)
-        except BlockingIOError:
-            raise InUse(f"image {image_id} is in use") from None
-        finally:
-            os.close(lock)
-        _delete(gone)
+        """Remove an image with its names, and free its space. Raises InUse."""
+        if self.is_used(image_id):
+            raise InUse(f"image {image_id} is in use")
+        self._store.forget(image_id)
+        self.collect()
 
-    def sweep(self) -> None:
-        """Delete the directories of removed images and of interrupted operations."""
-        known = {image.image_id.removeprefix("sha256:") for image in self._store.images()}
-        for entry in list(os.scandir(self._folder)) if os.path.isdir(self._folder) else ():
-            if entry.name.startswith("gone-"):
-                _delete(entry.path)
-            elif entry.name.startswith((".", "new-")):
-                if time.time() - entry.stat().st_mtime > _ABANDONED_S:
-                    _delete(entry.path) if entry.is_dir() else os.unlink(entry.path)
-            elif entry.name not in known:
-                with contextlib.suppress(InUse):
-                    self.remove(f"sha256:{entry.name}")
+    def collect(self, *, former_trees: bool = False) -> None:
+        """Delete the blobs and layers that neither a named image nor a container needs.
+
+        `former_trees` also deletes the unused trees of earlier releases. An image volume does not
+        lock such a tree while its kubelet restarts, so a starting kubelet must not set this.
+        """
+        self._store.collect()
+        with self._store.locked():
+            images = self._store.images()
+            named = {self.lock_path(image.image_id).parent for image in images}
+            used: set[str] = set()
+            for root in _list(self._roots):
+                if root.is_dir() and files.is_locked(root / "lock"):
+                    used |= _listed_keys(root)
+                elif root not in named or (former_trees and any(root.glob("fs*"))):
+                    self._discard(root)
+            reachable = used.union(*map(layer_keys, images))
+            for layer in _list(self._layers):
+                if layer.name not in reachable:
+                    self._discard(layer)
+                elif layer.name not in used:
+                    for tree in [*layer.glob("*.replaced-*"), *layer.glob("*.new")]:
+                        self._discard(tree)
+        self._empty_trash()
+
+    def _discard(self, path: Path) -> None:
+        # Files of another ID mapping are left to the kubelet that created them.
+        with contextlib.suppress(PermissionError, FileNotFoundError):
+            path.rename(Path(self._store.folder, f"trash-{uuid.uuid4().hex}"))
+
+    def _empty_trash(self) -> None:
+        if trash := [path.name for path in Path(self._store.folder).glob("trash-*")]:
+            removal = [*self._launcher, "rm", "-rf", "--", *trash]
+            subprocess.run(removal, cwd=self._store.folder, capture_output=True, check=False)
+
+
+def _listed_keys(root: Path) -> set[str]:
+    return state_files.read_disposable_json(root / "layers", set[str]) or set()
+
+
+def _list(directory: Path) -> list[Path]:
+    return list(directory.iterdir()) if directory.is_dir() else []

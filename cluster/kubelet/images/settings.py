@@ -2,6 +2,7 @@
 
     registries:
       docker.io: {mirrors: ["http://10.0.0.5:5000"]}     tried in order, before the registry
+      ghcr.io: {mirrors: ["https://USER:PASSWORD@cache.example.com"]}
       quay.io: {server: "https://quay.example.com"}      the registry's actual address
       10.0.0.5:5000: {plain_http: true}
       registry.example.com: {ca: /etc/ca.pem}     or {insecure: true} to skip verification
@@ -18,9 +19,10 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from cluster.kubelet.images.names import DEFAULT_REGISTRY
+from cluster.kubelet.runtimes.images import Credentials
 from cluster.machinery import config_files
 from cluster.machinery.config_files import FieldError
 
@@ -44,6 +46,10 @@ class Endpoint:
     """The proxy settings. See `proxies`."""
     is_tls_optional: bool = False
     """Whether to fall back to plain HTTP if the server does not use TLS."""
+    credentials: Credentials | None = None
+    """The user and password from the endpoint's URL."""
+    identity: Mapping[str, str] | None = None
+    """For another node: the files `ca`, `cert` and `key`."""
 
     @property
     def authority(self) -> str:
@@ -82,7 +88,10 @@ class Registries:
         tls = found.scheme == "https"
         port = found.port or (443 if tls else 80)
         rest = (like.insecure, like.ca, found.path.rstrip("/"), self._proxies)
-        return Endpoint(found.hostname or "", port, tls, *rest)
+        credentials = None
+        if found.username or found.password:
+            credentials = Credentials(unquote(found.username or ""), unquote(found.password or ""))
+        return Endpoint(found.hostname or "", port, tls, *rest, credentials=credentials)
 
 
 def parse(value: Any, proxies: Mapping[str, str] | None = None) -> Registries:
@@ -104,8 +113,15 @@ def check_file(value: Mapping[str, Any]) -> None:
         if "://" in name:
             hint = "use the bare host name, and `plain_http: true` for HTTP"
             raise FieldError(name, f"registries: {name}: a key must not have a scheme; {hint}")
+        registry = _registry(name, given)
+        if any(
+            "@" in url and "@" not in urlsplit(url).netloc
+            for url in (*registry.mirrors, registry.server)
+        ):
+            hint = "write /, ? and # in a password as %2F, %3F and %23"
+            raise FieldError(name, f"registries: {name}: invalid URL; {hint}")
         # Nodes read the file, and they may run on other hosts.
-        if (ca := _registry(name, given).ca) and not os.path.isfile(ca):
+        if (ca := registry.ca) and not os.path.isfile(ca):
             text = "registries: %s: ca file %s is not on this host; it must exist on every node"
             log.warning(text, name, ca)
 

@@ -5,6 +5,9 @@ tools can read it. The host's nodes and the `raykube` command share it. Writers 
 `lock`. Readers need no lock, because files are replaced atomically. Blobs and names are durable.
 A blob that turns out to be damaged is deleted, so that the next pull or load replaces it. All calls
 block.
+
+`catalog.json` is the host's copy of the cluster's loaded images (see `catalog`). A blob is kept
+while a name, the catalog or a locked file in `leases/` refers to it.
 """
 
 from __future__ import annotations
@@ -15,14 +18,16 @@ import hashlib
 import os
 import time
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import IO
 
-from actors import state_files
-from cluster.kubelet.images import documents
+from actors import files, state_files
+from cluster.kubelet.images import catalog, documents
+from cluster.kubelet.images.catalog import Catalog, CatalogEntry
 from cluster.kubelet.images.documents import BadImage, Descriptor, ImageConfig, Manifest
-from cluster.kubelet.images.names import Reference
+from cluster.kubelet.images.names import Reference, parse
 from cluster.machinery.meta import Object
 
 _NAME = "io.containerd.image.name"
@@ -30,6 +35,8 @@ _DIGEST = "dev.raykube.image.digest"
 _LOADED = "dev.raykube.image.loaded"
 _PART_AGE_S_MAX = 24 * 3600.0
 _CHUNK_BYTES = 1 << 20
+ALL_BLOBS = "*"
+"""Leases all blobs, for an operation that does not know their digests in advance."""
 
 
 @dataclass(frozen=True)
@@ -56,19 +63,26 @@ class StoredImage:
 
 
 class ImageStore:
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, on_write: Callable[[int], None] = lambda _bytes: None) -> None:
+        """`on_write` gets the size of each chunk that `add_stream` stores."""
+        self._on_write = on_write
         self.folder = os.path.abspath(folder)
         self._blobs = os.path.join(self.folder, "blobs", "sha256")
         self._index = os.path.join(self.folder, "index.json")
         self._read: tuple[tuple[int, int], list[StoredImage]] | None = None
+        self._catalog_path = os.path.join(self.folder, "catalog.json")
+        self._catalog: tuple[tuple[int, int], Catalog] | None = None
+        self._leases = Path(self.folder, "leases")
+        self.node_lock = Path(self.folder, "nodes.lock")
+        """Nodes that share this store with other hosts hold a shared lock on this file."""
 
     def create(self) -> None:
         """Create the store with owner-only access, since layers may contain setuid programs."""
         state_files.make_directory(self._blobs)
         os.chmod(self.folder, 0o700)
-        state_files.write_disposable(
-            os.path.join(self.folder, "oci-layout"), b'{"imageLayoutVersion": "1.0.0"}'
-        )
+        layout = os.path.join(self.folder, "oci-layout")
+        if state_files.read_disposable(layout, bytes) is None:
+            state_files.write_disposable(layout, b'{"imageLayoutVersion": "1.0.0"}')
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -79,6 +93,18 @@ class ImageStore:
             yield
 
     # Blobs.
+
+    def lease(self, digests: Iterable[str]) -> IO[bytes]:
+        """Protect blobs from `collect` until the returned file is closed."""
+        with self.locked():
+            self._leases.mkdir(exist_ok=True)
+            path = self._leases / uuid.uuid4().hex
+            state_files.write_disposable_json(path, list(digests))
+            return open(files.share_lock(path), "rb")
+
+    def blobs_of(self, repository: str) -> set[str]:
+        """Return the digests of the stored blobs that belong to images of one repository."""
+        return set(filter(self.has, self._reachable(repository)))
 
     def path(self, digest: str) -> str:
         return os.path.join(self._blobs, digest.removeprefix("sha256:"))
@@ -127,6 +153,7 @@ class ImageStore:
                         raise BadImage(f"blob {wanted.digest} is longer than announced")
                     hasher.update(chunk)
                     file.write(chunk)
+                    self._on_write(len(chunk))
             found = Descriptor("sha256:" + hasher.hexdigest(), size)
             if wanted is not None and (found.digest, size) != (wanted.digest, wanted.size_bytes):
                 raise BadImage(f"blob {wanted.digest}: got {size} bytes with digest {found.digest}")
@@ -139,6 +166,12 @@ class ImageStore:
     def part_path(self, digest: str) -> str:
         """Return the path of a blob's partial download."""
         return self.path(digest) + ".part"
+
+    def part_bytes(self, digest: str) -> int:
+        try:
+            return os.path.getsize(self.part_path(digest))
+        except FileNotFoundError:
+            return 0
 
     def finish_part(self, wanted: Descriptor) -> None:
         """Verify and commit a download. Raises BadImage and discards it on a mismatch."""
@@ -157,10 +190,7 @@ class ImageStore:
 
     def images(self) -> list[StoredImage]:
         """Return all stored images, skipping those with corrupt files."""
-        state = (0, 0)
-        with contextlib.suppress(FileNotFoundError):
-            status = os.stat(self._index)
-            state = (status.st_ino, status.st_mtime_ns)
+        state = _file_state(self._index)
         if (cached := self._read) is None or cached[0] != state:
             entries = state_files.salvage_record(self._index, _parse_index) or []
             cached = self._read = (state, _load(self, entries))
@@ -172,7 +202,7 @@ class ImageStore:
         problems = {}
         for entry in self._entries():
             name = _name_of(entry)
-            if name not in intact and _LOADED in (entry.get("annotations") or {}):
+            if name not in intact and _is_loaded(entry):
                 try:
                     _stored(self, documents.index({"manifests": [entry]})[0], [entry])
                 except BadImage as error:
@@ -184,13 +214,18 @@ class ImageStore:
 
     def forget_name(self, name: str) -> None:
         with self.locked():
-            self._write_entries([each for each in self._entries() if _name_of(each) != name])
+            entries = [each for each in self._entries() if _name_of(each) != name]
+            self._commit(entries, self._with_changes({name: CatalogEntry(0)}))
 
     def find(self, name: Reference) -> StoredImage | None:
         return next((image for image in self.images() if image.is_named(name)), None)
 
     def by_id(self, image_id: str) -> StoredImage | None:
         return next((image for image in self.images() if image.image_id == image_id), None)
+
+    def describe(self, manifest: Descriptor) -> StoredImage:
+        """Return an image whose blobs are stored, without its names. Raises BadImage."""
+        return _stored(self, manifest, [])
 
     def name(
         self, manifest: Descriptor, names: Iterable[Reference], *, loaded: bool = False
@@ -200,28 +235,119 @@ class ImageStore:
         All of the image's blobs must already be stored. A tag that points to another image is moved
         to this one. If a name includes a digest, it is the digest by which the image was pulled.
         """
-        stored = _stored(self, manifest, [])
+        stored = self.describe(manifest)
         with self.locked():
-            entries = self._entries()
+            entries, changes = self._entries(), {}
             for name in names:
-                entries = [e for e in entries if not _is_replaced(e, name, manifest.digest)]
-                entries.append(_entry(manifest, name, loaded=loaded))
-            self._write_entries(entries)
+                entries = _with_entry(entries, manifest, name, loaded=loaded)
+                if loaded:
+                    changes[name.tagged or str(name)] = _catalog_entry(stored, name.digest)
+            self._commit(entries, self._with_changes(changes))
+        return self.by_id(stored.image_id) or stored
+
+    def name_fetched(self, manifest: Descriptor, key: str) -> StoredImage:
+        """Name a loaded image that came from another host, unless it was replaced meanwhile."""
+        stored = self.describe(manifest)
+        with self.locked():
+            entry = self.catalog().get(key)
+            if entry is not None and entry.manifest == manifest.digest:
+                name = parse(key).with_digest(entry.digest)
+                entries = _with_entry(self._entries(), manifest, name, loaded=True)
+                self._commit(entries, self.catalog())
         return self.by_id(stored.image_id) or stored
 
     def forget(self, image_id: str) -> None:
         """Remove an image's names and the blobs that no other image needs."""
         with self.locked():
-            images = self.images()
-            gone = [image for image in images if image.image_id == image_id]
-            digests = {image.manifest.digest for image in gone}
             entries = self._entries()
-            digests |= {e["digest"] for e in entries if self._config_of(e) == image_id}
-            self._write_entries([e for e in entries if e.get("digest") not in digests])
-            left = _needed(image for image in images if image.image_id != image_id)
-            for digest in (_needed(gone) | digests) - left:
-                with contextlib.suppress(FileNotFoundError):
-                    os.unlink(self.path(digest))
+            gone = [each for each in entries if self._config_of(each) == image_id]
+            removals = {_name_of(each): CatalogEntry(0) for each in gone if _is_loaded(each)}
+            kept = [each for each in entries if each not in gone]
+            self._commit(kept, self._with_changes(removals))
+        self.collect()
+
+    # The catalog.
+
+    def has_catalog(self) -> bool:
+        return state_files.has_record(self._catalog_path)
+
+    def catalog(self) -> Catalog:
+        """Return the catalog. If it is damaged, the next merge restores it."""
+        state = _file_state(self._catalog_path)
+        if (cached := self._catalog) is None or cached[0] != state:
+            entries = state_files.salvage_record(self._catalog_path, _parse_catalog) or {}
+            cached = self._catalog = (state, entries)
+        return cached[1]
+
+    def merge_catalog(self, shared: Catalog, is_used: Callable[[str], bool]) -> bool:
+        """Apply the loads and removals of other hosts. Return whether there may be garbage."""
+        with self.locked():
+            entries = self._entries()
+            own = {**self._uncatalogued(entries), **self.catalog()}
+            merged = catalog.merge(own, shared)
+
+            def is_outdated(entry: Object) -> bool:
+                name = _name_of(entry)
+                if name not in merged:
+                    return False
+                if not _is_loaded(entry):  # Only a later load replaces a pulled image.
+                    return bool(merged[name].manifest) and merged[name] != own.get(name)
+                if not merged[name].manifest:  # The pods of a removed image can still restart.
+                    return not is_used(self._config_of(entry))
+                return bool(merged[name].manifest != entry.get("digest"))
+
+            return self._commit([each for each in entries if not is_outdated(each)], merged)
+
+    def _uncatalogued(self, entries: list[Object]) -> Catalog:
+        """Describe the images that an earlier release has loaded."""
+        known, added = self.catalog(), {}
+        for entry in entries:
+            if _is_loaded(entry) and _name_of(entry) not in known:
+                for image in _load(self, [entry]):
+                    loaded_ms = int(os.path.getmtime(self.path(image.manifest.digest)) * 1000)
+                    described = _catalog_entry(image, _pull_digest(entry))
+                    added[_name_of(entry)] = replace(described, version=loaded_ms)
+        return added
+
+    def _with_changes(self, changes: Catalog) -> Catalog:
+        own, now_s = self.catalog(), time.time()
+        newer = {
+            name: replace(entry, version=catalog.next_version(own, name, now_s))
+            for name, entry in changes.items()
+        }
+        return catalog.merge(own, newer)
+
+    def _commit(self, entries: list[Object], loaded: Catalog) -> bool:
+        """Write the names and the catalog. Return whether a blob has become unreachable."""
+        record = _encode_catalog(loaded)
+        is_new_catalog = record != _encode_catalog(self.catalog()) or not self.has_catalog()
+        is_new_index = entries != self._entries()
+        if not (is_new_catalog or is_new_index):
+            return False
+        before = self._reachable()
+        if is_new_catalog:
+            state_files.write_record(self._catalog_path, record)
+            self._catalog = None
+        if is_new_index:
+            self._write_entries(entries)
+        garbage = before - self._reachable()
+        for digest in garbage:  # `collect` spares recent blobs.
+            with contextlib.suppress(FileNotFoundError):
+                os.utime(self.path(digest), (0, 0))
+        return bool(garbage)
+
+    def _reachable(self, repository: str = "") -> set[str]:
+        """Return the blobs of the named and the catalogued images, by default of all of them."""
+        images = [(_name_of(e), str(e.get("digest")), _pull_digest(e)) for e in self._entries()]
+        images += [(name, each.manifest, "") for name, each in self.catalog().items()]
+        digests = set()
+        for name, manifest_digest, index_digest in images:
+            if manifest_digest and repository in ("", _repository_of(name)):
+                digests |= {manifest_digest, index_digest or manifest_digest}
+                with contextlib.suppress(BadImage):
+                    manifest = self.manifest(manifest_digest)
+                    digests |= {each.digest for each in (manifest.config, *manifest.layers)}
+        return digests
 
     def _config_of(self, entry: Object) -> str:
         try:
@@ -232,10 +358,17 @@ class ImageStore:
     def collect(self) -> int:
         """Remove unused blobs and abandoned downloads, and return the bytes freed.
 
-        Recent blobs are kept, because a pull writes its blobs before its names.
+        Recent blobs are kept, so that a failed pull can continue later.
         """
         with self.locked():
-            used = _needed(_load(self, self._entries()))
+            used = self._reachable()
+            for lease in list(self._leases.glob("*")):
+                if files.is_locked(lease):
+                    used.update(state_files.read_disposable_json(lease, list) or ())
+                else:
+                    lease.unlink()
+            if ALL_BLOBS in used:
+                return 0
             return sum(_remove_old(entry, used) for entry in list(os.scandir(self._blobs)))
 
     def _entries(self) -> list[Object]:
@@ -262,19 +395,46 @@ def _describe_file(path: str) -> Descriptor:
         return Descriptor("sha256:" + hashlib.file_digest(file, "sha256").hexdigest(), file.tell())
 
 
-def _needed(images: Iterable[StoredImage]) -> set[str]:
-    """Return the digests of these images' blobs."""
-    found = set()
-    for image in images:
-        found |= {image.manifest.digest, image.image_id, *(each.digest for each in image.layers)}
-    return found
+def _repository_of(name: str) -> str:
+    return name.partition("@")[0] if "@" in name else name.rpartition(":")[0]
+
+
+def _is_loaded(entry: Object) -> bool:
+    return _LOADED in (entry.get("annotations") or {})
+
+
+def _pull_digest(entry: Object) -> str:
+    return str((entry.get("annotations") or {}).get(_DIGEST, "")).partition("@")[2]
+
+
+def _file_state(path: str) -> tuple[int, int]:
+    try:
+        status = os.stat(path)
+    except FileNotFoundError:
+        return 0, 0
+    return status.st_ino, status.st_mtime_ns
+
+
+def _parse_catalog(record: Object) -> Catalog:
+    return {name: CatalogEntry(**fields) for name, fields in record.items()}
+
+
+def _encode_catalog(entries: Catalog) -> Object:
+    return {name: vars(entry) for name, entry in entries.items()}
+
+
+def _catalog_entry(image: StoredImage, digest: str) -> CatalogEntry:
+    return CatalogEntry(0, image.manifest.digest, image.image_id, digest, image.size_bytes)
 
 
 _YOUNG_S = 3600.0
 
 
 def _remove_old(entry: os.DirEntry[str], used: set[str]) -> int:
-    found = entry.stat()
+    try:
+        found = entry.stat()
+    except FileNotFoundError:  # A download has just finished.
+        return 0
     limit_s = _PART_AGE_S_MAX if entry.name.endswith(".part") else _YOUNG_S
     age_s = time.time() - found.st_mtime
     if "sha256:" + entry.name in used or age_s < limit_s:
@@ -334,6 +494,15 @@ def _entry(manifest: Descriptor, name: Reference, *, loaded: bool) -> Object:
     kind = manifest.media_type or documents.OCI_MANIFEST
     found = {"mediaType": kind, "digest": manifest.digest, "size": manifest.size_bytes}
     return found | {"annotations": notes}
+
+
+def _with_entry(
+    entries: list[Object], manifest: Descriptor, name: Reference, *, loaded: bool
+) -> list[Object]:
+    new = _entry(manifest, name, loaded=loaded)
+    if new in entries:
+        return entries
+    return [*(each for each in entries if not _is_replaced(each, name, manifest.digest)), new]
 
 
 def _is_replaced(entry: Object, name: Reference, digest: str) -> bool:

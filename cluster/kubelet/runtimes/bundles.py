@@ -10,10 +10,11 @@ import resource
 import stat
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 from actors import state_files
 from cluster.kubelet.cgroups.tree import Tree
+from cluster.kubelet.images import layer_stack
 from cluster.kubelet.images.local import UnpackedImage
 from cluster.kubelet.runtimes import (
     image_process,
@@ -25,7 +26,7 @@ from cluster.kubelet.runtimes import (
     seccomp_profiles,
 )
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import bundle, capabilities, id_maps, paths, users
+from cluster.kubelet.runtimes.helpers import bundle, capabilities, id_maps, users
 from cluster.kubelet.runtimes.helpers.bundle import Json
 from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
 from cluster.kubelet.volumes import directories
@@ -48,7 +49,7 @@ def write(
     `record` holds the fields that the runtime adds to `spec.json`.
     """
     from_image = image_process.of(spec, image)
-    kept = ("root", "image_lock", "image_id", "stop_signal")
+    kept = ("layers", "image_lock", "image_id", "stop_signal")
     record = record | {key: from_image[key] for key in kept if key in from_image}
     program = _program(spec, from_image)
     if placement.has_single_id and image is not None and _may_change_ids(spec, program):
@@ -108,11 +109,11 @@ def _create_root(
         record["proot"] = record["proot"] | root
         return spec
     directories.create(os.path.join(folder, bundle.ROOTFS))
-    if "root" not in record:
+    if "layers" not in record:
         return spec
     if record["copies_root"]:
-        root_copies.create(folder, record["root"])
-    mounts = root_copies.create_volumes(folder, record["root"], volumes)
+        root_copies.create(folder, record["layers"])
+    mounts = root_copies.create_volumes(folder, record["layers"], volumes)
     return replace(spec, mounts=[*mounts, *spec.mounts])
 
 
@@ -141,12 +142,12 @@ def _program(spec: ContainerSpec, from_image: Json) -> Program:
     `from_image` is the result of `image_process.of`.
     """
     uid, gid, groups = spec.uid or 0, spec.gid or 0, list[int]()
-    if from_image.get("root"):
+    if from_image.get("layers"):
         try:
-            with paths.directory(from_image["root"]) as root:
-                uid, gid, groups = users.resolve(
-                    root, from_image["user"], spec.uid, spec.gid, strict_groups=spec.strict_groups
-                )
+            read = partial(layer_stack.read_text, from_image["layers"])
+            uid, gid, groups = users.resolve(
+                read, from_image["user"], spec.uid, spec.gid, strict_groups=spec.strict_groups
+            )
         except OSError as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from None
     # The primary group is also a supplementary one, so a setgid program cannot drop it.

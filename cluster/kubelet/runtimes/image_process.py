@@ -29,7 +29,7 @@ def of(spec: ContainerSpec, image: UnpackedImage | None) -> dict[str, Any]:
         raise RuntimeFailure("CreateContainerError", "no command specified")
     own = dict(each.partition("=")[::2] for each in config.env)
     return {
-        "root": image.root,
+        "layers": list(image.layers),
         "image_lock": image.lock_path,
         "image_id": image.reference,
         "command": words,

@@ -28,6 +28,8 @@ class Image:
     """Whether the image is exempt from garbage collection."""
     loaded: bool = False
     """Whether an administrator loaded the image, which lets all pods use it."""
+    is_remote: bool = False
+    """Whether the image was loaded on another host, and must be fetched before it is used."""
 
     @property
     def user(self) -> str:

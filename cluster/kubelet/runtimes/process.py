@@ -432,7 +432,7 @@ class ProcessRuntime:
         sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
         record: dict[str, Any] = {
             "executor": executor.command,
-            "copies_root": self._copies_roots,
+            "copies_root": self._copies_roots or (image is not None and not image.is_mountable),
             "grace_s": sandbox.grace_s,
             "is_pause": spec.name == HOLDER,
             "log_size_bytes_max": self._log_limits[0],

@@ -107,7 +107,7 @@ def create_root(
             Mount(each, each, read_only=True) for each in filter(os.path.exists, system["mounts"])
         ]
     else:
-        root_copies.create(folder, record["root"])
+        root_copies.create(folder, record["layers"])
     with paths.directory(root) as descriptor:
         _create_device_links(descriptor)
         _wrap_setpriv(descriptor)

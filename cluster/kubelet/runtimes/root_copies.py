@@ -5,22 +5,20 @@ All calls block, and raise OSError.
 
 from __future__ import annotations
 
-import contextlib
 import os
-import subprocess
 from collections.abc import Sequence
 
+from cluster.kubelet.images.flattening import flatten
 from cluster.kubelet.runtimes import pod_directories, records
 from cluster.kubelet.runtimes.base import Mount
-from cluster.kubelet.runtimes.helpers import paths
 from cluster.kubelet.runtimes.helpers.bundle import ROOTFS
 
 _MARKER = "copied"
 
 
-def create(folder: str, image_root: str) -> None:
+def create(folder: str, layers: Sequence[str]) -> None:
     """Copy an image to a bundle's root directory."""
-    _copy(image_root, os.path.join(folder, ROOTFS))
+    flatten(layers, os.path.join(folder, ROOTFS))
     with open(os.path.join(folder, _MARKER), "wb"):
         pass
 
@@ -39,24 +37,11 @@ def remove(folder: str) -> None:
     records.remove_tree(os.path.join(folder, ROOTFS))
 
 
-def create_volumes(folder: str, image_root: str, targets: Sequence[str]) -> list[Mount]:
+def create_volumes(folder: str, layers: Sequence[str], targets: Sequence[str]) -> list[Mount]:
     """Create a directory in the bundle for each VOLUME of an image, with the image's files."""
     mounts = [Mount(f"{folder}/volumes/{index}", target) for index, target in enumerate(targets)]
     for mount in mounts:
         os.makedirs(mount.source)
         os.chmod(mount.source, 0o755)
-        with (
-            contextlib.suppress(FileNotFoundError),
-            paths.directory(image_root) as root,
-            paths.resolve(root, mount.target) as original,
-        ):
-            _copy(image_root + original.path, mount.source)
+        flatten(layers, mount.source, mount.target)
     return mounts
-
-
-def _copy(source: str, target: str) -> None:
-    # cp keeps hard links, and shares the data blocks on file systems that can clone files.
-    result = subprocess.run(["cp", "-a", f"{source}/.", f"{target}/"], capture_output=True)
-    if result.returncode:
-        cause = result.stderr.decode(errors="replace").partition("\n")[0]
-        raise OSError(f"failed to copy the image's files: {cause}")

@@ -12,6 +12,7 @@ from cluster.client.reviews import Reviews, identity
 from cluster.kubelet.serving.http_server import Request
 
 SUBRESOURCES = {"stats": ("stats",), "metrics": ("metrics",), "logs": ("log",),
+                "images": ("images", "proxy"),
                 "pods": ("pods", "proxy"), "runningpods": ("pods", "proxy"),
                 "healthz": ("healthz", "proxy"), "configz": ("configz", "proxy")}  # fmt: skip
 """The node subresources by first path segment. Access to any one of them is enough."""

@@ -33,6 +33,7 @@ class Request:
     """The client certificate, as `ssl.getpeercert` returns it."""
     headers: Mapping[str, str] = field(default_factory=dict)
     values: Mapping[str, list[str]] = field(default_factory=dict)
+    body: bytes = b""
 
 
 @dataclass(frozen=True)
@@ -84,7 +85,7 @@ class HandlerAdapter:
     async def _answer(self, given: messages.Request) -> Response | Upgrade:
         query = {name: values[-1] for name, values in given.query.items()}
         peer, headers = given.peer_certificate, given.headers
-        request = Request(given.method, given.path, query, peer, headers, given.query)
+        request = Request(given.method, given.path, query, peer, headers, given.query, given.body)
         try:
             return await self._handler(request)
         except Exception as error:

@@ -66,6 +66,8 @@ class KubeletServer:
         self._health = health_pages()
         self.pages: dict[str, Page] = {}
         """Additional pages by path."""
+        self.images: Callable[[Request], Awaitable[Response]] | None = None
+        """Handles the requests below /images/."""
         self.log_folder = ""
         """The node's log directory, or "" to serve no log files."""
         self.tells_services = False
@@ -101,6 +103,8 @@ class KubeletServer:
             return _text(401, "Unauthorized")
         if request.path.startswith(routes.PREFIXES) and request.method in ("GET", "POST"):
             return await self._streams.handle(request)
+        if request.path.startswith("/images/") and self.images is not None:
+            return await self.images(request)
         if request.method != "GET":
             return _text(405, "method not allowed\n")
         if request.path.startswith("/containerLogs/"):

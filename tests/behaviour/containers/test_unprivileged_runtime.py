@@ -80,7 +80,9 @@ def test_hosts_with_different_id_mappings_share_an_image_store(home: Path) -> No
     run("user", use_image_and_host_files, home)
     run("single", use_image_and_host_files, home)
     run("subordinate", remove_image, home)
-    assert not list(home.glob("images/roots/[!.]*"))
+    assert not [
+        path for each in ("roots/*", "layers/*", "trash-*") for path in home.glob(f"images/{each}")
+    ]
 
 
 async def change_users_and_use_volumes(node: Node) -> None:

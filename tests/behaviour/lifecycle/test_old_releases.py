@@ -10,9 +10,11 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import image_archives
 import pytest
+from node_cluster import IDLE
 from other_user import PROJECT
-from patience import eventually
+from patience import eventually, seconds
 from ray_machines import Machine
 from stateful_cluster import StatefulCluster, temporary
 
@@ -25,10 +27,11 @@ from cluster.machinery.status import ApiError
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timeout(600),
-    pytest.mark.needs("cluster", "pod-networks", "other-user", "old-releases"),
+    pytest.mark.needs("cluster", "pod-networks", "other-user", "old-releases", "busybox"),
 ]
 LAST, USER = "ac3734fc", 12322
 BEFORE_STORE_IDS = "cbf0b376"
+IMAGE = "loaded:1"
 
 
 def install(cluster: StatefulCluster, commit: str = "") -> None:
@@ -69,6 +72,18 @@ def writing(cluster: StatefulCluster) -> Iterator[None]:
         print(f"{len(acknowledged)} acknowledged writes")
 
 
+def start_image_pod(cluster: StatefulCluster, name: str) -> None:
+    """Start a pod that has the loaded image as its root and as a volume."""
+    container = {"name": "main", "image": IMAGE, "command": ["sh", "-c", IDLE]}
+    spec = {
+        "containers": [container | {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}],
+        "volumes": [{"name": "v", "image": {"reference": IMAGE}}],
+    }
+    with cluster.api() as api:
+        api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
+        api.wait_ready("pod", name, timeout_s=seconds(120))
+
+
 @pytest.mark.parametrize(
     ("commit", "user"),
     [
@@ -88,6 +103,8 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
         install(cluster, commit)
         cluster.raykube("up", "--nodes=1", "--chaos", "--no-ingress")
         cluster.fill()
+        cluster.raykube("image", "load", str(image_archives.busybox(cluster.home / "a.tar", IMAGE)))
+        start_image_pod(cluster, "before")
         old = {
             pid
             for pid, command in cluster.processes().items()
@@ -103,9 +120,15 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
         assert cluster.components()["node-0"]["certificates_expire_s"]  # Only new code reports it.
         assert spec_file.read(cluster.directory).store_ids
         cluster.assert_whole()
+        start_image_pod(cluster, "after")
+        other = image_archives.busybox(cluster.home / "b.tar", IMAGE, User="guest")
+        cluster.raykube("images", "load", str(other))  # Replacing the tag collects garbage.
         with cluster.api() as api:
-            (pod,) = api.list("pods", "default")
-        assert pod["status"]["containerStatuses"][0]["restartCount"] == 0
+            for name in ("before", "after"):
+                read = api.kubectl("exec", name, "--", "cat", "/etc/group", "/v/etc/group")
+                assert read.count("media") == 2
+            pods = api.list("pods", "default")
+        assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods] == [0, 0, 0]
 
 
 @pytest.mark.more

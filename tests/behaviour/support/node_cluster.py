@@ -45,6 +45,7 @@ class Cluster:
         node: Mapping[str, Any] | None = None,
         own_networks: bool = False,
         proxy_mode: str = "userspace",
+        shares_images: bool = False,
         **api_config: Any,
     ) -> None:
         """Start the cluster.
@@ -53,7 +54,7 @@ class Cluster:
         network namespaces and the cluster uses 10.x instead of 127.x addresses.
         """
         self.proxy_mode = proxy_mode
-        self._own_networks = own_networks
+        self._own_networks, self._shares_images = own_networks, shares_images
         self._pods = "10.88" if own_networks else f"127.{NETWORK}"
         self._services = "10.89" if own_networks else f"127.{NETWORK + 1}"
         self.folder, self._api_config, self._node_config = folder, api_config, node or {}
@@ -152,6 +153,7 @@ class Cluster:
             cluster_dns=f"{self._services}.0.10",
             cluster_domain="cluster.local",
             tls=self._files(f"{name}-server", names=[ip]),
+            image_client=self._client("system:images", ()) if self._shares_images else None,
             port=0,
             backoff_initial_s=0.5,
             **self._networks(),

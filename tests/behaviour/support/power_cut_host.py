@@ -152,7 +152,7 @@ class Host:
             api.kubectl("delete", "pods,pvc", others, "--wait=false")
             has_come = {
                 "pulling": lambda: registry.seen,
-                "unpacking": self.new_files("images/roots/*"),
+                "unpacking": self.new_files("images/layers/*"),
                 "starting a container": self.new_files("nodes/*/pods/*/containers/main/0"),
                 "backing up": self.new_files("backups/*"),
             }.get(moment, lambda: ledgers.get(pulled) and ledgers.get(loaded))

@@ -126,6 +126,9 @@ class OwnRegistry:
         self.rejections: dict[str, list[tuple[int, str]]] = {}
         """The status and Retry-After of the next responses, by a part of the request's path."""
         self.seen: list[tuple[str, dict[str, str]]] = []
+        self.manifest_gets = 0
+        """The requests that Docker Hub would count as pulls."""
+        self.has_head = self.has_ranges = True
         self.address = ""
 
 
@@ -134,6 +137,9 @@ class _Handler(BaseHTTPRequestHandler):
 
     def log_message(self, *_: object) -> None:
         return
+
+    def do_HEAD(self) -> None:
+        return self.do_GET() if self.registry.has_head else self._send(405, b"", {})
 
     def do_GET(self) -> None:
         own, url = self.registry, urlsplit(self.path)
@@ -151,6 +157,7 @@ class _Handler(BaseHTTPRequestHandler):
         if "/manifests/" in url.path:
             data = own.wrong.get("manifest") or own.blobs.get(own.top if ":" not in what else what)
             kind = own.media_type
+            own.manifest_gets += self.command == "GET"
         else:
             data, kind = own.wrong.get(what) or own.blobs.get(what), "application/octet-stream"
             if own.redirect and data is not None:
@@ -166,10 +173,11 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _send_part(self, data: bytes, kind: str, is_blob: bool) -> None:
         status, wanted = 200, self.headers.get("Range")
-        if wanted:
+        if wanted and self.registry.has_ranges:
             status, data = 206, data[int(wanted.removeprefix("bytes=").rstrip("-")) :]
         cut = self.registry.cut_bytes if is_blob else 0
-        self._send(status, data, {"Content-Type": kind}, cut)
+        headers = {} if is_blob else {"Docker-Content-Digest": digest(data)}
+        self._send(status, data, headers | {"Content-Type": kind}, cut)
 
     def _send(self, status: int, data: bytes, headers: dict[str, str], cut: int = 0) -> None:
         self.send_response(status)
@@ -177,7 +185,8 @@ class _Handler(BaseHTTPRequestHandler):
             self.send_header(name, value)
         self.send_header("Content-Length", str(len(data)))
         self.end_headers()
-        self.wfile.write(data[:cut] if cut else data)
+        if self.command != "HEAD":
+            self.wfile.write(data[:cut] if cut else data)
         self.close_connection = True
 
 

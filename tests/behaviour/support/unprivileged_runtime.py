@@ -2,6 +2,7 @@
 
 No cluster is started. On each host, /etc/hosts and directories below /usr are mounts.
 
+- "privileged": the host's root, as a reference.
 - "root": root without CAP_SYS_ADMIN, as in an unprivileged container.
 - "subordinate", "single": root of a user namespace, with 65,537 mapped IDs or with one.
 - "no-overlay": like "single", with the node's directory on overlayfs, as in a container.
@@ -95,7 +96,7 @@ def run(
     executor: str = "builtin",
 ) -> None:
     """Run a module-level coroutine function in new PID, network and mount namespaces."""
-    if host != "root":
+    if host not in ("root", "privileged"):
         subprocess.run(["chown", "-hR", "--from=0", f"{USER}:{USER}", home], check=True)
     arguments = [host, executor, str(home), scenario.__code__.co_filename, scenario.__name__]
     apart = ["unshare", "--net", "--ipc", "--pid", "--kill-child", "--mount-proc"]
@@ -178,7 +179,7 @@ def _main(host: str, executor: str, home: str, file: str, name: str) -> None:
     if host == "root":
         seccomp.install(seccomp.packed(seccomp.default_filter(())))
         capabilities.limit_bounding_set(capabilities.mask_of(capabilities.DEFAULT))
-    else:
+    elif host != "privileged":
         _become(host)
     _fork_and_reap()
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 4096))

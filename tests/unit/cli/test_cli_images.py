@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from cluster.cli.errors import CommandError
+from cluster.cli.images import load_progress
 from cluster.cli.main import cli
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
@@ -29,7 +31,7 @@ def run(*arguments: str) -> str:
     if isinstance(result.exception, CommandError):
         raise result.exception
     assert result.exit_code == 0, result.output
-    return result.output
+    return result.stdout
 
 
 def test_a_directory_is_loaded_listed_and_removed(folder: Path) -> None:
@@ -54,3 +56,18 @@ def test_errors_suggest_the_next_step(folder: Path) -> None:
         run("remove", "other")
     with pytest.raises(LifecycleError, match="invalid"):
         run("load", str(folder), "--as", "NOT/A:NAME:AT:ALL")
+
+
+def test_replacing_a_tag_frees_the_former_image(folder: Path) -> None:
+    for text in "ab":
+        (folder / "bin" / "tool").write_text(text)
+        run("load", str(folder), "--as", "mine:1")
+    store = clusters.folder("default") / "images"
+    assert [path.read_text() for path in store.rglob("tool")] == ["b"]
+    assert len(list(store.glob("blobs/*/*"))) == 3
+
+
+def test_a_long_load_shows_its_progress(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(load_progress, "FIRST_REPORT_S", 0.001)
+    result = CliRunner().invoke(cli, ["images", "load", str(folder), "--as", "mine:1"])
+    assert re.search(r"^(reading|unpacking) .* s\)$", result.stderr, re.MULTILINE)

@@ -7,6 +7,7 @@ container's program. Its `spec.json` describes the whole container.
 from __future__ import annotations
 
 import os
+from functools import partial
 
 from actors import state_files
 from cluster.kubelet.runtimes.helpers import bundle, capabilities, linux, paths, seccomp, users
@@ -55,7 +56,8 @@ def _user(folder: str, old: Json) -> Json:
             with paths.directory(old["root"]) as root:
                 strict = bool(old.get("strict_groups"))
                 given = old["user"], old["uid"], old["gid"]
-                uid, gid, groups = users.resolve(root, *given, strict_groups=strict)
+                read = partial(paths.read_text, root)
+                uid, gid, groups = users.resolve(read, *given, strict_groups=strict)
         groups = [gid, *groups, *old["groups"]]
     return {"uid": uid, "gid": gid, "additionalGids": groups}
 

@@ -44,14 +44,11 @@ def prepare(bundle: Bundle) -> None:
     elif "system" in record:
         os.makedirs("bare", exist_ok=True)
         _overlay("bare", "root", ROOTFS)
-    elif users is not None:
-        image = linux.clone_mount(record["root"])
-        linux.map_owners(image, users)
-        _attach(image, "image")
-        _overlay("image", "root", ROOTFS)
-        os.chown(ROOTFS, record["first_user"], record["first_user"])
     else:
-        _overlay(record["root"], "root", ROOTFS)
+        # During an upgrade, the previous release's kubelet still names a single directory.
+        _mount_image(record.get("layers") or [record["root"]], users)
+        if users is not None:
+            os.chown(ROOTFS, record["first_user"], record["first_user"])
     if system := record.get("system"):
         _mount_host_system(system)
 
@@ -92,16 +89,29 @@ def _attach(tree: int, path: str, flags: int = 0) -> None:
     os.close(tree)
 
 
+def _mount_image(layers: list[str], users: int | None) -> None:
+    # The mount options must fit into one page, so each layer gets a short name.
+    names = [f"lower/{index}" for index in range(len(layers))]
+    os.mkdir("lower")
+    for name, layer in zip(names, layers, strict=True):
+        if users is None:
+            os.symlink(layer, name)
+        else:
+            tree = linux.clone_mount(layer)
+            linux.map_owners(tree, users)
+            _attach(tree, name)
+    _overlay(":".join(names), "root", ROOTFS)
+
+
 def _overlay(lower: str, layer: str, target: str) -> None:
     for name in (f"upper/{layer}", f"work/{layer}"):
         os.makedirs(name, exist_ok=True)
     os.chmod(f"upper/{layer}", 0o755)
-    with paths.directory(lower) as held:
-        options = f"lowerdir={linux.path_of(held)},upperdir=upper/{layer},workdir=work/{layer}"
-        if not id_maps.available().is_complete:
-            # Without `volatile`, unmounting each of the many host overlays syncs the whole disk.
-            options += ",userxattr" if layer == "root" else ",userxattr,volatile"
-        linux.mount("overlay", target, "overlay", linux.MS_NODEV, options)
+    options = f"lowerdir={lower},upperdir=upper/{layer},workdir=work/{layer}"
+    if not id_maps.available().is_complete:
+        # Without `volatile`, unmounting each of the many host overlays syncs the whole disk.
+        options += ",userxattr" if layer == "root" else ",userxattr,volatile"
+    linux.mount("overlay", target, "overlay", linux.MS_NODEV, options)
     if os.statvfs(target).f_flag & os.ST_RDONLY:  # The kernel falls back to this without an error.
         raise OSError(errno.EROFS, "the node's directory cannot be the upper layer of an overlay")
 
@@ -117,7 +127,8 @@ def _mount_host_system(system: Json) -> None:
         os.mknod(f"upper{path}", stat.S_IFCHR, _WHITEOUT)
     for path in filter(os.path.isdir, system["folders"]):
         os.makedirs(f"{ROOTFS}{path}", exist_ok=True)
-        _overlay(path, path[1:], f"{ROOTFS}{path}")
+        with paths.directory(path) as lower:
+            _overlay(linux.path_of(lower), path[1:], f"{ROOTFS}{path}")
     for path in system["mounts"]:
         with contextlib.suppress(FileNotFoundError):  # Removed since the kubelet listed it.
             tree = linux.clone_mount(path)

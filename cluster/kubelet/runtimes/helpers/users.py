@@ -5,7 +5,8 @@ As in containerd and runc, a user or group name must have an entry, but a numeri
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from cluster.kubelet.runtimes.helpers import paths
 
@@ -13,10 +14,12 @@ _SIZE_BYTES_MAX = 1 << 20
 _ID_MAX = 2**31 - 1
 
 Entries = list[list[str]]
+Read = Callable[[str, int], str]
+"""Reads a file of the image up to a size. A missing file is empty."""
 
 
 def resolve(
-    root: int, image_user: str, uid: int | None, gid: int | None, *, strict_groups: bool
+    read: Read, image_user: str, uid: int | None, gid: int | None, *, strict_groups: bool
 ) -> tuple[int, int, list[int]]:
     """Return the container's UID, GID and supplementary groups, as defined by its image.
 
@@ -24,8 +27,8 @@ def resolve(
     group name.
     """
     user, _, group = ("" if uid is not None else image_user).partition(":")
-    entry = _entry(_entries(root, "/etc/passwd", 7), user or str(uid or 0))
-    groups = _entries(root, "/etc/group", 4)
+    entry = _entry(_entries(read, "/etc/passwd", 7), user or str(uid or 0))
+    groups = _entries(read, "/etc/group", 4)
     uid = _number(user) if uid is None else uid
     if uid is None:
         if entry is None:
@@ -38,7 +41,7 @@ def resolve(
 
 
 def home(root: int, uid: int) -> str:
-    entry = _entry(_entries(root, "/etc/passwd", 7), str(uid))
+    entry = _entry(_entries(partial(paths.read_text, root), "/etc/passwd", 7), str(uid))
     return (entry[5] if entry else "") or "/"
 
 
@@ -70,9 +73,9 @@ def _entry(entries: Entries, key: str) -> list[str] | None:
     return next((line for column in (0, 2) for line in entries if line[column] == key), None)
 
 
-def _entries(root: int, path: str, fields: int) -> Entries:
+def _entries(read: Read, path: str, fields: int) -> Entries:
     """Parse the well-formed lines of a passwd or group file."""
-    lines = [line.split(":") for line in paths.read_text(root, path, _SIZE_BYTES_MAX).splitlines()]
+    lines = [line.split(":") for line in read(path, _SIZE_BYTES_MAX).splitlines()]
     return [line for line in lines if len(line) >= fields and _has_ids(line, fields)]
 
 

@@ -1,21 +1,23 @@
 """Image volumes, which mount an image from the node's own store read-only.
 
-A lock prevents the image's removal while the volume is mounted (see `images.roots`), and `set_up`
-takes the lock again after a kubelet restart. Bind mounts require root, so without root the volume
-is a symlink.
+A volume is a tree of hard links to the image's layers, so it needs no mount, and keeps its files
+if the image is replaced. A lock prevents the image's removal (see `images.roots`).
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
+from collections.abc import Sequence
 
+from actors import state_files
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.images.access import ImageAccess
+from cluster.kubelet.images.flattening import flatten
 from cluster.kubelet.images.local import LocalImages, UnpackedImage
 from cluster.kubelet.images.manager import policy_of, pull_secrets
 from cluster.kubelet.images.names import InvalidName
+from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.images import PullFailed
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, NotReady, Object, VolumeSpec
@@ -25,7 +27,7 @@ class ImageVolume:
     name = "kubernetes.io/image"
 
     def __init__(self, images: LocalImages, access: ImageAccess) -> None:
-        self._images, self._access = images, access
+        self.images, self._access = images, access
         self._locks: dict[str, int] = {}
 
     def owns(self, wanted: VolumeSpec) -> bool:
@@ -52,7 +54,7 @@ class ImageVolume:
         self._locks[wanted.identity] = prepared.lock
         if old is not None:
             os.close(old)
-        await asyncio.to_thread(_show, prepared.root, placed.path)
+        await asyncio.to_thread(_show, prepared.layers, placed.path)
 
     async def _prepare(
         self, reference: str, policy: str, secrets: list[Object], pod: Object
@@ -63,12 +65,14 @@ class ImageVolume:
             return secrets
 
         try:
-            here = None if policy == "Always" else await self._images.find(reference)
+            here = None if policy == "Always" else await self.images.find(reference)
+            if here is not None and here.is_remote:
+                here = await self.images.fetch(reference)
             may_use = here and await self._access.may_use(reference, here, given, pod)
-            prepared = await self._images.prepare(reference) if may_use else None
+            prepared = await self.images.prepare(reference) if may_use else None
             if prepared is None and policy != "Never":
                 await self._access.pull(reference, given, pod)
-                prepared = await self._images.prepare(reference)
+                prepared = await self.images.prepare(reference)
         except (PullFailed, InvalidName) as error:
             raise NotReady(f'failed to pull image "{reference}": {error}') from None
         if prepared is None:
@@ -84,21 +88,23 @@ class ImageVolume:
         return None
 
 
-def _show(root: str, path: str) -> None:
-    if not mounting.can_mount():
-        os.makedirs(os.path.dirname(path), exist_ok=True)
-        if not os.path.islink(path):
-            os.symlink(root, path)
+def _show(layers: Sequence[str], path: str) -> None:
+    if os.path.isdir(path) and os.listdir(path):
         return
-    os.makedirs(path, exist_ok=True)
-    if not mounting.is_mounted(path):
-        mounting.bind(root, path)
+    _hide(path)
+    os.makedirs(_unfinished(path))
+    flatten(layers, _unfinished(path), links=True)
+    state_files.publish(_unfinished(path), path)
 
 
 def _hide(path: str) -> None:
+    """Remove a volume. Earlier releases used a symbolic link or a bind mount."""
     if os.path.islink(path):
         os.unlink(path)
-        return
     mounting.unmount(path)
-    with contextlib.suppress(FileNotFoundError):
-        os.rmdir(path)
+    for tree in (path, _unfinished(path)):
+        records.remove_tree(tree)
+
+
+def _unfinished(path: str) -> str:
+    return f"{path}.new"  # The name of a volume has no dots.

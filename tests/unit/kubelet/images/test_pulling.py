@@ -9,6 +9,7 @@ import os
 import tarfile
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 from registries import (
@@ -47,7 +48,7 @@ def pull(
         prepared = await images.prepare(name)
         assert prepared is not None
         os.close(prepared.lock)
-        assert (Path(prepared.root) / "a").read_bytes() == b"1" * 300_000
+        assert (Path(prepared.layers[0]) / "a").read_bytes() == b"1" * 300_000
         return found
 
     return asyncio.run(run())
@@ -138,16 +139,67 @@ def test_an_interrupted_download_resumes(own: OwnRegistry, store: ImageStore) ->
     assert "bytes=150-" in ranges
 
 
-def test_a_later_pull_resumes_after_too_many_interruptions(
+def test_only_interruptions_without_progress_fail_a_pull(
     own: OwnRegistry, store: ImageStore
 ) -> None:
-    own.cut_bytes = 20
+    own.cut_bytes, own.has_ranges = 20, False
     name, plain = plainly(own)
     assert "connection was lost" in failure(store, name, **plain)
     own.seen.clear()
-    own.cut_bytes = 0
+    own.has_ranges = True
     pull(store, name, **plain)
-    assert any(headers.get("range") == "bytes=100-" for _, headers in own.seen)
+    ranges = [headers.get("range") for path, headers in own.seen if "/blobs/" in path]
+    assert None not in ranges, "the second pull resumes the first"
+    assert len(ranges) > 4 * RETRIES
+
+
+def test_concurrent_and_repeated_pulls_of_a_tag_get_the_manifest_once(
+    own: OwnRegistry, store: ImageStore
+) -> None:
+    name, plain = plainly(own)
+
+    async def run() -> None:
+        nodes = [images_at(ImageStore(store.folder), **plain) for _ in range(2)]
+        for _ in range(2):
+            await asyncio.gather(*(node.pull(name, None) for node in nodes * 5))
+
+    asyncio.run(run())
+    pull(store, f"{own.address}/app:other-tag", **plain)
+    assert own.manifest_gets == 1
+    assert len([path for path, _ in own.seen if "/blobs/" in path]) == 2
+    pull(store, f"{own.address}/other-repository:1", **plain)
+    assert own.manifest_gets == 2, "a registry must not obtain an image by only naming its digest"
+
+
+def test_a_registry_without_head_gets_one_request_for_the_manifest(
+    own: OwnRegistry, store: ImageStore
+) -> None:
+    own.has_head = False
+    pull(store, f"{own.address}/app:1", **{"*": {}})
+    assert own.manifest_gets == 1
+
+
+def test_a_mirror_gets_its_own_credentials_and_not_the_pods(
+    own: OwnRegistry, store: ImageStore
+) -> None:
+    def through(user: str) -> dict[str, Any]:
+        return {
+            "*": {"mirrors": [f"http://{user}{own.address}"], "server": f"https://{own.address}"}
+        }
+
+    own.token = "token"
+    assert "denied" in failure(store, "app:1", KNOWN, **through(""))
+    assert "mistaken" not in failure(store, "app:1", **through(f"{USER}:mistaken@"))
+    pull(store, "app:1", **through(f"{USER}:{quote(PASSWORD)}@"))
+    with pytest.raises(ValueError, match="%2F"):
+        settings.check_file(through(f"{USER}:a/b@"))
+
+
+def test_the_size_limit_is_checked_before_the_download(own: OwnRegistry, store: ImageStore) -> None:
+    images = LocalImages(store, settings.parse({}), system_seams(), "never", Bounds(100))
+    with pytest.raises(PullFailed, match="more than 100 bytes: raise `imageMaximumSize`"):
+        asyncio.run(images.pull(f"{own.address}/app:1", None))
+    assert not [path for path, _ in own.seen if "/blobs/" in path]
 
 
 def test_a_digest_mismatch_is_rejected(own: OwnRegistry, store: ImageStore) -> None:
@@ -207,6 +259,7 @@ def test_an_image_that_cannot_be_unpacked_was_not_pulled(
                 await images.pull(name, None)
             assert await images.find(name) is None
             assert not [each for each in os.listdir(store.folder + "/roots") if each[0] != "."]
+            assert not os.listdir(store.folder + "/layers")
 
         asyncio.run(run())
 

@@ -1,20 +1,25 @@
-"""Property test: random layers never change anything outside their root.
+"""Property test: random layers never change anything outside their root, and stack correctly.
 
 `RAYKUBE_CASES=10000` runs more seeds. All absolute names point into the test's own directory.
 """
 
 from __future__ import annotations
 
+import contextlib
 import io
 import os
 import random
 import shutil
 import stat
+import subprocess
 import tarfile
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from cluster.kubelet.images.documents import BadImage
+from cluster.kubelet.images.flattening import flatten
 from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 
 CASES = int(os.environ.get("RAYKUBE_CASES", "300"))
@@ -112,3 +117,57 @@ def test_random_layers_change_nothing_outside_their_root(made: Any, tmp_path: Pa
         shutil.rmtree(root)
     assert accepted > CASES / 2, "most images must be unpacked completely"
     assert len(os.listdir("/proc/self/fd")) <= descriptors, "unpacking leaked file descriptors"
+
+
+LISTING = r"find . -mindepth 1 -printf '%p %y %m %U %l\n' | sort"
+
+
+def unpack_both_ways(made: Any, directory: Path, seed: int) -> list[str]:
+    """Apply random layers one after another to `in-place`, and also stack them."""
+    (directory / "in-place").mkdir(parents=True)
+    generator, lower = LayerGenerator(seed, directory / "sentinel"), list[str]()
+    for index, entries in enumerate(generator.layers() + generator.layers()):
+        layer = made.tar_of(*entries)
+        unpack(io.BytesIO(layer), str(directory / "in-place"), Bounds(), UnpackTotals())
+        (top := directory / str(index)).mkdir()
+        try:
+            unpack(io.BytesIO(layer), str(top), Bounds(), UnpackTotals(), lower=lower)
+        except BadImage as error:
+            pytest.fail(f"seed {seed}: only the stack is refused: {error}")
+        lower.insert(0, str(top))
+    return lower
+
+
+def refuse(*_: object, **__: object) -> None:
+    raise PermissionError
+
+
+@pytest.mark.parametrize(
+    "view",
+    [
+        "copy",
+        "copy without devices",
+        pytest.param("overlayfs", marks=pytest.mark.needs("mounts")),
+    ],
+)
+def test_stacked_layers_show_the_same_files_as_layers_applied_in_place(
+    made: Any, tmp_path: Path, view: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if view == "copy without devices":
+        monkeypatch.setattr(os, "mknod", refuse)
+    compared = 0
+    for seed in range(CASES // 8):
+        directory = tmp_path / str(seed)
+        with contextlib.suppress(BadImage):
+            layers = unpack_both_ways(made, directory, seed)
+            (directory / "view").mkdir()
+            command = ["sh", "-ec", f"cd view; {LISTING}"]
+            if view == "overlayfs":
+                mount = f"mount -t overlay overlay -o lowerdir={':'.join(layers)} view"
+                command = ["unshare", "--mount", "sh", "-ec", f"{mount}; {command[-1]}"]
+            else:
+                flatten(layers, str(directory / "view"))
+            expected = subprocess.check_output(["sh", "-c", LISTING], cwd=directory / "in-place")
+            assert subprocess.check_output(command, cwd=directory) == expected, f"seed {seed}"
+            compared += 1
+    assert compared > CASES / 40, "too few images were valid"

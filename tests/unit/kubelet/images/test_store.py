@@ -10,7 +10,6 @@ import subprocess
 import sys
 import tarfile
 import threading
-import time
 from pathlib import Path
 from typing import Any
 
@@ -79,9 +78,6 @@ def test_a_tag_moves_to_the_newer_image(made: Any, store: ImageStore, tmp_path: 
     (image,) = store.images()
     old = [e for e in os.listdir(store.folder + "/blobs/sha256")]
     assert len(old) == 6
-    long_ago = time.time() - 7200
-    for name in old:
-        os.utime(f"{store.folder}/blobs/sha256/{name}", (long_ago, long_ago))
     assert store.collect() > 0
     assert len(os.listdir(store.folder + "/blobs/sha256")) == 3
     assert store.images() == [image]
@@ -101,7 +97,7 @@ def test_docker_save_and_compressed_archives_are_loaded(
     (image,) = packing.load(store, str(tmp_path / "saved.tar"), "amd64")
     assert set(image.tags) == {"docker.io/library/app:1", "docker.io/library/app:2"}
     assert image.config.user == "7"
-    assert Path(Roots(store).root(image.image_id)).exists() is False
+    assert Path(Roots(store).layers(image)[0]).exists() is False
     folder = made.layout(tmp_path / "l", "other:1", layer)
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w:gz") as tar:
@@ -119,7 +115,7 @@ def test_a_root_directory_becomes_an_image(store: ImageStore, tmp_path: Path) ->
     (image,) = packing.load(store, str(tmp_path / "r"), "amd64", parse("mine"))
     roots = Roots(store)
     os.close(roots.use(image))
-    assert (Path(roots.root(image.image_id)) / "bin/tool").read_bytes() == b"#!"
+    assert (Path(roots.layers(image)[0]) / "bin/tool").read_bytes() == b"#!"
 
 
 @pytest.mark.parametrize("damage", ["missing", "changed", "not json", "other digest"])
@@ -175,7 +171,7 @@ def test_a_root_in_use_by_another_process_cannot_be_removed(
     os.close(roots.use(image))
     script = "import fcntl, sys; f = open(sys.argv[1]); fcntl.flock(f, fcntl.LOCK_SH); print(1, "
     script += "flush=True); sys.stdin.read()"
-    lock = os.path.join(roots.path(image.image_id), "lock")
+    lock = roots.lock_path(image.image_id)
     user = subprocess.Popen(
         [sys.executable, "-c", script, lock], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     )
@@ -185,13 +181,14 @@ def test_a_root_in_use_by_another_process_cannot_be_removed(
     assert roots.is_used(image.image_id)
     with pytest.raises(InUse):
         roots.remove(image.image_id)
-    assert roots.is_unpacked(image.image_id)
+    assert roots.is_unpacked(image)
     user.stdin.close()
     user.wait(seconds())
     user.stdout.close()
     assert not roots.is_used(image.image_id)
     roots.remove(image.image_id)
-    assert not roots.is_unpacked(image.image_id)
+    assert not roots.is_unpacked(image)
+    packing.load(store, str(folder), "amd64")
     os.close(roots.use(image))  # It is unpacked again on demand.
 
 
@@ -212,7 +209,7 @@ def test_a_start_cancelled_during_unpacking_releases_the_image(
     begun, go_on = threading.Event(), threading.Event()
     use = Roots.use
 
-    def slow(self: Roots, image: StoredImage) -> int:
+    def slow(self: Roots, image: StoredImage, _on_read: object) -> int:
         begun.set()
         go_on.wait(seconds())
         return use(self, image)
@@ -225,7 +222,7 @@ def test_a_start_cancelled_during_unpacking_releases_the_image(
         await asyncio.wait([start])
         go_on.set()
         limit = Limit()
-        while not images.roots.is_unpacked(image.image_id) or images.roots.is_used(image.image_id):
+        while not images.roots.is_unpacked(image) or images.roots.is_used(image.image_id):
             await asyncio.sleep(limit.pause_s("the image is free", ""))
 
     monkeypatch.setattr(Roots, "use", slow)
@@ -237,15 +234,16 @@ def test_an_image_is_unpacked_again_only_if_a_file_has_changed(
 ) -> None:
     folder = made.layout(tmp_path / "l", "app:1", made.tar_of(("a", b"1"), ("b", b"2")))
     (image,) = packing.load(store, str(folder), "amd64")
-    root, container = Path(Roots(store).root(image.image_id)), Roots(store).use(image)
+    root, container = Path(Roots(store).layers(image)[0]), Roots(store).use(image)
     os.close(Roots(store).use(image))
     assert not [*root.parent.glob("*.replaced-*")]
     (root / "a").write_bytes(b"")
     os.close(Roots(store).use(image))
     assert (root / "a").read_bytes() == b"1"
+    Roots(store).collect()
     assert [*root.parent.glob("*.replaced-*/b")], "a running container keeps its files"
     os.close(container)
-    os.close(Roots(store).use(image))
+    Roots(store).collect()
     assert not [*root.parent.glob("*.replaced-*")]
 
 
@@ -265,4 +263,4 @@ def test_the_hosts_files_never_replace_a_damaged_loaded_image(
     packing.load(store, str(folder), "amd64")
     unpacked = asyncio.run(images.prepare("app:1"))
     os.close(unpacked.lock)
-    assert Path(unpacked.root, "a").read_bytes() == b"1"
+    assert Path(unpacked.layers[0], "a").read_bytes() == b"1"

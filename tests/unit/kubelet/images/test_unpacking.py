@@ -6,6 +6,7 @@ import contextlib
 import gzip
 import io
 import os
+import subprocess
 import tarfile
 import tempfile
 from collections.abc import Callable
@@ -19,16 +20,22 @@ from hypothesis import strategies as st
 import capabilities
 from actors.zstandard import zstd
 from cluster.kubelet.images.documents import BadImage
+from cluster.kubelet.images.flattening import flatten
 from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 
 State = Callable[[], dict[str, bytes]]
 
 
 def lay(root: Path, *layers: bytes, bounds: Bounds | None = None) -> UnpackTotals:
+    """Unpack each layer into a directory of its own, and copy the stack's files to `root`."""
     root.mkdir(exist_ok=True)
-    so_far = UnpackTotals()
-    for layer in layers:
-        unpack(io.BytesIO(layer), str(root), bounds or Bounds(), so_far)
+    so_far, lower = UnpackTotals(), list[str]()
+    with contextlib.ExitStack() as stack:
+        for layer in layers:
+            directory = stack.enter_context(tempfile.TemporaryDirectory(dir=root.parent))
+            unpack(io.BytesIO(layer), directory, bounds or Bounds(), so_far, lower=lower)
+            lower.insert(0, directory)
+        flatten(lower, str(root))
     return so_far
 
 
@@ -163,6 +170,24 @@ def test_symlinks_cannot_extend_a_path_beyond_the_depth_limit(made: Any, tmp_pat
     layer = made.tar_of(("deep", link("d/" * 200)), ("deep/" + "e/" * 200 + "file", b""))
     with pytest.raises(BadImage, match="more than 256 directories deep"):
         lay(tmp_path / "root", layer)
+
+
+@pytest.mark.parametrize("tar_format", ["gnu", "pax"])
+def test_a_sparse_file_keeps_its_content(tmp_path: Path, tar_format: str) -> None:
+    with open(tmp_path / "sparse", "wb") as file:
+        os.pwrite(file.fileno(), b"data", 1 << 20)
+        file.truncate(3 << 20)
+    (tmp_path / "next").write_text("next")
+    command = ["tar", "-cS", f"--format={tar_format}", "sparse", "next"]
+    lay(tmp_path / "root", subprocess.check_output(command, cwd=tmp_path))
+    for name in ("sparse", "next"):
+        assert (tmp_path / "root" / name).read_bytes() == (tmp_path / name).read_bytes()
+
+
+def test_a_layer_cannot_set_the_attributes_of_overlayfs(made: Any, tmp_path: Path) -> None:
+    headers = {"SCHILY.xattr.user.overlay.opaque": "y"}
+    lay(tmp_path / "root", made.tar_of(("d", {"type": tarfile.DIRTYPE, "pax_headers": headers})))
+    assert "user.overlay.opaque" not in os.listxattr(tmp_path / "root/d")
 
 
 def test_devices_are_left_out(made: Any, tmp_path: Path) -> None:

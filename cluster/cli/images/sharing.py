@@ -1,0 +1,87 @@
+"""Passes the loads and removals in this host's image store on to the cluster's other hosts.
+
+A node on this host does that by itself. On a host without a node, the command takes its part.
+"""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import click
+
+from actors import control, files
+from cluster.cli.images.load_progress import LoadProgress
+from cluster.client import Client
+from cluster.compose import copies
+from cluster.kubelet.images import catalog, catalog_sync, peers
+from cluster.kubelet.images.names import parse
+from cluster.kubelet.images.roots import Roots
+from cluster.kubelet.images.store import ImageStore
+from cluster.lifecycle.api_client import with_api
+from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import LifecycleError
+from cluster.machinery import meta
+
+_NODE_TIMEOUT_S, _POLL_S = 30.0, 0.05
+_PIECE_BYTES = 2 << 20
+
+
+def share(name: str, store: ImageStore, roots: Roots, progress: LoadProgress) -> None:
+    """Return once the cluster and this host agree on the loaded images, or warn."""
+    directory = Path(store.folder).parent
+    spec = copies.read_spec(str(directory))
+    if spec is not None and not spec.get("home"):  # A private Ray head has no other hosts.
+        return
+    progress.begin("sharing with the cluster")
+    if files.is_locked(store.node_lock):
+        deadline_s = time.monotonic() + _NODE_TIMEOUT_S
+        while _unshared(store) and time.monotonic() < deadline_s:
+            time.sleep(_POLL_S)
+        cause = "this host's node keeps trying, see `raykube logs`"
+    elif any(directory.glob("nodes/*")):
+        cause = "this host's node passes it on when the node starts"
+    else:
+        cause = "repeat the command on a host with a node, or on the supervisor's host"
+        try:
+            if files.is_locked(directory / control.LOCK):
+                with_api(clusters.load(name), lambda client: _push(client, store, roots, progress))
+        except (LifecycleError, OSError) as error:
+            cause = f"{error}; repeat the command"
+    if names := ", ".join(_unshared(store)):
+        click.echo(f"warning: other hosts lack the change to {names}: {cause}", err=True)
+
+
+def _unshared(store: ImageStore) -> catalog.Catalog:
+    return {name: entry for name, entry in store.catalog().items() if not entry.is_shared}
+
+
+async def _push(client: Client, store: ImageStore, roots: Roots, progress: LoadProgress) -> None:
+    for name, entry in _unshared(store).items():
+        if not entry.manifest:
+            continue
+        if not (nodes := await peers.ready_nodes(client)):
+            raise OSError("no node is ready")
+        node, manifest = meta.name(nodes[0]), store.manifest(entry.manifest)
+        progress.begin(f"sending {name} to {node}", entry.size_bytes)
+        prefix = f"/api/v1/nodes/{node}/proxy{peers.PREFIX}/v2/{parse(name).name}/blobs"
+        for digest in (*(each.digest for each in manifest.layers), entry.image_id, entry.manifest):
+            await _upload(client, Path(store.path(digest)), f"{prefix}/{digest}", progress)
+    config_map = await client.find("configmaps", catalog.CONFIG_MAP, catalog.NAMESPACE)
+    await catalog_sync.synchronize(client, store, roots, config_map)
+
+
+async def _upload(client: Client, blob: Path, target: str, progress: LoadProgress) -> None:
+    with blob.open("rb") as file:  # The command has no other task.
+        size_bytes = file.seek(0, 2)
+        for offset in range(0, size_bytes or 1, _PIECE_BYTES):
+            file.seek(offset)
+            piece, query = file.read(_PIECE_BYTES), f"offset={offset}&size={size_bytes}"
+            response = await client.raw("PUT", f"{target}?{query}", body=piece)
+            if response.status == 201:
+                progress.advance(size_bytes - offset)
+                return
+            if response.status != 202:
+                cause = response.body[:200].decode(errors="replace").strip()
+                raise OSError(f"failed to send a layer to a node: {cause}")
+            progress.advance(len(piece))

@@ -1,0 +1,87 @@
+"""The kubelet's routes below `/images/v2/REPOSITORY/`, which share the host's blobs.
+
+    GET offers/DIGEST                 the repository's blobs, and this node's transfer of the image
+    GET manifests/DIGEST, blobs/DIGEST     as in a registry
+    PUT blobs/DIGEST?offset=N&size=N  a piece of a blob, from a host that has no node
+
+A peer asks only after the registry has accepted its pod's credentials for the repository.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import AsyncIterator
+
+from cluster.client.reviews import identity
+from cluster.kubelet.images.documents import BadImage, Descriptor
+from cluster.kubelet.images.names import Reference, parse
+from cluster.kubelet.images.peers import PREFIX
+from cluster.kubelet.images.store import ImageStore
+from cluster.kubelet.images.transfers import Transfers
+from cluster.kubelet.serving.http_server import Request, Response, once
+
+USER = "system:images"
+_ROUTE = re.compile(rf"{PREFIX}/v2/(.+)/(offers|manifests|blobs)/(sha256:[0-9a-f]{{64}})")
+_CHUNK_BYTES = 1 << 20
+
+
+class PeerServer:
+    def __init__(self, store: ImageStore, transfers: Transfers) -> None:
+        self._store, self._transfers = store, transfers
+
+    async def handle(self, request: Request) -> Response:
+        if (route := _ROUTE.fullmatch(request.path)) is None:
+            return _respond(404, "not found")
+        repository, kind, digest = route.groups()
+        try:
+            name = parse(f"{repository}@{digest}")
+            if (request.method, kind) == ("PUT", "blobs"):
+                return await asyncio.to_thread(self._receive, request, digest)
+            # The permission to read through the API server's proxy must not reveal private images.
+            if request.method != "GET" or identity(request.peer or {})[0] != USER:
+                return _respond(403, "only nodes may read images")
+            return await (self._offer(name) if kind == "offers" else self._send(request, name))
+        except (ValueError, KeyError, BadImage) as error:
+            return _respond(400, f"invalid request: {error}")
+        except OSError as error:
+            return _respond(500, str(error))
+
+    async def _offer(self, name: Reference) -> Response:
+        # In this order, a download that finishes meanwhile appears in one of the two results.
+        transfer = self._transfers.find(name)
+        state = transfer and (transfer.phase, transfer.total_bytes, transfer.done_bytes)
+        blobs = await asyncio.to_thread(self._store.blobs_of, name.name)
+        return _respond(200, json.dumps({"blobs": sorted(blobs), "transfer": state}))
+
+    async def _send(self, request: Request, name: Reference) -> Response:
+        if name.digest not in await asyncio.to_thread(self._store.blobs_of, name.name):
+            return _respond(404, "not found")
+        resumed = re.fullmatch(r"bytes=(\d{1,15})-", request.headers.get("range", ""))
+        body = _read(self._store.path(name.digest), int(resumed[1]) if resumed else 0)
+        return Response(206 if resumed else 200, body, "application/octet-stream")
+
+    def _receive(self, request: Request, digest: str) -> Response:
+        """Store a piece. The status 201 means that the blob is complete."""
+        offset, size_bytes = int(request.query["offset"]), int(request.query["size"])
+        if self._store.verify(digest):
+            return _respond(201, "")
+        with open(self._store.part_path(digest), "r+b" if offset else "wb") as part:
+            part.seek(offset)
+            part.write(request.body)
+        if offset + len(request.body) < size_bytes:
+            return _respond(202, "")
+        self._store.finish_part(Descriptor(digest, size_bytes))
+        return _respond(201, "")
+
+
+async def _read(path: str, offset: int) -> AsyncIterator[bytes]:
+    with await asyncio.to_thread(open, path, "rb") as file:
+        file.seek(offset)
+        while chunk := await asyncio.to_thread(file.read, _CHUNK_BYTES):
+            yield chunk
+
+
+def _respond(status: int, text: str) -> Response:
+    return Response(status, once(text.encode()))
