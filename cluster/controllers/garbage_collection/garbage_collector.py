@@ -34,6 +34,7 @@ IGNORED = {"events", "events.events.k8s.io"}
 GONE_MAX = 4096
 """How many deleted owners to cache. UIDs are never reused, so one lookup is enough."""
 MIN_DISCOVERY_S = 1.0
+UNSEEN_OWNER_S = 30.0
 
 
 class UnknownKind(ClientError):
@@ -235,16 +236,27 @@ class GarbageCollector(Controller):
         try:
             owners = await self._classify(node)
         except InvalidOwner as error:
-            kind = {"apiVersion": node.resource.api_version, "kind": node.resource.kind}
-            subject = {**kind, "name": node.name, "uid": node.uid}
-            self.events.event(subject, "Warning", "OwnerRefInvalidNamespace", str(error))
+            self._warn(node, "OwnerRefInvalidNamespace", str(error))
             return True
+        for reference in owners.dangling:
+            foreign = self._graph.get(reference["uid"])
+            if foreign is not None and foreign.namespace not in ("", node.namespace):
+                text = f"the owner {reference['name']} does not exist in namespace {node.namespace}"
+                self._warn(node, "OwnerRefInvalidNamespace", text)
+        if any(self._graph.get(reference["uid"]) is None for reference in owners.solid):
+            # No event reports the deletion of an owner that no informer has seen.
+            self.queue.add_after(node.uid, UNSEEN_OWNER_S)
         lost = {r["uid"] for r in [*owners.dangling, *owners.waiting]}
         if owners.solid and lost:
             await self._drop_owners(node, lost)
         elif not owners.solid:
             return await self._delete(node, owners)
         return True
+
+    def _warn(self, node: Node, reason: str, message: str) -> None:
+        kind = {"apiVersion": node.resource.api_version, "kind": node.resource.kind}
+        subject = {**kind, "namespace": node.namespace, "name": node.name, "uid": node.uid}
+        self.events.event(subject, "Warning", reason, message)
 
     async def _classify(self, node: Node) -> Owners:
         owners = Owners()
@@ -329,7 +341,8 @@ class GarbageCollector(Controller):
         for dependent in dependents:
             if dependent.deletes_dependents:
                 references = [{**r, "blockOwnerDeletion": False} for r in node.owners]
-                await self._patch(node, {"ownerReferences": references})
+                patch = {"ownerReferences": references, "resourceVersion": node.version}
+                await self._patch(node, patch)
                 return
 
     async def _drop_owners(self, node: Node, uids: set[str]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 
@@ -51,6 +52,12 @@ class Node:
     def orphans_dependents(self) -> bool:
         return self.deleting and ORPHAN in self.finalizers
 
+    def is_named_by(self, reference: Object, namespace: str) -> bool:
+        """Whether a dependent in `namespace` reaches this object through an owner reference."""
+        group = meta.group_version(reference["apiVersion"])[0]
+        is_same_kind = (group, reference["kind"]) == (self.resource.group, self.resource.kind)
+        return is_same_kind and reference["name"] == self.name and self.namespace in ("", namespace)
+
     def owner_uids(self) -> set[str]:
         return {reference["uid"] for reference in self.owners}
 
@@ -89,7 +96,7 @@ class OwnershipGraph:
             owner = self._nodes.get(reference["uid"])
             if owner is not None and owner.deletes_dependents:
                 touched |= {owner.uid, node.uid}
-            elif not self._is_visible(reference["uid"], node.namespace):
+            elif owner is None or not owner.is_named_by(reference, node.namespace):
                 touched.add(node.uid)
         if node.deletes_dependents:
             touched |= {node.uid, *self._dependents.get(node.uid, ())}
@@ -103,11 +110,6 @@ class OwnershipGraph:
         owners = old.owner_uids() if old else set()
         self._link(uid, owners, set())
         return {*self._dependents.get(uid, ()), *self._waiting(owners)}
-
-    def _is_visible(self, owner_uid: str, namespace: str) -> bool:
-        """Return whether an owner is known. An owner in another namespace counts as absent."""
-        owner = self._nodes.get(owner_uid)
-        return owner is not None and (not namespace or owner.namespace in ("", namespace))
 
     def _waiting(self, owners: Iterable[str]) -> list[str]:
         found = (self._nodes.get(uid) for uid in owners)

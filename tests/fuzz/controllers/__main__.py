@@ -49,12 +49,19 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
+def batches(names: list[str], size: int) -> list[list[str]]:
+    alone = [name for name in names if scenarios.options_of(name).runs_alone]
+    others = [name for name in names if name not in alone]
+    shared = [others[start : start + size] for start in range(0, len(others), size)]
+    return shared + [[name] for name in alone]
+
+
 async def compare(arguments: argparse.Namespace, ours: dict[str, Transcript]) -> list[str]:
     """Print the differences, and return the names of the scenarios that have any."""
-    peer, names, different = Peer(arguments.peer, arguments.manager, arguments.log), [*ours], []
+    peer, different = Peer(arguments.peer, arguments.manager, arguments.log), []
     async with peer.running():
-        for start in range(0, len(names), arguments.jobs):
-            batch = {name: ours[name] for name in names[start : start + arguments.jobs]}
+        for names in batches([*ours], arguments.jobs):
+            batch = {name: ours[name] for name in names}
             transcripts = await peer.play_all(batch)
             agreed = {name: steps for name, steps in transcripts.items() if steps == ours[name]}
             different += [name for name in batch if name not in agreed]

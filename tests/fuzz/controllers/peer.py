@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import bisect
 import contextlib
 import secrets
 import ssl
-import subprocess
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 
-from fuzz.controllers import recordings
-from fuzz.controllers.plane import AUTOSCALING_S, Plane, scenario_of
+from fuzz.controllers import recordings, scenarios
+from fuzz.controllers.manager import Manager
+from fuzz.controllers.plane import Plane, scenario_of
 from fuzz.controllers.stage import Stage, Transcript
 
 from actors.seams import system_seams
@@ -22,27 +23,20 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 from cluster.simulation.world import fixed_certificate
 
-PATIENCE_S = 60.0
-"""How long an unexpected state must stay unchanged before it counts as settled."""
-START_S = 20.0
-_FLAGS = (
-    "--leader-elect=false",
-    "--secure-port=0",
-    "--kube-api-qps=500",
-    "--kube-api-burst=1000",
-    "--pvclaimbinder-sync-period=3s",
-    f"--horizontal-pod-autoscaler-sync-period={AUTOSCALING_S}s",
-    # The default window of 5 minutes could expire while a scenario waits for the others.
-    "--horizontal-pod-autoscaler-downscale-stabilization=1h",
-)
+PATIENCE_S, PATIENCE_ROUNDS = 60.0, 10
+"""An unexpected state counts as settled once it has lasted for this time and these rounds."""
+ROUNDS_MAX = 600
+"""A state that keeps changing is judged after this many rounds."""
 
 
 class Peer(Plane):
+    """Measures progress in rounds, in each of which the manager proves that it has caught up."""
+
     def __init__(self, kubeconfig: str, manager: str, log: Path) -> None:
         config = ClientConfig.from_kubeconfig(kubeconfig)
         super().__init__(Client(config, system_seams(), "fuzz", timeout_s=120))
-        self._command, self._log = [manager, f"--kubeconfig={kubeconfig}", *_FLAGS], log
-        self._process: subprocess.Popen[bytes] | None = None
+        self._manager = Manager(self.client, manager, kubeconfig, log)
+        self._round_starts_s: list[float] = []
         self._changed_s: dict[str, float] = {}
         self._paused: dict[Stage, asyncio.Event] = {}
         for resource, cache in self.caches.items():
@@ -57,10 +51,9 @@ class Peer(Plane):
             tls.load_cert_chain(file.name)
         try:
             async with self.opened("127.0.0.1", 0, tls):
-                await self._start_manager()
                 yield
         finally:
-            self._stop_manager()
+            self._manager.stop()
             await self.client.close()
 
     async def play_all(self, expected: Mapping[str, Transcript]) -> dict[str, Transcript]:
@@ -68,31 +61,42 @@ class Peer(Plane):
 
         The manager is restarted when every unfinished scenario is waiting for a restart.
         """
+        flags = [flag for name in expected for flag in scenarios.options_of(name).flags]
+        await self._manager.restart(flags)
         tasks = {
             name: asyncio.create_task(self._play(name, steps)) for name, steps in expected.items()
         }
         while unfinished := sum(not task.done() for task in tasks.values()):
             if len(self._paused) == unfinished:
-                await self._start_manager()
+                await self._manager.restart(flags)
                 while self._paused:
                     self._paused.popitem()[1].set()
             await asyncio.sleep(1)
-            if self._process.poll() is not None:
-                raise OSError(f"kube-controller-manager exited: see {self._log}")
+            started_s = time.monotonic()
+            await self._manager.catch_up()
+            self._round_starts_s.append(started_s)
         return {name: task.result() for name, task in tasks.items()}
 
     async def restart_leader(self, stage: Stage) -> None:
         await self._paused.setdefault(stage, asyncio.Event()).wait()
 
     async def settle(self, stage: Stage, timers_s: float, is_expected: Callable[[], bool]) -> None:
-        """Wait for the timers and a quiet period, and for longer if the state is unexpected."""
+        """Wait for the timers and a round without changes, or longer for an unexpected state."""
+        # The delay of a retry grows with the time for which the controller has been failing.
+        patience_s = PATIENCE_S + 2 * stage.refused_for_s
         await asyncio.sleep(timers_s)
         started_s = time.monotonic()
-        while time.monotonic() - started_s < 3 * PATIENCE_S:
+        while self._rounds_since(started_s) < ROUNDS_MAX:
             await asyncio.sleep(1)
-            quiet_s = time.monotonic() - max(started_s, self._changed_s.get(stage.namespace, 0))
-            if quiet_s > PATIENCE_S or (quiet_s > stage.reaction_s / 2 and is_expected()):
+            changed_s = max(started_s, self._changed_s.get(stage.namespace, 0))
+            quiet_s, rounds = time.monotonic() - changed_s, self._rounds_since(changed_s)
+            if rounds and quiet_s > stage.reaction_s / 2 and is_expected():
                 return
+            if rounds >= PATIENCE_ROUNDS and quiet_s > patience_s:
+                return
+
+    def _rounds_since(self, time_s: float) -> int:
+        return len(self._round_starts_s) - bisect.bisect(self._round_starts_s, time_s)
 
     def _on_change(self, kind: str, old: Object | None, new: Object | None) -> None:
         self._changed_s[scenario_of(new or old)[0]] = time.monotonic()
@@ -114,14 +118,3 @@ class Peer(Plane):
         for resource, name in [("namespaces", stage.namespace), *stage.cluster_scoped]:
             with contextlib.suppress(ApiError):
                 await self.client.delete(resource, name)
-
-    async def _start_manager(self) -> None:
-        self._stop_manager()
-        with self._log.open("ab") as log:
-            self._process = subprocess.Popen(self._command, stdout=log, stderr=log)
-        await asyncio.sleep(START_S)
-
-    def _stop_manager(self) -> None:
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()

@@ -125,6 +125,7 @@ def simulate(name: str) -> Transcript:
     async def run(loop: VirtualLoop) -> Transcript:
         world = World(loop, 0, ignore, ignore, ignore, servers=1, managers=1, nodes=0)
         world.manager_settings = {"election": _ELECTION, "autoscaling_s": AUTOSCALING_S}
+        world.manager_settings |= scenarios.options_of(name).settings
         try:
             for component in (*world.servers, *world.managers):
                 await world.start(component)

@@ -35,6 +35,8 @@ class Stage:
         self.transcript: Transcript = []
         self.reaction_s = REACTION_S
         """How long the scenario's controllers may need after any step."""
+        self.refused_since_s = self.refused_for_s = 0.0
+        """When the scenario began to refuse creations, and for how long it did."""
         self.load: dict[str, int | None] = {}
         """The value of each metric, in thousandths. None makes a metric unavailable."""
         self.cluster_scoped: list[tuple[str, str]] = []

@@ -16,18 +16,21 @@ Objects = Mapping[str, list[Object]]
 
 SERIAL = "controller.kubernetes.io/pod-deletion-cost"
 """Numbers the started pods, and thereby replaces the random choice of a scale-down."""
+INTERCHANGEABLE = "interchangeable"
+"""A Service with this label has its endpoints counted: any endpoint may get another zone's hint."""
 _PLACED = "pod-template-generation"
 _REVISION = "deployment.kubernetes.io/revision"
 _UNSTABLE = {"message", "uid", "resourceVersion", "lastPhaseTransitionTime", "timeAdded"}
 _WARNINGS = {
     "AmbiguousSelector", "ClaimLost", "FailedAttachVolume", "FailedBinding", "FailedCreate",
-    "ReconcileError", "VolumeFailedDelete", "VolumeMismatch",
+    "OwnerRefInvalidNamespace", "ReconcileError", "VolumeFailedDelete", "VolumeMismatch",
 }  # fmt: skip
 """The warnings to compare. Others also report transient states."""
 _WITH_STATUS = (
     "deployments", "replicasets", "replicationcontrollers", "statefulsets", "daemonsets", "jobs",
     "cronjobs", "horizontalpodautoscalers", "poddisruptionbudgets", "resourcequotas",
     "persistentvolumes", "persistentvolumeclaims", "podtemplates", "resourceclaims",
+    "volumeattributesclasses",
 )  # fmt: skip
 RESOURCES = (
     *_WITH_STATUS, "pods", "nodes", "controllerrevisions", "endpoints", "endpointslices",
@@ -106,6 +109,7 @@ def node_text(node: Object, pods: list[Object]) -> str:
     parts = [
         *sorted(f"{taint['key'].rpartition('/')[2]}:{taint['effect']}" for taint in taints),
         *(labels[key] for key in ("pool", "beta.kubernetes.io/os") if key in labels),
+        *node.get("spec", {}).get("podCIDRs", ()),
         *sorted(volume["name"] for volume in node["status"].get("volumesAttached", ())),
         *sorted(f"{image(pod)}/{_pod_state(pod)}" for pod in daemons),
     ]
@@ -237,4 +241,7 @@ def _slices(every: list[Object]) -> Iterator[tuple[str, Object]]:
         for endpoint in item.get("endpoints") or ():
             fields = {key: endpoint.get(key) for key in ("hostname", "zone", "hints")}
             name = f"Endpoint/{endpoint['addresses'][0]}{text(_ports(item))}"
+            if INTERCHANGEABLE in shared["labels"]:
+                yield f"Endpoint{text(_stable(fields | endpoint['conditions']))}", {}
+                continue
             yield name, shared | fields | endpoint["conditions"]

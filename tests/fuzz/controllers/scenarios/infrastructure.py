@@ -13,7 +13,7 @@ from fuzz.controllers.scenarios.steps import (
     improvise,
     template,
 )
-from fuzz.controllers.scenarios.storage import CLAIMS
+from fuzz.controllers.scenarios.storage import CLAIMS, create_attributes
 from fuzz.controllers.stage import Stage
 
 from cluster.machinery import meta
@@ -179,4 +179,82 @@ async def ownership(stage: Stage) -> None:
         pass
 
 
-FAMILIES = (node, quota, devices, ownership)
+async def references(stage: Stage) -> None:
+    """Create dependents whose references have the right UID, but a wrong name, kind or scope."""
+    numbers = itertools.count()
+    await stage.create("podtemplates", "owner", template=template())
+    await stage.settle()
+    (owner,) = stage.objects("podtemplates")
+    local = meta.owner_reference(owner, controller=False)
+    account = await stage.client.get("serviceaccounts", "default", "default")
+    choices = {
+        "valid": local,
+        "misnamed": local | {"name": "other"},
+        "mistyped": local | {"kind": "Secret"},
+        "foreign": meta.owner_reference(account, controller=False),
+    }
+
+    async def add() -> None:
+        names = [stage.pick("valid", "misnamed", "mistyped"), *stage.pick([], ["foreign"])]
+        metadata = {"ownerReferences": [choices[name] for name in names]}
+        name = "-".join([*names, str(next(numbers))])
+        await stage.create("podtemplates", name, metadata=metadata, template=template())
+
+    async def add_cluster_scoped() -> None:
+        await create_attributes(stage, f"a{next(numbers)}", ownerReferences=[local])
+
+    await improvise(stage, [add, add, add, add_cluster_scoped])
+    await stage.delete("podtemplates", "owner")
+
+
+async def ipam(stage: Stage) -> None:
+    """Add and delete nodes. Six have pod CIDRs, and at most one more waits for a free CIDR."""
+    nodes = stage.nodes
+    for _ in range(12):
+        action = stage.pick("add", "add", "add", "add", "delete", "delete", "restart")
+        if action == "restart":
+            await stage.restart_leader()
+        elif len(nodes.alive) == 1 or (action == "add" and len(nodes.alive) < 7):
+            await nodes.add()
+        else:
+            name = nodes.choose()
+            nodes.alive.remove(name)
+            await stage.send("delete a node", stage.client.delete("nodes", name))
+        await stage.settle()
+
+
+async def devicetaints(stage: Stage) -> None:
+    """Taint the devices of a pool while pods use them."""
+    numbers, pool, names = itertools.count(), stage.scoped("pool"), ("d0", "d1")
+    spec = {
+        "driver": "gpu.test",
+        "allNodes": True,
+        "pool": {"name": pool, "generation": 1, "resourceSliceCount": 1},
+        "devices": [{"name": name} for name in names],
+    }
+    await stage.create("resourceslices", pool, spec)
+
+    async def add_pod() -> None:
+        name = f"p{next(numbers)}"
+        request = {"name": "r", "exactly": {"deviceClassName": "gpu"}}
+        await stage.create("resourceclaims", name, {"devices": {"requests": [request]}})
+        # A toleration without an effect is a documented difference.
+        tolerations = stage.random.sample(_TOLERATIONS[:-1], stage.pick(0, 1, 2))
+        result = {"request": "r", "driver": "gpu.test", "pool": pool, "device": stage.pick(*names)}
+        allocation = {"devices": {"results": [result | {"tolerations": tolerations}]}}
+        await stage.patch("resourceclaims", name, status={"allocation": allocation})
+        pod = template(resourceClaims=[{"name": "gpu", "resourceClaimName": name}])
+        await stage.create("pods", name, **pod)
+
+    async def taint() -> None:
+        effect = stage.pick("NoExecute", "NoExecute", "NoSchedule", "None")
+        taints = [{"key": "t", "value": stage.pick("a", "b"), "effect": effect}]
+        tainted = [{"name": name, "taints": stage.pick(taints, [])} for name in names]
+        await stage.patch("resourceslices", pool, spec={"devices": tainted})
+
+    for _ in range(4):
+        await add_pod()
+    await improvise(stage, [taint, taint, add_pod, disturb(stage, "delete", 0)])
+
+
+FAMILIES = (node, ipam, quota, devices, devicetaints, ownership, references)

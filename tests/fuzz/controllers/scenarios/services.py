@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 
+from fuzz.controllers import view
 from fuzz.controllers.scenarios.steps import (
     LABELS,
     Action,
@@ -20,6 +21,10 @@ _PORTS = (
     [{"name": "a", "port": 80}],
     [{"name": "a", "port": 80, "targetPort": "web"}],
     [{"name": "a", "port": 80, "targetPort": "web"}, {"name": "b", "port": 81, "targetPort": 90}],
+)
+_TOPOLOGY_MODES = (
+    "service.kubernetes.io/topology-mode",
+    "service.kubernetes.io/topology-aware-hints",
 )
 _SLICES = "endpointslices.discovery.k8s.io"
 
@@ -86,4 +91,30 @@ async def mirroring(stage: Stage) -> None:
     await improvise(stage, actions, refused=_SLICES)
 
 
-FAMILIES = (service, mirroring)
+async def hints(stage: Stage) -> None:
+    """Spread endpoints over zones whose CPUs differ, so that no two zones tie for an endpoint."""
+    numbers = itertools.count()
+    for name, cpus in zip(stage.nodes.alive, stage.random.sample((7, 11, 17, 29), 3), strict=True):
+        await stage.patch("nodes", name, status={"allocatable": {"cpu": str(cpus)}})
+
+    async def add_pods(count: int = 2) -> None:
+        for _ in range(count):
+            await stage.create("pods", f"p{next(numbers)}", **template())
+
+    async def set_mode() -> None:
+        annotations = {stage.pick(*_TOPOLOGY_MODES): stage.pick("Auto", "auto", "Disabled", None)}
+        await stage.patch("services", "app", metadata={"annotations": annotations})
+
+    metadata = {"labels": {view.INTERCHANGEABLE: ""}, "annotations": {_TOPOLOGY_MODES[0]: "Auto"}}
+    spec = {"selector": LABELS, "ports": _PORTS[0]}
+    await stage.create("services", "app", spec, metadata=metadata)
+    await add_pods(stage.pick(5, 8, 12))
+    actions = [
+        *[add_pods, disturb(stage, "delete", "toggle", "relabel")] * 2,
+        set_mode,
+        change(stage, "services", "trafficDistribution", None, "PreferSameZone"),
+    ]
+    await improvise(stage, actions)
+
+
+FAMILIES = (service, mirroring, hints)

@@ -102,12 +102,14 @@ async def _disturb(stage: Stage, pod: Object, way: str | int) -> None:
 
 
 async def refuse(stage: Stage, resource: str = "pods") -> None:
+    stage.refused_since_s = stage.client.seams.clock.now()
     await stage.create("resourcequotas", "refusal", {"hard": {f"count/{resource}": "0"}})
     await stage.settle()
 
 
 async def allow(stage: Stage) -> None:
     await stage.delete("resourcequotas", "refusal")
+    stage.refused_for_s = stage.client.seams.clock.now() - stage.refused_since_s
     await stage.settle(RETRY_S)
 
 

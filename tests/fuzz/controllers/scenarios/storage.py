@@ -1,4 +1,4 @@
-"""Seeded scenarios for the binding, protection and attachment of volumes."""
+"""Seeded scenarios for the binding, protection, expansion and attachment of volumes."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
+_ATTRIBUTES = "volumeattributesclasses"
 _MODES = (["ReadWriteOnce"], ["ReadWriteOnce", "ReadWriteMany"])
 _DRIVER = "csi.test"
 
@@ -30,6 +31,16 @@ async def create_volume(stage: Stage, name: str, size: int = 1, **spec: Any) -> 
     if "csi" not in spec:
         defaults["nfs"] = {"server": "nfs.invalid", "path": "/"}
     await stage.create(VOLUMES, stage.scoped(name), defaults | spec)
+
+
+async def create_attributes(stage: Stage, name: str, **metadata: Any) -> None:
+    await stage.create(
+        _ATTRIBUTES,
+        stage.scoped(name),
+        metadata=metadata,
+        driverName=_DRIVER,
+        parameters={"a": "b"},
+    )
 
 
 def pod_with_claim(name: str) -> Object:
@@ -119,4 +130,66 @@ async def ephemeral(stage: Stage) -> None:
     await improvise(stage, actions, refused=CLAIMS)
 
 
-FAMILIES = (volume, attachment, ephemeral)
+async def expansion(stage: Stage) -> None:
+    """Grow a claim. The scenario plays the driver's resizer and the kubelet, one step at a time."""
+    storage_class, sizes = stage.scoped("class"), itertools.count(2)
+    await stage.create(
+        "storageclasses", storage_class, provisioner=_DRIVER, allowVolumeExpansion=True
+    )
+    await create_volume(stage, "v", csi={"driver": _DRIVER, "volumeHandle": stage.scoped("v")})
+    await stage.create(CLAIMS, "c", claim(storage_class))
+    await stage.settle()
+    await stage.create("resourcequotas", "app", {"hard": {"requests.storage": "4Gi"}})
+
+    def requested() -> Object:
+        return stage.objects(CLAIMS)[0]["spec"]["resources"]["requests"]
+
+    async def grow() -> None:
+        resources = {"requests": {"storage": f"{next(sizes)}Gi"}}
+        await stage.patch(CLAIMS, "c", spec={"resources": resources})
+
+    actions = [
+        *(grow, grow, grow),
+        lambda: stage.patch(CLAIMS, "c", status={"allocatedResources": requested()}),
+        lambda: stage.patch(VOLUMES, stage.scoped("v"), spec={"capacity": requested()}),
+        lambda: stage.patch(CLAIMS, "c", status={"capacity": requested()}),
+        lambda: stage.patch(
+            "storageclasses", storage_class, allowVolumeExpansion=stage.pick(True, False)
+        ),
+    ]
+    await improvise(stage, actions, refused=CLAIMS)
+
+
+async def attributes(stage: Stage) -> None:
+    """Delete VolumeAttributesClasses while a claim and its volume move from one to another."""
+    names = ("a", "b", "c")
+    for name in names:
+        await create_attributes(stage, name)
+    first = {"volumeAttributesClassName": stage.scoped("a")}
+    source = {"driver": _DRIVER, "volumeHandle": stage.scoped("v")}
+    await create_volume(stage, "v", csi=source, **first)
+    await stage.create(CLAIMS, "c", claim(stage.scoped("class"), **first))
+
+    def some() -> str:
+        return stage.scoped(stage.pick(*names))
+
+    async def begin_modification() -> None:
+        modification = {"targetVolumeAttributesClassName": some(), "status": "InProgress"}
+        await stage.patch(
+            CLAIMS, "c", status={"modifyVolumeStatus": stage.pick(modification, None)}
+        )
+
+    actions = [
+        *[lambda: stage.delete(_ATTRIBUTES, some())] * 3,
+        lambda: stage.patch(CLAIMS, "c", spec={"volumeAttributesClassName": some()}),
+        lambda: stage.patch(CLAIMS, "c", status={"currentVolumeAttributesClassName": some()}),
+        lambda: stage.patch(VOLUMES, stage.scoped("v"), spec={"volumeAttributesClassName": some()}),
+        begin_modification,
+    ]
+    await improvise(stage, actions, refused=CLAIMS)
+    await stage.delete(CLAIMS, "c")
+    await stage.settle()
+    await stage.delete(VOLUMES, stage.scoped("v"))
+
+
+FAMILIES = (volume, attachment, ephemeral, expansion, attributes)
