@@ -16,6 +16,8 @@ from cluster.scheduler.plugins.tolerations import tolerated
 Selects = Callable[[Object, Device], bool]
 """Whether a request or an alternative selects a device, by its class and selectors."""
 
+DEVICES_MAX = 32
+"""The API's limit for the devices of one claim."""
 STEPS = 20_000
 """The step limit of a search. A request that needs more steps counts as unsatisfiable."""
 
@@ -79,23 +81,29 @@ class Search:
         )
 
     def _exact(self, at: int, claim: int, name: str, asked: Object) -> bool:
-        fitting = [d for d in self._devices if self._fits(asked, d)]
+        fitting = [d for d in self._devices if d.is_usable and self._fits(asked, d)]
+        room = DEVICES_MAX - sum(picked.claim == claim for picked in self._picked)
         if asked.get("allocationMode") == "All":
-            return bool(fitting) and self._all(at, claim, name, asked, fitting)
-        return self._some(at, claim, name, asked, fitting, int(asked.get("count") or 1))
+            if not all(device.is_usable for device in self._devices):
+                return False  # Such a pool may have further matching devices.
+            fitting = [d for d in fitting if self._ledger.has_capacity(d, share(d, asked) or {})]
+            return 0 < len(fitting) <= room and self._all(at, claim, name, asked, fitting)
+        count = int(asked.get("count") or 1)
+        tolerable = [device for device in fitting if _tolerates(asked, device)]
+        return count <= room and self._some(at, claim, name, asked, tolerable, count)
 
     def _fits(self, asked: Object, device: Device) -> bool:
         self._steps += 1
         if self._steps > STEPS:
             raise TooHard
-        return _tolerates(asked, device) and self._selects(asked, device)
+        return self._selects(asked, device) and share(device, asked) is not None
 
     def _all(
         self, at: int, claim: int, name: str, asked: Object, fitting: Sequence[Device]
     ) -> bool:
         done = 0
         for device in fitting:
-            if not self._take(claim, name, asked, device):
+            if not _tolerates(asked, device) or not self._take(claim, name, asked, device):
                 break
             done += 1
         if done == len(fitting) and self._request(at + 1):
@@ -110,23 +118,26 @@ class Search:
         if count == 0:
             return self._request(at + 1)
         for position, device in enumerate(left):
-            rest = left[position:]
-            if len(rest) < count and not any(each.shareable for each in rest):
+            if len(left) - position < count:
                 return False
             self._steps += 1
             if self._steps > STEPS:
                 raise TooHard
             if self._take(claim, name, asked, device):
-                if self._some(at, claim, name, asked, rest[not device.shareable :], count - 1):
+                if self._some(at, claim, name, asked, left[position + 1 :], count - 1):
                     return True
                 self._give_back()
         return False
 
     def _take(self, claim: int, name: str, asked: Object, device: Device) -> bool:
-        admin, taken = bool(asked.get("adminAccess")), share(device, asked)
-        if not admin and (taken is None or not self._ledger.room(device, taken)):
+        admin, taken = bool(asked.get("adminAccess")), share(device, asked) or {}
+        if not admin and not self._ledger.room(device, taken):
             return False
-        picked = ChosenDevice(claim, name, device, admin, {} if admin else taken or {})
+        # Admin access may repeat a device of the pod's other claims, but not of its own claim.
+        holders = {picked.claim for picked in self._picked if picked.device is device}
+        if not device.shareable and (claim in holders if admin else holders):
+            return False
+        picked = ChosenDevice(claim, name, device, admin, {} if admin else taken)
         self._picked.append(picked)
         if not admin:
             self._ledger.take(device, picked.share)

@@ -29,7 +29,11 @@ class Ledger:
         self._spent: Counter[tuple[str, ...]] = Counter()
         known = {device.identity: device for device in published}
         for identity, share in taken:
-            self._account(identity, known.get(identity), share, 1)
+            device = known.get(identity)
+            if device is not None and device.shareable and not share:
+                # The device was allocated as a whole, before its driver made it shareable.
+                share = {name: quantity.parse(c["value"]) for name, c in device.capacity.items()}
+            self._account(identity, device, share, 1)
 
     def copy(self) -> Ledger:
         new = Ledger((), ())
@@ -43,7 +47,10 @@ class Ledger:
                 return False
         elif any(spent[c] + n > device.limits.get(c, 0) for c, n in device.consumes.items()):
             return False
-        capacity = device.capacity if device.shareable else {}
+        return self.has_capacity(device, share)
+
+    def has_capacity(self, device: Device, share: Amounts) -> bool:
+        spent, capacity = self._spent, device.capacity
         return all(
             spent[*device.identity, name] + amount <= quantity.parse(capacity[name]["value"])
             for name, amount in share.items()

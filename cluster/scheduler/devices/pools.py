@@ -1,4 +1,4 @@
-"""Reads devices from ResourceSlices, using the latest complete generation of each pool.
+"""Reads devices from ResourceSlices, using the latest generation of each pool.
 
 This module performs no I/O.
 """
@@ -6,7 +6,7 @@ This module performs no I/O.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 
@@ -32,6 +32,8 @@ class Device:
     consumes: Counted = field(default_factory=dict)
     limits: Counted = field(default_factory=dict)
     """The capacity of all counters in its pool."""
+    is_usable: bool = True
+    """False if the device's pool is incomplete or contradicts itself."""
 
     @property
     def driver(self) -> str:
@@ -57,22 +59,36 @@ class Device:
 
 
 def devices(slices: Iterable[Object]) -> list[Device]:
-    """Return all devices, ordered by driver, pool and publication order."""
+    """Return all devices, ordered by driver and pool. Pools with binding conditions come last."""
     pools: dict[tuple[str, str], list[Object]] = {}
     for each in slices:
         spec = each["spec"]
         pools.setdefault((spec["driver"], spec["pool"]["name"]), []).append(each)
-    found = []
-    for (driver, pool), given in sorted(pools.items()):
-        complete = _complete(given)
-        limits = _limits(complete)
-        for each in complete:
-            spec = each["spec"]
-            for device in spec.get("devices") or ():
-                identity = (driver, pool, device["name"])
-                place = device if spec.get("perDeviceNodeSelection") else spec
-                found.append(Device(identity, device, place, _consumes(each, device), limits))
-    return found
+    listed = [_devices_of(_newest(pools[key])) for key in sorted(pools)]
+    listed.sort(key=lambda pool: any(device.given.get("bindingConditions") for device in pool))
+    return [device for pool in listed for device in pool]
+
+
+def _devices_of(slices: Sequence[Object]) -> list[Device]:
+    limits, pool = _limits(slices), []
+    for each in slices:
+        spec = each["spec"]
+        for device in spec.get("devices") or ():
+            identity = (spec["driver"], spec["pool"]["name"], device["name"])
+            place = device if spec.get("perDeviceNodeSelection") else spec
+            pool.append(Device(identity, device, place, _consumes(each, device), limits))
+    counter_sets = [
+        _counter(each, group["name"], "")
+        for each in slices
+        for group in each["spec"].get("sharedCounters") or ()
+    ]
+    is_usable = (
+        len(slices) == slices[0]["spec"]["pool"].get("resourceSliceCount", 1)
+        and len({device.identity for device in pool}) == len(pool)
+        and len(set(counter_sets)) == len(counter_sets)
+        and all(device.consumes.keys() <= limits.keys() for device in pool)
+    )
+    return pool if is_usable else [replace(device, is_usable=False) for device in pool]
 
 
 def _limits(slices: Iterable[Object]) -> Counted:
@@ -104,13 +120,11 @@ def _counter(slice_: Object, group: str, name: str) -> tuple[str, ...]:
     return spec["driver"], spec["pool"]["name"], where, group, name
 
 
-def _complete(slices: Sequence[Object]) -> Sequence[Object]:
-    """Return the slices of a pool's latest generation, or an empty list if some are missing."""
+def _newest(slices: Sequence[Object]) -> Sequence[Object]:
+    """Return the slices of a pool's latest generation, ordered by name."""
     newest = max(each["spec"]["pool"].get("generation", 0) for each in slices)
     found = [s for s in slices if s["spec"]["pool"].get("generation", 0) == newest]
-    wanted = found[0]["spec"]["pool"].get("resourceSliceCount", 1)
-    named = sorted(found, key=lambda each: str(each["metadata"]["name"]))
-    return named if len(found) == wanted else ()
+    return sorted(found, key=lambda each: str(each["metadata"]["name"]))
 
 
 def usable_on(view: View, place: Object) -> Mask:

@@ -164,14 +164,14 @@ def _selector(picked: Sequence[ChosenDevice], node: str) -> Object | None:
     if bound or any(place.get("nodeName") for place in places):
         field = {"key": "metadata.name", "operator": "In", "values": [node]}
         return {"nodeSelectorTerms": [{"matchFields": [field]}]}
-    expressions = [
-        expression
-        for place in places
-        for term in (place.get("nodeSelector") or {}).get("nodeSelectorTerms") or ()
-        for expression in term.get("matchExpressions") or ()
-    ]
-    unique = [e for number, e in enumerate(expressions) if e not in expressions[:number]]
-    return {"nodeSelectorTerms": [{"matchExpressions": unique}]} if unique else None
+    merged: dict[str, list[Object]] = {}
+    for place in places:
+        for term in (place.get("nodeSelector") or {}).get("nodeSelectorTerms") or ():
+            for part, requirements in term.items():
+                for requirement in requirements or ():
+                    if requirement not in merged.setdefault(part, []):
+                        merged[part].append(requirement)
+    return {"nodeSelectorTerms": [merged]} if merged else None
 
 
 def reserved(claim: Object, pod: PodInfo) -> Object:

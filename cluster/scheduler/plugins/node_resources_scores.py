@@ -117,7 +117,9 @@ def usage(view: View, pod: PodInfo, resource: str, inventory: Inventory) -> tupl
     devices = []
     for device in inventory.published(catalog):
         with contextlib.suppress(CelError):  # DynamicResources reports the error.
-            if inventory.selects(catalog, {"deviceClassName": class_name}, device):
+            if device.is_usable and inventory.selects(
+                catalog, {"deviceClassName": class_name}, device
+            ):
                 devices.append(device)
     allocated = {identity for identity, _ in taken(catalog, pod)}
     used, capacity = used.copy(), capacity.copy()

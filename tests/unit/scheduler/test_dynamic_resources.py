@@ -14,6 +14,7 @@ from cluster.scheduler.devices.ledger import Ledger, share
 from cluster.scheduler.devices.pools import devices
 from cluster.scheduler.framework.effects import Unbindable
 from cluster.scheduler.model.pod_info import PodInfo
+from cluster.scheduler.plugins import device_claims
 from cluster.scheduler.plugins.dynamic_resources import DynamicResources
 from cluster.scheduler.plugins.registry import Registry
 
@@ -304,13 +305,16 @@ def test_partitions_are_allocated_while_shared_counters_remain(apart):
     assert names_of(found) == [["half", "other"], None]
 
 
-def test_counters_of_two_slices_are_not_mixed_up_and_unknown_ones_are_empty():
+def test_an_unknown_counter_invalidates_the_pool_and_slices_have_their_own_counters():
     slices = [slice_of("n0", partition("d0", "10Gi"), count=3)]
     slices.append(slice_of("n0", partition("d1", "10Gi"), device("plain"), count=3))
     slices.append(slice_of("n0", *(device(f"x{i}", "b") for i in range(3)), count=3))
     slices[0]["spec"]["sharedCounters"] = gpu_memory("10Gi")
     model = f'device.attributes["{DRIVER}"].model == "a"'
     claims = [claim(name, request("r", 1, model)) for name in "abc"]
+    found = allocation_of(columns_of(NODES, **world(claims, slices)), "a", "b", "c")
+    assert found == [None, None, None]
+    slices[1]["spec"]["sharedCounters"] = gpu_memory("1Gi")
     found = allocation_of(columns_of(NODES, **world(claims, slices)), "a", "b", "c")
     assert names_of(found) == [["d0"], ["plain"], None]
 
@@ -344,11 +348,11 @@ def test_claims_share_a_device_until_its_capacity_is_exhausted():
 
 
 def test_one_claim_may_have_several_shares_unless_they_must_be_distinct():
-    slices, twice = [slice_of("n0", shared("d0"))], part("20Gi", count=2)
-    columns = columns_of(NODES, **world([claim("a", twice)], slices))
+    slices, twice = [slice_of("n0", shared("d0"))], [part("20Gi") | {"name": name} for name in "ab"]
+    columns = columns_of(NODES, **world([claim("a", *twice)], slices))
     assert names_of(allocation_of(columns, "a")) == [["d0", "d0"]]
     apart = [{"distinctAttribute": f"{DRIVER}/index"}]
-    columns = columns_of(NODES, **world([claim("a", twice, constraints=apart)], slices))
+    columns = columns_of(NODES, **world([claim("a", *twice, constraints=apart)], slices))
     assert allocation_of(columns, "a") == [None]
 
 
@@ -433,3 +437,68 @@ def test_a_set_of_devices_is_found_if_there_is_one(models, asked, same):
     if picked is not None:
         names = [p.device.identity[2] for p in picked]
         assert len(names) == len(set(names)) == len(slots)
+
+
+ALL = request(allocationMode="All")
+TAINTED = device("tainted", taints=[{"key": "k", "effect": "NoSchedule"}])
+LARGE = {"capacity": {"requests": {"memory": "60Gi"}}}
+SMALL = {"capacity": {"requests": {"memory": "1Gi"}}}
+MANY = [device(f"d{number}") for number in range(33)]
+PLAIN = slice_of("n0", device("d0"))
+RULES = {
+    "all devices include a tainted one": ([ALL], [slice_of("n0", device("d0"), TAINTED)], None),
+    "all devices exclude a small one": (
+        [request(allocationMode="All", **LARGE)],
+        [slice_of("n0", device("d0"), device("d1", memory="80Gi"))],
+        ["d1"],
+    ),
+    "all devices wait for a pool": (
+        [ALL],
+        [PLAIN, slice_of("n0", device("d1"), pool="p", count=2)],
+        None,
+    ),
+    "a claim has at most 32 devices": (
+        [request("a", 32), request("b")],
+        [slice_of("n0", *MANY)],
+        None,
+    ),
+    "a request shares no device with itself": (
+        [request(count=2, **SMALL)],
+        [slice_of("n0", device("d0", allowMultipleAllocations=True))],
+        None,
+    ),
+    "admin access repeats no device of its claim": (
+        [request("a"), request("b", adminAccess=True)],
+        [slice_of("n0", *MANY[:2])],
+        ["d0", "d1"],
+    ),
+    "a pool repeats a name": (
+        [request()],
+        [slice_of("n0", *MANY[:1], count=2), slice_of("n0", *MANY[:2], count=2)],
+        None,
+    ),
+    "binding conditions come last": (
+        [request()],
+        [slice_of("n0", device("slow", bindingConditions=["c"]), pool="a"), PLAIN],
+        ["d0"],
+    ),
+}
+
+
+@pytest.mark.parametrize(("requests", "slices", "expected"), RULES.values(), ids=RULES)
+def test_the_search_follows_the_rules_of_upstream(requests, slices, expected):
+    published = devices(slices)
+    chosen = Search(
+        [claim("c", *requests)], published, Ledger((), published), lambda *_: True
+    ).run()
+    assert (chosen and [each.device.identity[2] for each in chosen]) == expected
+
+
+def test_an_allocation_keeps_the_field_selector_of_its_slice():
+    field = {"key": "metadata.name", "operator": "NotIn", "values": ["n1"]}
+    selector = {"nodeSelectorTerms": [{"matchFields": [field]}]}
+    published = devices([slice_of("p", device("d0"), nodeSelector=selector)])
+    pending = claim("c", request())
+    chosen = Search([pending], published, Ledger((), published), lambda *_: True).run()
+    result = device_claims.allocated(pending, 0, chosen, "n0", lambda _: None)
+    assert result["status"]["allocation"]["nodeSelector"] == selector
