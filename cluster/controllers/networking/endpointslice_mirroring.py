@@ -70,6 +70,9 @@ def mirrored(endpoints: Object, service: Object) -> list[Object]:
                     same_ports["endpoints"] += [
                         e for e in found if e not in same_ports["endpoints"]
                     ]
+    for merged in by_name.values():
+        merged["endpoints"].sort(key=lambda endpoint: not endpoint["conditions"]["ready"])
+        del merged["endpoints"][MAX_PER_SUBSET:]
     return list(by_name.values())
 
 
@@ -89,7 +92,8 @@ def _family(address: str) -> str:
 
 
 def _endpoint(address: Object, ready: bool) -> Object:
-    found = {"addresses": [address["ip"]], "conditions": {"ready": ready}}
+    canonical = str(ipaddress.ip_address(address["ip"]))  # Unlike Endpoints, slices require this.
+    found = {"addresses": [canonical], "conditions": {"ready": ready}}
     kept = {k: address[k] for k in ("hostname", "nodeName", "targetRef") if address.get(k)}
     return found | kept
 

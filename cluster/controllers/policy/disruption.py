@@ -28,6 +28,8 @@ DELETION_TIMEOUT_S = 120.0
 """If an evicted pod is not deleted within this time, it counts as healthy again and its
 DisruptionTarget condition is reset.
 """
+RETRY_S = 30.0
+"""No watch reports that a custom owner's scale can be read again."""
 OF_POD = "pod:"
 """The key prefix of pods with a DisruptionTarget condition."""
 
@@ -80,7 +82,7 @@ class DisruptionController(Controller):
         except (LookupError, ApiError) as error:
             message = f"Failed to calculate the number of expected pods: {error}"
             self.events.event(budget, "Warning", "CalculateExpectedPodCountFailed", message)
-            status, again_s = failed_status(budget, str(error), now_s), None
+            status, again_s = failed_status(budget, str(error), now_s), RETRY_S
         if status != (budget.get("status") or {}):
             new = {**budget, "status": status}
             await self.client.update(BUDGETS, new, subresource="status")

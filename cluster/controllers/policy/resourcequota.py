@@ -15,6 +15,7 @@ from cluster.controllers.framework import Controller, Result, Watch
 from cluster.machinery import meta, quantity, quota, resources
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
+from cluster.machinery.status import ApiError
 
 QUOTAS = "resourcequotas"
 RESYNC_S, OTHERS_S = 300.0, 30.0
@@ -49,7 +50,7 @@ class ResourceQuotaController(Controller):
             await self.informers.of(CLASSES).synced()
         told = status_of(found, counted, self._objects, self._classes(counted), self.clock.wall())
         if others or told != (found.get("status") or {}):
-            await self._repair(found, [*counted, *others])
+            await self._repair(found, counted, others)
         return Result(OTHERS_S if others else RESYNC_S)
 
     async def _others(self, hard: Iterable[str]) -> list[Resource]:
@@ -65,17 +66,24 @@ class ResourceQuotaController(Controller):
             r for r in served if r.group_resource in names and r.namespaced and "list" in r.verbs
         ]
 
-    async def _repair(self, found: Object, counted: Sequence[Resource]) -> None:
+    async def _repair(
+        self, found: Object, counted: Sequence[Resource], others: Sequence[Resource]
+    ) -> None:
         """Recount usage from the API server, and write it if the quota has not changed since.
 
         Admission updates the quota on every counted write. The caches may lag behind those updates,
         and writing counts from the caches would let the namespace exceed its limit.
         """
         namespace = meta.namespace(found)
-        lists = [(await self.client.list(kind, namespace))["items"] for kind in counted]
-        fresh = dict(zip(counted, lists, strict=True))
+        fresh = {kind: (await self.client.list(kind, namespace))["items"] for kind in counted}
+        for kind in others:
+            try:
+                fresh[kind] = (await self.client.list(kind, namespace))["items"]
+            except ApiError as error:  # A broken webhook must not freeze the other limits.
+                text = f"failed to count {kind.group_resource}, and will retry: {error}"
+                self.events.event(found, "Warning", "FailedCount", text)
         classes, now_s = self._classes(counted), self.clock.wall()
-        status = status_of(found, counted, lambda resource, _: fresh[resource], classes, now_s)
+        status = status_of(found, fresh, lambda resource, _: fresh[resource], classes, now_s)
         if status != (found.get("status") or {}):
             await self.client.update(QUOTAS, {**found, "status": status}, subresource="status")
 

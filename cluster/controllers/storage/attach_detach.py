@@ -110,7 +110,7 @@ class AttachDetach(Controller):
 
     def _wanted(self, node: str) -> Iterable[Attachable]:
         for pod in self._pods.by_index("volumes-node", node):
-            if pods.is_terminated(pod):
+            if _has_stopped(pod):
                 continue
             for key in claims_of(pod):
                 found = self._attachable(self._claims.get(key))
@@ -176,7 +176,7 @@ class AttachDetach(Controller):
         )
         for pod in self._pods.by_index("volumes-node", node):
             mine = (self._attachable(self._claims.get(key)) for key in claims_of(pod))
-            if wanted in mine and not pods.is_terminated(pod):
+            if wanted in mine and not _has_stopped(pod):
                 subject = {"apiVersion": "v1", "kind": "Pod"} | pod
                 self.events.event(subject, "Warning", "FailedAttachVolume", message)
 
@@ -228,6 +228,15 @@ class AttachDetach(Controller):
         except ApiError as error:
             if error.code not in (404, 409):
                 raise
+
+
+def _has_stopped(pod: Object) -> bool:
+    """Whether a pod has finished, or is being deleted while none of its containers runs."""
+    status = pod.get("status") or {}
+    fields = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+    states = (each.get("state") or {} for field in fields for each in status.get(field) or ())
+    is_idle = all("terminated" in state or "waiting" in state for state in states)
+    return pods.is_terminated(pod) or (pods.is_deleting(pod) and is_idle)
 
 
 def _nodes_of(pod: Object) -> list[str]:

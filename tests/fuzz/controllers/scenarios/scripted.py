@@ -279,3 +279,20 @@ async def late_claim_ignores_free_and_surplus_volumes(stage: Stage) -> None:
             stage, volume, claimRef={key: metadata[key] for key in ("namespace", "name", "uid")}
         )
         await stage.settle()
+
+
+@scenario
+async def volume_of_a_deleted_pod_that_never_started_is_detached(stage: Stage) -> None:
+    await create_volume(stage, "v", csi={"driver": "csi.test", "volumeHandle": stage.scoped("v")})
+    await _start(stage, CLAIMS, claim(stage.scoped("class")))
+    pod = pod_with_claim("app")
+    pod["spec"]["nodeName"] = stage.nodes.choose()
+    await stage.create("pods", "app", **pod)
+    await stage.settle()
+    await stage.delete("pods", "app")
+
+
+@scenario
+async def mirrored_addresses_are_canonical(stage: Stage) -> None:
+    await stage.create("services", "app", {"clusterIP": "None"})
+    await stage.create("endpoints", "app", subsets=[{"addresses": [{"ip": "FD00:0::1"}]}])
