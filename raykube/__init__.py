@@ -6,26 +6,51 @@ imported lazily, on first use.
 
 from __future__ import annotations
 
-import importlib
-
 from raykube import _platform, _shadowing
 
 TYPE_CHECKING = False  # Importing `typing` would take longer than the rest of this module.
 if TYPE_CHECKING:
-    from raykube._api import ApiError, Cluster, CommandFailed, __version__, connect, runtime_env, up
+    from raykube._api import (
+        ApiError,
+        AsyncCluster,
+        AsyncPod,
+        AsyncProcess,
+        Cluster,
+        CommandFailed,
+        Pod,
+        Process,
+        __version__,
+        connect,
+        runtime_env,
+        up,
+    )
 
-__all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]
+__all__ = [
+    "ApiError",
+    "AsyncCluster",
+    "AsyncPod",
+    "AsyncProcess",
+    "Cluster",
+    "CommandFailed",
+    "Pod",
+    "Process",
+    "__version__",
+    "connect",
+    "runtime_env",
+    "up",
+]
+
+_shadowing.install()
 
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module 'raykube' has no attribute {name!r}")
-        _shadowing.check()
         if name == "__version__":
-            return importlib.import_module("actors.version").VERSION
+            return _shadowing.import_own("actors.version").VERSION
         _platform.check()
-        return getattr(importlib.import_module("raykube._api"), name)
+        return getattr(_shadowing.import_own("raykube._api"), name)
 
     def __dir__() -> list[str]:
         return __all__

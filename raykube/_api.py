@@ -7,18 +7,36 @@ import sys
 from typing import Any, Literal
 
 from actors.version import VERSION
+from cluster.handle.async_cluster import AsyncCluster
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
+from cluster.handle.owners import is_in_ray
+from cluster.handle.pod import AsyncPod, Pod
+from cluster.handle.process import AsyncProcess, Process
 from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists
 from cluster.machinery.status import ApiError
 
-__all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]
+__all__ = [
+    "ApiError",
+    "AsyncCluster",
+    "AsyncPod",
+    "AsyncProcess",
+    "Cluster",
+    "CommandFailed",
+    "Pod",
+    "Process",
+    "__version__",
+    "connect",
+    "runtime_env",
+    "up",
+]
 __version__ = VERSION
 
-# Pickles then load the class through `raykube`, which reports a user's cluster.py by name.
-Cluster.__module__ = "raykube"
+# Pickles then load these classes through `raykube`, which works next to a user's cluster.py.
+for _pickled in (Cluster, ApiError, CommandFailed):
+    _pickled.__module__ = "raykube"
 
 
 def up(
@@ -66,7 +84,7 @@ def runtime_env() -> dict[str, Any]:
 
     Call this after `ray.init`, shortly before the task or actor is submitted.
     """
-    if not _is_in_ray():
+    if not is_in_ray():
         raise RuntimeError("raykube.runtime_env() needs a connection to Ray: call ray.init() first")
     from actors.hosts import ray_shipping
 
@@ -84,12 +102,8 @@ def _commands(name: str, ray_address: str | None) -> Commands:
     return Commands(str(clusters.home().absolute()), name, address)
 
 
-def _is_in_ray() -> bool:
-    return "ray" in sys.modules and bool(sys.modules["ray"].is_initialized())
-
-
 def _current_ray_address() -> str:
-    if not _is_in_ray():
+    if not is_in_ray():
         return os.environ.get("RAY_ADDRESS", "")  # `ray job submit` sets it.
     ray = sys.modules["ray"]
     if ray.util.client.ray.is_connected():

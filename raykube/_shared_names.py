@@ -51,6 +51,10 @@ def claim() -> None:
     _finder.is_raykube_used = True
 
 
+def is_claimed() -> bool:
+    return _finder.is_raykube_used
+
+
 def conflicts() -> dict[str, str]:
     """Return the paths of the project's modules that are named like raykube's, by module name."""
     paths = {}

@@ -1,9 +1,8 @@
 """The asynchronous client of the Kubernetes API: see docs/reference/api-reference.md."""
 
-from raykube import _platform, _shadowing
+from raykube import _platform
 
 _platform.check()
-_shadowing.check()
 
 from actors.seams import system_seams
 from cluster.client import (

@@ -1,9 +1,8 @@
 """The interfaces of a cloud provider: see docs/reference/api-reference.md."""
 
-from raykube import _platform, _shadowing
+from raykube import _platform
 
 _platform.check()
-_shadowing.check()
 
 from cluster.cloud.interface import (
     CloudContext,

@@ -1,9 +1,8 @@
 """The framework for your own controllers: see docs/reference/api-reference.md."""
 
-from raykube import _platform, _shadowing
+from raykube import _platform
 
 _platform.check()
-_shadowing.check()
 
 from cluster.controllers.framework import Context
 from cluster.controllers.program import (

@@ -1,9 +1,8 @@
 """The base classes and types for scheduler plugins: see docs/reference/api-reference.md."""
 
-from raykube import _platform, _shadowing
+from raykube import _platform
 
 _platform.check()
-_shadowing.check()
 
 from cluster.scheduler.columns.columns import Columns
 from cluster.scheduler.columns.view import View

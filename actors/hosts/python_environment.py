@@ -49,3 +49,11 @@ def _bundled_pip() -> Path | None:
     default = Path(sysconfig.get_path("stdlib"), "ensurepip", "_bundled")
     directory = Path(sysconfig.get_config_var("WHEEL_PKG_DIR") or default)
     return next(directory.glob("pip-*.whl"), None)
+
+
+def child_environment() -> dict[str, str]:
+    """Return an environment in which `python -P -m` finds raykube's packages before a user's."""
+    if __name__.startswith("actors."):  # Nothing shadows them: see `raykube._shadowing`.
+        return dict(os.environ)
+    paths = [str(Path(__file__).parents[2]), *filter(None, [os.environ.get("PYTHONPATH")])]
+    return {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}

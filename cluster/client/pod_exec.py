@@ -2,22 +2,120 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import json
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from typing import IO, Literal
 from urllib.parse import urlencode
 
+from actors.tasks import alongside
 from cluster.client.errors import UnknownOutcome
 from cluster.client.paths import path, resource_of
 from cluster.client.rest import Client
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-from cluster.streaming.websocket import WebSocket
+from cluster.streaming.websocket import CHANNEL_BYTES_MAX, WebSocket
 
 OUTPUT_BYTES_MAX = 1 << 16
-_STATUS_CHANNEL = 3
+Output = tuple[Literal["stdout", "stderr"], bytes]
+_STDIN, _STDOUT, _STDERR, _STATUS, _CLOSE = 0, 1, 2, 3, 255
+
+
+class RemoteCommand:
+    def __init__(self, socket: WebSocket, *, has_stdin: bool) -> None:
+        self._socket, self._has_stdin = socket, has_stdin
+        self._channel: int | None = None
+        self._status = b""
+
+    async def write(self, data: bytes) -> None:
+        """Write to stdin. Raises ConnectionError after the command has exited."""
+        if not self._has_stdin:
+            raise ValueError("the command's stdin is closed, or was not opened with stdin=True")
+        await self._socket.send_on_channel(_STDIN, data, as_base64=False)
+
+    async def close_stdin(self) -> None:
+        if self._has_stdin:
+            self._has_stdin = False
+            with contextlib.suppress(ConnectionError):
+                await self._socket.send(bytes([_CLOSE, _STDIN]))
+
+    async def read(self) -> Output | None:
+        """Return the next output, or None after the exit. Raises ApiError or UnknownOutcome."""
+        with contextlib.suppress(ConnectionError):
+            while piece := await self._socket.receive():
+                data = piece.data
+                if piece.first:
+                    self._channel = None
+                if self._channel is None and data:
+                    self._channel, data = data[0], data[1:]
+                if self._channel == _STATUS:
+                    self._status = (self._status + data)[:OUTPUT_BYTES_MAX]
+                elif data:
+                    return ("stderr" if self._channel == _STDERR else "stdout"), data
+        self.exit_code()  # A broken connection must not look like the end of the output.
+        return None
+
+    def exit_code(self) -> int:
+        return _exit_code(self._status)
+
+    async def communicate(
+        self, stdin: IO[bytes] | None, stdout: IO[bytes], stderr: IO[bytes]
+    ) -> int:
+        """Copy all three streams, and return the exit code."""
+        async with alongside(self._receive(stdout, stderr), self._send(stdin)) as copies:
+            receiving, sending = copies
+            await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+            if sending.done():
+                sending.result()
+            await receiving
+        return self.exit_code()
+
+    async def _send(self, stdin: IO[bytes] | None) -> None:
+        with contextlib.suppress(ConnectionError):  # A command need not read all its input.
+            while stdin and (data := stdin.read(CHANNEL_BYTES_MAX)):
+                await self.write(data)
+                await asyncio.sleep(0)  # A write to a fast reader does not yield to other tasks.
+        await self.close_stdin()
+
+    async def _receive(self, stdout: IO[bytes], stderr: IO[bytes]) -> None:
+        while output := await self.read():
+            name, data = output
+            (stderr if name == "stderr" else stdout).write(data)
+
+
+@contextlib.asynccontextmanager
+async def start(
+    client: Client,
+    pod: str,
+    namespace: str,
+    container: str,
+    command: Sequence[str],
+    *,
+    stdin: bool = False,
+) -> AsyncIterator[RemoteCommand]:
+    """Start a command, and disconnect from it after the block. Raises ApiError or ClientError."""
+    query = {"container": container, "command": command, "stdout": "true", "stderr": "true"}
+    if stdin:
+        query["stdin"] = "true"
+    target = path(resource_of("pods"), namespace, pod, "exec")
+    headers = {
+        "Connection": "Upgrade",
+        "Upgrade": "websocket",
+        "Sec-WebSocket-Version": "13",
+        "Sec-WebSocket-Key": base64.b64encode(client.seams.randomness.randbytes(16)).decode(),
+        "Sec-WebSocket-Protocol": "v5.channel.k8s.io",
+    }
+    stream = await client.stream("GET", f"{target}?{urlencode(query, doseq=True)}", headers=headers)
+    with contextlib.closing(stream):
+        socket = WebSocket(stream.upgraded(), is_client=True)
+        try:
+            yield RemoteCommand(socket, has_stdin=stdin)
+        finally:
+            with contextlib.suppress(ConnectionError):
+                await socket.close()  # A forked child may keep the connection itself open.
 
 
 async def execute(
@@ -27,26 +125,11 @@ async def execute(
 
     The caller must add a timeout. Raises ApiError or ClientError.
     """
-    query = {"container": container, "command": command, "stdout": "true", "stderr": "true"}
-    target = path(resource_of("pods"), meta.namespace(pod), meta.name(pod), "exec")
-    headers = {
-        "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
-        "Sec-WebSocket-Key": base64.b64encode(client.seams.randomness.randbytes(16)).decode(),
-        "Sec-WebSocket-Protocol": "v4.channel.k8s.io",
-    }  # fmt: skip
-    stream = await client.stream("GET", f"{target}?{urlencode(query, doseq=True)}", headers=headers)
-    output, status, channel = b"", b"", 0
-    with contextlib.closing(stream), contextlib.suppress(ConnectionError):
-        socket = WebSocket(stream.upgraded(), is_client=True)
-        while piece := await socket.receive():
-            data = piece.data
-            if piece.first and data:
-                channel, data = data[0], data[1:]
-            if channel == _STATUS_CHANNEL:
-                status = (status + data)[:OUTPUT_BYTES_MAX]
-            else:
-                output = (output + data)[-OUTPUT_BYTES_MAX:]
-    return _exit_code(status), output.decode(errors="replace")
+    tail = b""
+    async with start(client, meta.name(pod), meta.namespace(pod), container, command) as remote:
+        while output := await remote.read():
+            tail = (tail + output[1])[-OUTPUT_BYTES_MAX:]
+    return remote.exit_code(), tail.decode(errors="replace")
 
 
 def _exit_code(text: bytes) -> int:

@@ -46,9 +46,10 @@ class Request:
     def idempotent(self) -> bool:
         """Whether the request is safe to retry.
 
-        PUT is excluded because a retry could conflict with the first attempt.
+        PUT is excluded because a retry could conflict with the first attempt, and an upgrade
+        because it may have started a command.
         """
-        return self.method in ("GET", "HEAD", "OPTIONS")
+        return self.method in ("GET", "HEAD", "OPTIONS") and "Upgrade" not in self.headers
 
 
 class Stream:

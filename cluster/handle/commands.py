@@ -108,10 +108,28 @@ class Commands:
         return found
 
 
-def obtain_kubectl() -> Path:
-    """Find or download kubectl. Raises CommandFailed."""
+def run_client(name: str, *words: str, stdin: str = "") -> str:
+    """Run kubectl or helm, and return its output. Raises CommandFailed."""
+    program = obtain_client(name)
+    # Helm's variables could select another cluster than the kubeconfig's.
+    environment = {
+        key: value
+        for key, value in programs.environment(program).items()
+        if not key.startswith("HELM_KUBE")
+    }
+    done = subprocess.run(
+        [program, *words], input=stdin, env=environment, capture_output=True, encoding="utf-8"
+    )
+    if done.returncode:
+        text = f"{name} {words[0]} failed: {done.stderr.strip()}"
+        raise CommandFailed(text, done.returncode, done.stdout)
+    return done.stdout
+
+
+def obtain_client(name: str) -> Path:
+    """Find or download kubectl or helm. Raises CommandFailed."""
     try:
-        return programs.obtain("kubectl", Progress(_print_warning))
+        return programs.obtain(name, Progress(_print_warning))
     except LifecycleError as error:
         raise _command_failed(error) from error
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator, Sequence
-from urllib.parse import quote, urlencode
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 
 from cluster.client import Client
+from cluster.client.paths import path, resource_of, with_query
+from cluster.client.transport import Stream
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -24,23 +25,32 @@ async def read_log(
     previous: bool = False,
 ) -> str:
     """Return a container's log, or only its last `tail` lines. Raises ApiError, ClientError."""
-    query = {"container": container, "tailLines": tail, "previous": "true" * previous}
-    given = urlencode({key: value for key, value in query.items() if value not in ("", None)})
-    path = f"/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}/log?{given}"
-    with contextlib.closing(await client.stream("GET", path)) as stream:
+    async with open_log(client, pod, namespace, container, tail=tail, previous=previous) as stream:
         return (await stream.read()).decode(errors="replace")
+
+
+@contextlib.asynccontextmanager
+async def open_log(
+    client: Client, pod: str, namespace: str, container: str, *, tail: int | None, **flags: bool
+) -> AsyncIterator[Stream]:
+    """Open a container's log. The flags are `previous` and `follow`."""
+    query = {"container": container, "tailLines": tail}
+    query |= {name: "true" for name, is_set in flags.items() if is_set}
+    target = with_query(path(resource_of("pods"), namespace, pod, "log"), query)
+    with contextlib.closing(await client.stream("GET", target)) as stream:
+        yield stream
 
 
 def started_containers(pod: Object) -> Iterator[tuple[str, bool]]:
     """Yield (container name, is previous) for each current and previous container log of a pod."""
-    for status in _statuses(pod):
+    for status in container_statuses(pod):
         if (status.get("lastState") or {}).get("terminated"):
             yield status["name"], True
         if not (status.get("state") or {}).get("waiting"):
             yield status["name"], False
 
 
-def _statuses(pod: Object) -> list[Object]:
+def container_statuses(pod: Object) -> list[Object]:
     status = pod.get("status") or {}
     fields = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
     return [each for field in fields for each in status.get(field) or ()]
@@ -60,7 +70,9 @@ def event_lines(events: Iterable[Object]) -> list[str]:
 
 
 def pod_line(pod: Object) -> str:
-    states = [state for each in _statuses(pod) for state in (each.get("state") or {}).values()]
+    states = [
+        state for each in container_statuses(pod) for state in (each.get("state") or {}).values()
+    ]
     reasons = sorted({state["reason"] for state in states if state.get("reason")})
     phase = (pod.get("status") or {}).get("phase", "Unknown")
     ready = "ready" if meta.condition_is(pod, "Ready") else "not ready"

@@ -12,9 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from actors.hosts.python_environment import child_environment
 from actors.injection import Evidence, Injection
 from cluster.handle.cluster import Cluster
 
+_PROGRAM = "cluster.harness.dev_server"
 AUDIT_POLICY = "audit-policy.yaml"
 
 
@@ -60,12 +62,12 @@ class _SpawnedProcess(DevProcess):
     """The cluster's process. It reads commands from standard input and exits when that closes."""
 
     def __init__(self, folder: Path, nodes: int) -> None:
-        command = [sys.executable, "-P", "-m", f"{__package__}.dev_server", str(folder), str(nodes)]
+        command = [sys.executable, "-P", "-m", _PROGRAM, str(folder), str(nodes)]
         self._log = folder / "log"
         with self._log.open("wb") as log:
             pipe = subprocess.PIPE
             self._process = subprocess.Popen(
-                command, stdin=pipe, stdout=pipe, stderr=log, text=True
+                command, stdin=pipe, stdout=pipe, stderr=log, text=True, env=child_environment()
             )
         self._read()
 

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from actors.hosts.python_environment import child_environment
 from actors.hosts.ray_job import leave_ray_job
 from cluster.lifecycle import errors, requests
 from cluster.lifecycle.progress import Event
@@ -30,7 +30,7 @@ def run(
 ) -> str:
     """Return a request's result, or raise its LifecycleError. `listener` receives its events."""
     command = [sys.executable, "-P", *requests.arguments(name, request, ray_address)]
-    environment = {**os.environ, "RAYKUBE_HOME": home}
+    environment = {**child_environment(), "RAYKUBE_HOME": home}
     leave_ray_job(environment)
     outcome: dict[str, Any] = {}
     with tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as stderr:

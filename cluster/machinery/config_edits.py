@@ -12,7 +12,7 @@ import yaml
 
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
-from cluster.machinery.codec.yaml_scalars import Loader
+from cluster.machinery.codec.yaml_scalars import ConfigLoader, Loader
 from cluster.machinery.meta import Object
 
 Edit = tuple[int, int, str]
@@ -39,7 +39,7 @@ def updated(source: str, document: Object) -> str:
 
 
 def _documents(text: str) -> list[Any]:
-    return config_files.parse_all(text.encode(), "")
+    return config_files.parse_all(text.encode(), "", ConfigLoader)
 
 
 def _with_field(text: str, key: str, old: Any, new: Any) -> str:

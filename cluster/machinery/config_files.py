@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import yaml
 
 from cluster.machinery.codec import json_codec, yaml_codec
-from cluster.machinery.codec.yaml_scalars import Loader
+from cluster.machinery.codec.yaml_scalars import ConfigLoader, Loader
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 
@@ -119,7 +119,7 @@ def load(data: bytes, path: str, *, lenient: bool = False, yaml_1_1: bool = Fals
     `yaml_1_1`, scalars follow YAML 1.1 instead of the Kubernetes rules: `y` is a string, `1.0` is a
     float, and keys may be numbers.
     """
-    documents, source = parse_all(data, path), text(data, path)
+    documents, source = parse_all(data, path, ConfigLoader), text(data, path)
     for line, problem in _dropped(source):
         if not lenient:
             raise ValueError(f"{path}:{line}: {problem}")
@@ -200,14 +200,14 @@ def _duplicates(mapping: yaml.MappingNode) -> Iterator[tuple[int, str]]:
             yield line, f'duplicate key "{name}", first set on line {first_line}; remove one'
 
 
-def parse_all(data: bytes, path: str) -> list[Any]:
+def parse_all(data: bytes, path: str, loader: type[Loader] = Loader) -> list[Any]:
     """Parse all non-empty documents of a file."""
     body = text(data, path).encode()
     if body.lstrip()[:1] == b"{":
         with contextlib.suppress(BadRequest):
             return [json_codec.decode(body)]
     try:
-        return yaml_codec.decode_all(body)
+        return yaml_codec.decode_all(body, loader)
     except BadRequest as error:
         raise ValueError(_describe(error, path, body)) from None
 

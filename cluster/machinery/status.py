@@ -33,6 +33,10 @@ class ApiError(Exception):
         super().__init__(status.get("message", ""))
         self.status = status
 
+    def __reduce__(self) -> tuple[type[ApiError], tuple[Status]]:
+        """Survive pickling, as when a Ray task raises the error."""
+        return ApiError, (self.status,)
+
     @property
     def code(self) -> int:
         """The HTTP status code."""

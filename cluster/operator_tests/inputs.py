@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from cluster.handle.cluster import read_objects
+from cluster.handle.manifests import read_objects
 from cluster.machinery import config_files, meta, structural
 from cluster.machinery.customresources import definition
 from cluster.machinery.customresources.kind import CustomKind

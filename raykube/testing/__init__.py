@@ -8,8 +8,6 @@ The names are imported on first use, because pytest loads this package in every 
 
 from __future__ import annotations
 
-import importlib
-
 from raykube import _platform, _shadowing
 
 TYPE_CHECKING = False
@@ -31,9 +29,8 @@ if not TYPE_CHECKING:
         if name not in __all__:
             raise AttributeError(f"module 'raykube.testing' has no attribute {name!r}")
         _platform.check()
-        _shadowing.check()
-        importlib.import_module("raykube._api")  # It sets the module that pickles of Cluster name.
-        return getattr(importlib.import_module(_MODULES[name]), name)
+        _shadowing.import_own("raykube._api")  # It sets the module that pickles of Cluster name.
+        return getattr(_shadowing.import_own(_MODULES[name]), name)
 
     def __dir__() -> list[str]:
         return __all__

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pickle
 import subprocess
 import sys
 from pathlib import Path
@@ -45,15 +46,24 @@ def test_the_import_loads_nothing_else(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("file", "code"),
     [
-        ("cluster.py", "import raykube; raykube.up"),
-        ("actors.py", "from raykube.testing import dev_cluster"),
-        ("actors/__init__.py", "import actors; from raykube import Cluster"),
+        ("cluster.py", "import raykube; raykube.up; import cluster as own"),
+        ("actors.py", "from raykube.testing import dev_cluster; import actors as own"),
+        ("actors/__init__.py", "import actors as own, raykube.controllers, raykube.scheduler"),
     ],
 )
-def test_a_module_that_hides_a_package_is_named(tmp_path: Path, file: str, code: str) -> None:
+def test_a_module_with_the_name_of_a_package_stays_untouched(
+    tmp_path: Path, file: str, code: str
+) -> None:
     (tmp_path / file).parent.mkdir(exist_ok=True)
-    (tmp_path / file).touch()
-    assert f"ImportError: {tmp_path / file} hides" in python(tmp_path, "-c", code).stderr
+    (tmp_path / file).write_text("client = 'mine'")
+    code += "; print({k: v for k, v in vars(own).items() if k[0] != '_'})"
+    done = python(tmp_path, "-Werror", "-c", code)
+    assert done.stdout == "{'client': 'mine'}\n", done.stderr
+
+
+def test_an_api_error_can_leave_a_ray_task() -> None:
+    error = pickle.loads(pickle.dumps(raykube.ApiError({"code": 404, "message": "not found"})))
+    assert (error.code, str(error)) == (404, "not found")
 
 
 def test_the_command_ignores_such_modules(tmp_path: Path) -> None:

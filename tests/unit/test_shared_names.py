@@ -73,13 +73,14 @@ print(actors.trainer.OWNER)
     assert python(code) == "project"
 
 
-def test_a_module_that_both_have_is_named(python: Python, tmp_path: Path) -> None:
-    file = tmp_path / "actors/version.py"
-    file.touch()
-    assert f"ImportError: {file} hides" in python("import actors.version, raykube.client")
-    output = python("import raykube; print(bool(raykube.__version__))")
-    assert f"'actors.version' hides {file}" in output
-    assert output.endswith("True")
+def test_a_module_that_both_have_works_in_both(python: Python, tmp_path: Path) -> None:
+    (tmp_path / "actors/version.py").write_text("VERSION = 'project'")
+    for imports in (
+        "import actors.version, raykube",
+        "import raykube; raykube.__version__; import actors.version",
+    ):
+        code = f"{imports}; print(actors.version.VERSION, raykube.__version__[0].isdigit())"
+        assert python(code) == "project True"
 
 
 def test_the_children_of_the_command_ignore_such_a_module(python: Python, tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 An owner reference can cause garbage collection, so changing an object's owners requires permission
 to delete the object. Setting blockOwnerDeletion requires permission to update the owner's
-finalizers.
+finalizers. raykube's lifetime annotations need the same permission as owners.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 
 from cluster.apiserver.admission.chain import Plugin, Review
 from cluster.apiserver.authz.attributes import Attributes, Authorizer
-from cluster.machinery import status
+from cluster.machinery import lifetimes, status
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 
@@ -21,20 +21,27 @@ FindKind = Callable[[str, str], Resource | None]
 
 def plugin(authorizer: Authorizer, find_kind: FindKind) -> Plugin:
     async def admit(review: Review) -> None:
+        if review.new and review.old and _lifetime(review.new) != _lifetime(review.old):
+            await _may_delete(review, authorizer, "a lifetime")
         if review.new is None or review.subresource:
             return
         new, old = _references(review.new), _references(review.old)
         if new == old:
             return
         if review.operation == "update":
-            await _may_delete(review, authorizer)
+            await _may_delete(review, authorizer, "an ownerRef")
         for reference in _newly_blocking(new, old):
             await _may_block(review, authorizer, find_kind, reference)
 
     return admit
 
 
-async def _may_delete(review: Review, authorizer: Authorizer) -> None:
+def _lifetime(obj: Object) -> list[str | None]:
+    annotations = (obj.get("metadata") or {}).get("annotations") or {}
+    return [annotations.get(name) for name in lifetimes.ANNOTATIONS]
+
+
+async def _may_delete(review: Review, authorizer: Authorizer, field: str) -> None:
     resource = review.resource
     asked = Attributes(
         review.user, "delete", "", resource.group, resource.version, resource.plural, "",
@@ -42,7 +49,7 @@ async def _may_delete(review: Review, authorizer: Authorizer) -> None:
     )  # fmt: skip
     decision = await authorizer.decide(asked)
     if not decision.allowed:
-        text = f"cannot set an ownerRef on a resource you can't delete: {decision.reason}, <nil>"
+        text = f"cannot set {field} on a resource you can't delete: {decision.reason}, <nil>"
         raise status.forbidden(resource, review.name, text)
 
 

@@ -28,7 +28,8 @@ from cluster.cli.experiments.chaos_commands import load_running, take_turn, unti
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.client import ClientError
-from cluster.handle.cluster import MANIFESTS, Cluster
+from cluster.handle.cluster import Cluster
+from cluster.handle.manifests import MANIFESTS
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object

@@ -17,7 +17,8 @@ from cluster.cli.errors import NOT_READY, USAGE, CommandError
 from cluster.cli.first_use import example_files
 from cluster.cli.progress import Progress
 from cluster.client import ClientError
-from cluster.handle.cluster import Cluster, read_objects
+from cluster.handle.cluster import Cluster
+from cluster.handle.manifests import read_objects
 from cluster.lifecycle import create
 from cluster.lifecycle.directory import clusters, kubeconfig, user_kubeconfig
 from cluster.machinery import meta

@@ -1,7 +1,8 @@
 """The garbage collector, which deletes dependents according to their owner's propagation policy.
 
 With Background, dependents are deleted after the owner. With Foreground, the owner waits for its
-blocking dependents. With Orphan, owner references are removed before the owner is deleted.
+blocking dependents. With Orphan, owner references are removed before the owner is deleted. Objects
+with a lifetime (see `expiry`) are deleted when it is over.
 
 The ownership graph is used only to find candidates. Owners are then checked with the API server,
 and each deletion has the examined resource version as a precondition.
@@ -15,17 +16,20 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from actors.tasks import Tasks
 from cluster.client import ClientError, Informer
 from cluster.client.informer import Handler
 from cluster.client.timeouts import timeout
 from cluster.controllers import discovery
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.garbage_collection.expiry import Expiry
 from cluster.controllers.garbage_collection.ownership_graph import (
     FOREGROUND,
     ORPHAN,
     Node,
     OwnershipGraph,
 )
+from cluster.machinery import lifetimes
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource, for_kind
 from cluster.machinery.status import ApiError
@@ -66,6 +70,7 @@ class GarbageCollector(Controller):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._graph = OwnershipGraph()
+        self._expiry = Expiry(self.clock)
         self._kinds: dict[tuple[str, str], Resource] = {}
         self._followed: dict[str, Informer] = {}
         self._own: list[Informer] = []  # A list keeps simulations deterministic.
@@ -82,6 +87,7 @@ class GarbageCollector(Controller):
 
         Nothing is deleted before the first sync.
         """
+        tasks = Tasks(self.clock)
         try:
             while True:
                 try:
@@ -90,8 +96,11 @@ class GarbageCollector(Controller):
                     self.metrics.failed += 1
                     await self.clock.sleep(1.0)
                     continue
+                if not tasks.running:
+                    tasks.keep("expiry", lambda: self._expiry.run(self._touch))
                 await self._until_news()
         finally:
+            await tasks.stop()
             for informer in self._own:
                 await informer.stop()
 
@@ -154,7 +163,7 @@ class GarbageCollector(Controller):
         self._own.remove(informer)
         await informer.stop()
         for obj in informer.list():
-            self._graph.remove(obj["metadata"]["uid"])
+            self._remove(obj["metadata"]["uid"])
 
     def _begin(self) -> None:
         """Build the ownership graph and enable garbage collection, once the informers have
@@ -167,16 +176,31 @@ class GarbageCollector(Controller):
         self._ready = True
         for informer in self._followed.values():
             for obj in informer.list():
-                self._touch(self._graph.put(Node.of(informer.resource, obj)))
+                self._put(informer.resource, obj)
 
     def _handler(self, resource: Resource) -> Handler:
         def handle(kind: str, old: Object | None, new: Object | None) -> None:
             if new is not None:
-                self._touch(self._graph.put(Node.of(resource, new)))
+                self._put(resource, new)
             elif old is not None:
-                self._touch(self._graph.remove(old["metadata"]["uid"]))
+                self._touch(self._remove(old["metadata"]["uid"]))
 
         return handle
+
+    def _put(self, resource: Resource, obj: Object) -> None:
+        node, lifetime = Node.of(resource, obj), None
+        try:
+            lifetime = lifetimes.of(resource.kind, obj)
+        except ValueError as error:
+            self._warn(node, "InvalidLifetime", str(error))
+        self._expiry.track(node.uid, lifetime)
+        self._touch(self._graph.put(node))
+        if self._expiry.is_over(node.uid):
+            self._touch({node.uid})
+
+    def _remove(self, uid: str) -> set[str]:
+        self._expiry.track(uid, None)
+        return self._graph.remove(uid)
 
     def _touch(self, uids: set[str]) -> None:
         for uid in uids if self._ready else ():
@@ -192,6 +216,8 @@ class GarbageCollector(Controller):
             await self._orphan(node)
         elif node.deletes_dependents:
             await self._finish_foreground(node)
+        elif not node.deleting and self._expiry.is_over(key):
+            await self._delete(node, Owners())  # After a conflict, the newer version is queued.
         elif not node.deleting:
             await self._judge(node)
         return None
@@ -222,7 +248,7 @@ class GarbageCollector(Controller):
             return
         latest = await self._live(node)
         if latest is None:
-            self._touch(self._graph.remove(node.uid))
+            self._touch(self._remove(node.uid))
         elif not await self._judged(Node.of(node.resource, latest)):
             self.queue.add_rate_limited(node.uid)
 

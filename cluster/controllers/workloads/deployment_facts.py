@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from cluster.machinery import equality, intstr, meta
+from cluster.machinery import equality, intstr, lifetimes, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.patch import copied
 
@@ -29,6 +29,7 @@ _OWN_ANNOTATIONS = {
     REVISION_HISTORY,
     DESIRED,
     MAXIMUM,
+    *lifetimes.ANNOTATIONS,  # A rollback must not restore an earlier lifetime.
 }
 
 

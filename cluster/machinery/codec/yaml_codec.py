@@ -40,11 +40,11 @@ def tokens(body: bytes) -> int:
     return sum(map(body.count, (*_OPENERS, b",")))
 
 
-def decode_all(body: bytes) -> list[Any]:
+def decode_all(body: bytes, loader: type[Loader] = Loader) -> list[Any]:
     """Decode all non-empty documents of a YAML stream."""
     try:
         _check_limits(body)
-        loaded = list(yaml.load_all(body, Loader=Loader))
+        loaded = list(yaml.load_all(body, Loader=loader))
         return [to_json(document) for document in loaded if document is not None]
     except (yaml.YAMLError, ValueError) as error:
         raise BadRequest(f"error converting YAML to JSON: {error}") from error

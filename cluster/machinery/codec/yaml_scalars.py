@@ -27,18 +27,15 @@ _PLAIN = {
     "float": (
         "+-.0123456789",
         re.compile(r"^[-+]?(?:(?:\.\d+|\d[\d_]*\.[\d_]*)(?:[eE][-+]?\d+)?|\.(?:inf|Inf|INF))$"
-                   r"|^\.(?:nan|NaN|NAN)$"),
+                   r"|^\.(?:nan|NaN|NAN)$|^[-+]?\d[\d_]*(?:[eE][-+]?\d+)?$"),
     ),
     "null": ("~nN", re.compile("^(?:~|null|Null|NULL)$")),
     "merge": ("<", re.compile("^<<$")),
 }  # fmt: skip
 """Resolvers by first character, in order. Everything else is a string.
 
-Unlike in YAML 1.1, `12:30` and dates are strings. Kubernetes also reads 1e3 and 08 as numbers. Here
-they are strings, because raykube's own files contain them as parts of random names.
+Unlike in YAML 1.1, `12:30` and dates are strings, and 1e3 and 08 are numbers.
 """
-
-_NUMBER_ELSEWHERE = re.compile(r"^[-+]?\d[\d_]*(?:[eE][-+]?\d+)?$")
 
 
 class Loader(_BaseLoader):  # type: ignore[misc]
@@ -63,9 +60,11 @@ def _int(_loader: Any, node: Any) -> int:
     return int(text, 8 if octal else 0)
 
 
-def _number(_loader: Any, node: Any) -> float | int:
+def _number(_loader: Any, node: Any) -> float | int | str:
     """Parse a float. A whole number becomes an int, as in JSON: 1.5e3 is 1500."""
     value = float(re.sub(r"\.(?=inf|nan)", "", node.value.replace("_", "").lower()))
+    if math.isinf(value) and "inf" not in node.value.lower():
+        return str(node.value)  # As in Go, a number that is out of range is a string.
     return int(value) if value.is_integer() and abs(value) < 2**63 else value
 
 
@@ -75,13 +74,22 @@ Loader.add_constructor(f"{_TAG}null", lambda _loader, _node: None)
 Loader.add_constructor(f"{_TAG}merge", lambda _loader, node: node.value)
 
 
+class ConfigLoader(Loader):
+    """Reads 12e45 and 08 as strings: earlier releases wrote such random names without quotes."""
+
+
+ConfigLoader.add_constructor(
+    f"{_TAG}float",
+    lambda loader, node: node.value if node.value.isalnum() else _number(loader, node),
+)
+
+
 class Dumper(_BaseDumper):  # type: ignore[misc]
     """A YAML dumper that quotes every string that a YAML parser might read as another type."""
 
 
 for _kind, (_firsts, _pattern) in _PLAIN.items():
     Dumper.add_implicit_resolver(_TAG + _kind, _pattern, list(_firsts))
-Dumper.add_implicit_resolver(f"{_TAG}float", _NUMBER_ELSEWHERE, list("+-0123456789"))
 
 
 def to_json(value: Any) -> Any:

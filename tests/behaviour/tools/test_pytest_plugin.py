@@ -84,7 +84,9 @@ def test_the_conftest_line_works_without_entry_points(tmp_path: Path) -> None:
 
 @pytest.mark.more
 def test_a_failed_test_shows_the_events_and_logs_of_its_namespace(tmp_path: Path) -> None:
-    output = run_pytest(tmp_path, FAILING)
+    for name in ("actors.py", "cluster.py"):
+        (tmp_path / name).write_text("raise SystemExit('a module of the user')\n")
+    output = run_pytest(tmp_path, FAILING, PYTHONPATH=str(tmp_path))
     assert "3 failed" in output, output
     for namespace in ("test-", "own-", "default"):
         assert output.count(f"raykube: namespace {namespace}") == 1, output

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import pickle
 import subprocess
 import sys
@@ -69,7 +70,7 @@ def test_a_directory_is_applied_file_by_file_and_errors_are_located(
 
 
 def test_a_wait_that_times_out_reports_the_last_state(cluster: Cluster) -> None:
-    with pytest.raises(TimeoutError, match=r"namespace default not as expected.*kubernetes\.io"):
+    with pytest.raises(TimeoutError, match=r"namespace default not as expected.*status.*Active"):
         cluster.wait("namespace", "default", lambda _: False, timeout_s=0.5)
 
 
@@ -96,7 +97,7 @@ def test_a_pickled_handle_works_and_leaves_nothing_behind(cluster: Cluster) -> N
         assert is_served(copy.wait_ready("deploy", "web", namespace, seconds()))
     with pytest.raises(RuntimeError, match="only the process that started"):
         copy.down()
-    kubeconfig, thread = Path(copy.kubeconfig), copy._thread
+    kubeconfig, thread = Path(copy.kubeconfig), copy._connection._threads[os.getpid()]
     assert kubeconfig.stat().st_mode & 0o077 == 0
     del copy
     eventually(lambda: gc.collect() >= 0 and not thread.is_alive() and not kubeconfig.exists())

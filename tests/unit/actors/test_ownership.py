@@ -11,7 +11,7 @@ import syntax
 
 ROOT = pathlib.Path(__file__).parents[3]
 OWNER = ROOT / "actors/tasks.py"
-OF_TESTS = ROOT / "cluster/handle/cluster.py"
+OF_TESTS = ROOT / "cluster/handle/session.py"
 """Waits for the work of its loop in the test's thread."""
 PACKAGES = ("actors", "raftstore", "cluster")
 STARTS = {"create_task", "ensure_future", "run_coroutine_threadsafe"}

@@ -142,8 +142,8 @@ def test_changing_owners_requires_delete_permission(api: Any) -> None:
     must(api, f"{group}/rolebindings", {"metadata": meta, "roleRef": ref, "subjects": subjects})
     jane = api.authority.issue("jane")
 
-    def put(method: str, path: str, references: list[Any]) -> tuple[int, Any]:
-        body = {"metadata": {"name": "m", "ownerReferences": references}}
+    def put(method: str, path: str, references: list[Any], **metadata: Any) -> tuple[int, Any]:
+        body = {"metadata": {"name": "m", "ownerReferences": references, **metadata}}
         sent = json.dumps(body).encode()
         json_type = {"Content-Type": "application/json"}
         code, _, answer = api.raw(
@@ -160,6 +160,8 @@ def test_changing_owners_requires_delete_permission(api: Any) -> None:
     code, answer = put("PUT", "configmaps/m", [])
     assert code == 403
     assert "cannot set an ownerRef on a resource you can't delete" in answer["message"]
+    lifetime = {"raykube.dev/delete-at": "2000-01-01T00:00:00Z"}
+    assert put("PUT", "configmaps/m", [owner], annotations=lifetime)[0] == 403
 
 
 def test_limited_resources_need_a_covering_quota(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from cluster.machinery import config_files
 from cluster.machinery.codec import json_codec, yaml_codec, yaml_simple
 from cluster.machinery.errors import BadRequest
 
@@ -68,6 +69,7 @@ def test_yaml_is_read_with_the_types_of_json() -> None:
 PLAIN = {
     "12:30": "12:30", "2020-01-01": "2020-01-01", "=": "=", "<<": "<<", "0x": "0x", "0o": "0o",
     "y": True, "On": True, "n": False, "off": False, "~": None,
+    "1e-4": 0.0001, "1e3": 1000, "08": 8, "12e4567": "12e4567",
     "1.0": 1, "1.5e3": 1500, "010": 8, "0o10": 8, "0x1F": 31, "1_000": 1000, "-0b11": -3, ".5": 0.5,
 }  # fmt: skip
 
@@ -82,7 +84,7 @@ def test_a_plain_scalar_is_typed_as_in_kubectl(word: str, value: object) -> None
 @pytest.mark.parametrize("name", ["12e4567", "0891234"])
 def test_a_random_name_is_a_string_even_without_quotes(name: str) -> None:
     """The files of existing clusters contain such names without quotes."""
-    assert yaml_codec.decode(f"a: {name}".encode()) == {"a": name}
+    assert config_files.parse(f"a: {name}".encode(), "file") == {"a": name}
     assert yaml_codec.encode({"a": name}) == f"a: '{name}'\n".encode()
 
 

@@ -1,0 +1,70 @@
+"""Finds the objects whose lifetime is over, or whose Ray actor or job has exited."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from actors.errors import HostUnavailable
+from actors.hosts.child import in_actor
+from actors.seams import Clock
+from cluster.machinery.lifetimes import Lifetime
+
+log = logging.getLogger(__name__)
+
+PERIOD_S = 1.0
+
+
+class Expiry:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._lifetimes: dict[str, Lifetime] = {}
+        self._exited: set[str] = set()
+        self._has_work = asyncio.Event()
+        self._last_error = ""
+
+    def track(self, uid: str, lifetime: Lifetime | None) -> None:
+        if lifetime is None:
+            self._lifetimes.pop(uid, None)
+        else:
+            self._lifetimes[uid] = lifetime
+            self._has_work.set()
+
+    def is_over(self, uid: str) -> bool:
+        lifetime = self._lifetimes.get(uid)
+        if lifetime is None:
+            return False
+        is_due = lifetime.delete_at_s is not None and lifetime.delete_at_s <= self._clock.wall()
+        return is_due or lifetime.ray_owner in self._exited
+
+    async def run(self, on_expired: Callable[[set[str]], None]) -> None:
+        """Report each expired object's UID once."""
+        reported: set[str] = set()
+        while await self._has_work.wait():
+            await self._clock.sleep(PERIOD_S)
+            await self._check_owners()
+            expired = set(filter(self.is_over, self._lifetimes))
+            on_expired(expired - reported)
+            reported = expired
+            if not self._lifetimes:
+                self._has_work.clear()
+
+    async def _check_owners(self) -> None:
+        """Ask Ray for exited owners. While Ray does not respond, owners count as alive."""
+        owners = {each.ray_owner for each in self._lifetimes.values() if each.ray_owner}
+        self._exited &= owners
+        try:
+            if unknown := owners - self._exited:
+                self._exited |= await self._ray.exited(unknown)
+            self._last_error = ""
+        except HostUnavailable as error:
+            if str(error) != self._last_error:
+                log.warning("failed to check the Ray owners of objects, and will retry: %s", error)
+            self._last_error = str(error)
+
+    @functools.cached_property
+    def _ray(self) -> Any:
+        return in_actor("actors.hosts.ray_owners:Owners")

@@ -1,0 +1,285 @@
+"""Commands, files, logs and ports of one container."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import posixpath
+import shlex
+import shutil
+import subprocess
+import tempfile
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from pathlib import Path
+from typing import IO, Any
+
+from actors.tasks import wait_for
+from cluster.client import Client, pod_exec, port_forward
+from cluster.client.paths import resource_of
+from cluster.handle import archives, blocking, diagnostics, pod_specs, waits
+from cluster.handle.pod_specs import Command
+from cluster.handle.process import AsyncProcess, Process, to_bytes
+from cluster.handle.session import Session, until_reachable
+from cluster.machinery.meta import Object
+
+AnyPath = str | os.PathLike[str]
+OUTPUT_BYTES_MAX = 256 << 20
+_LINE_BYTES_MAX = 1 << 20
+_DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+_MISSING = 66
+"""The exit code of the scripts below for a path that does not exist."""
+_READ = f'[ -e "$1" ] || exit {_MISSING}; exec cat "$1"'
+_DOWNLOAD = f'if [ -d "$1" ]; then printf d; exec tar -cf - -C "$1" .; fi; printf f; {_READ}'
+_WRITE = '{ [ -d "$2" ] || mkdir -p "$2"; } && cat > "$1"'
+_UNPACK = 'mkdir -p "$1" && exec tar -xof - -C "$1"'
+
+
+class _BoundedBuffer(io.BytesIO):
+    def write(self, data: Any) -> int:
+        if self.tell() + len(data) > OUTPUT_BYTES_MAX:
+            limit = f"{OUTPUT_BYTES_MAX >> 20} MiB"
+            raise OSError(f"the output exceeds {limit}: use stream() or download()")
+        return super().write(data)
+
+
+class AsyncPod:
+    """The asynchronous form of `Pod`."""
+
+    def __init__(self, session: Session, name: str, namespace: str, container: str) -> None:
+        self._session, self._container = session, container
+        self.name, self.namespace = name, namespace
+
+    async def exec(
+        self,
+        command: Command,
+        *,
+        stdin: bytes | str = b"",
+        env: Mapping[str, str] | None = None,
+        cwd: str = "",
+        timeout_s: float | None = None,
+        check: bool = False,
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Run a list of arguments, or a script for `sh`, as `subprocess.run` does.
+
+        Raises subprocess.TimeoutExpired, with `check` subprocess.CalledProcessError, and ApiError
+        if the command cannot start.
+        """
+        stdout, stderr = _BoundedBuffer(), _BoundedBuffer()
+        source = io.BytesIO(to_bytes(stdin)) if stdin else None
+        try:
+            code = await self._run(_prepare(command, env, cwd), source, stdout, stderr, timeout_s)
+        except TimeoutError:
+            output = stdout.getvalue(), stderr.getvalue()
+            raise subprocess.TimeoutExpired(command, timeout_s or 0, *output) from None
+        if check and code:
+            error = subprocess.CalledProcessError(
+                code, command, stdout.getvalue(), stderr.getvalue()
+            )
+            error.add_note(_tail(stderr))
+            raise error
+        return subprocess.CompletedProcess(command, code, stdout.getvalue(), stderr.getvalue())
+
+    @contextlib.asynccontextmanager
+    async def stream(
+        self,
+        command: Command,
+        *,
+        stdin: bool = False,
+        env: Mapping[str, str] | None = None,
+        cwd: str = "",
+        timeout_s: float | None = None,
+    ) -> AsyncIterator[AsyncProcess]:
+        """Run a command during the `with` block. Writing to the command requires `stdin`."""
+        arguments, target = _prepare(command, env, cwd), await self._target()
+        async with self._session.enter(
+            lambda client: pod_exec.start(client, *target, arguments, stdin=stdin)
+        ) as remote:
+            yield AsyncProcess(self._session, remote, arguments, timeout_s)
+
+    async def read_file(self, path: AnyPath, *, timeout_s: float | None = None) -> bytes:
+        """Return the content of a file. Like the other transfers, this raises OSError."""
+        content = _BoundedBuffer()
+        await self._transfer(_READ, path, timeout_s, stdout=content)
+        return content.getvalue()
+
+    async def write_file(
+        self, path: AnyPath, content: bytes | str, *, timeout_s: float | None = None
+    ) -> None:
+        """Write a file, and create its parent directories."""
+        await self._transfer(_WRITE, path, timeout_s, stdin=io.BytesIO(to_bytes(content)))
+
+    async def upload(
+        self, source: AnyPath, destination: AnyPath, *, timeout_s: float | None = None
+    ) -> None:
+        """Copy a local file or directory into the container. `destination` names the copy."""
+        local = Path(source)
+        if not local.is_dir():
+            script = f'{_WRITE} && chmod {local.stat().st_mode & 0o777:o} "$1"'
+            with await self._session.offload(lambda: local.open("rb")) as file:
+                await self._transfer(script, destination, timeout_s, stdin=file)
+            return
+        with tempfile.TemporaryFile() as archive:
+            await self._session.offload(lambda: archives.pack(local, archive))
+            archive.seek(0)
+            await self._transfer(_UNPACK, destination, timeout_s, stdin=archive)
+
+    async def download(
+        self, source: AnyPath, destination: AnyPath, *, timeout_s: float | None = None
+    ) -> None:
+        """Copy a file or directory out of the container. `destination` names the copy."""
+        with tempfile.TemporaryFile() as received:
+            await self._transfer(_DOWNLOAD, source, timeout_s, stdout=received)
+            await self._session.offload(lambda: _save_download(received, Path(destination)))
+
+    async def logs(self, *, tail: int | None = None, previous: bool = False) -> str:
+        """Return the container's log, or only its last `tail` lines. Raises ApiError."""
+        target = await self._target()
+        return await self._session.call(
+            lambda client: diagnostics.read_log(client, *target, tail=tail, previous=previous)
+        )
+
+    async def follow_logs(self, *, tail: int | None = None) -> AsyncGenerator[str, None]:
+        """Yield the log's lines, without line breaks, until the container exits."""
+        target, rest = await self._target(), b""
+        async with self._session.enter(
+            lambda client: diagnostics.open_log(client, *target, tail=tail, follow=True)
+        ) as stream:
+            chunks = stream.chunks()
+            while chunk := await self._session.call(lambda _: anext(chunks, b"")):
+                *lines, rest = (rest + chunk).split(b"\n")
+                if len(rest) > _LINE_BYTES_MAX:
+                    lines, rest = [*lines, rest], b""
+                for line in lines:
+                    yield line.decode(errors="replace")
+        if rest:
+            yield rest.decode(errors="replace")
+
+    @contextlib.asynccontextmanager
+    async def port_forward(self, port: int, local_port: int = 0) -> AsyncIterator[tuple[str, int]]:
+        """Yield a loopback host and port that lead to a TCP port of the pod during the block."""
+        if not (isinstance(port, int) and 0 < port < 65536):
+            raise ValueError(f"expected a port number from 1 to 65535, found {port!r}")
+        await self.get()  # A wrong name must fail here, and not in each connection.
+        async with self._session.enter(
+            lambda client: port_forward.serve(client, self.name, self.namespace, port, local_port)
+        ) as address:
+            yield address
+
+    async def get(self) -> Object:
+        """Return the Pod object. Raises ApiError."""
+        return await self._session.call(
+            lambda client: client.get("pods", self.name, self.namespace)
+        )
+
+    async def wait(self, timeout_s: float = waits.WAIT_S) -> int:
+        """Wait for the container's exit code. Raises TimeoutError or RuntimeError."""
+        *_, container = await self._target()
+        pod = await self._until(
+            lambda pod: pod_specs.exit_code(pod, container) is not None, "exit", timeout_s
+        )
+        return pod_specs.exit_code(pod, container) or 0
+
+    async def _until(self, check: Callable[[Object], bool], verb: str, timeout_s: float) -> Object:
+        def passes(pod: Object | None) -> bool:
+            if pod is None:
+                raise RuntimeError(f"pod {self.name} was deleted before it could {verb}")
+            return check(pod)
+
+        failure = f"pod {self.name} did not {verb} within {timeout_s:g} s"
+        subject = resource_of("pods"), self.name, self.namespace
+        return await waits.until(self._session, *subject, passes, timeout_s, failure)
+
+    async def _target(self) -> tuple[str, str, str]:
+        """Return the pod's name, its namespace, and the container that kubectl would choose."""
+        if not self._container:
+            pod = await self.get()
+            annotated = (pod["metadata"].get("annotations") or {}).get(_DEFAULT_CONTAINER)
+            names = [each["name"] for each in pod["spec"]["containers"]]
+            self._container = str(annotated if annotated in names else names[0])
+        return self.name, self.namespace, self._container
+
+    async def _run(
+        self,
+        arguments: list[str],
+        stdin: IO[bytes] | None,
+        stdout: IO[bytes],
+        stderr: IO[bytes],
+        timeout_s: float | None,
+    ) -> int:
+        target = await self._target()
+
+        async def run(client: Client) -> int:
+            async with pod_exec.start(client, *target, arguments, stdin=bool(stdin)) as remote:
+                return await remote.communicate(stdin, stdout, stderr)
+
+        return await self._session.call(
+            lambda client: wait_for(until_reachable(lambda: run(client)), timeout_s)
+        )
+
+    async def _transfer(
+        self,
+        script: str,
+        path: AnyPath,
+        timeout_s: float | None,
+        stdin: IO[bytes] | None = None,
+        stdout: IO[bytes] | None = None,
+    ) -> None:
+        """Run a script whose arguments are a path and its parent directory."""
+        operand = posixpath.join(".", path)  # A relative path must not look like an option.
+        arguments = ["sh", "-c", script, "sh", operand, posixpath.dirname(operand)]
+        stderr = _BoundedBuffer()
+        failure = f"failed to {'write' if stdin else 'read'} {path} in pod {self.name}"
+        try:
+            code = await self._run(arguments, stdin, stdout or stderr, stderr, timeout_s)
+        except TimeoutError:
+            raise TimeoutError(f"{failure} within {timeout_s:g} s") from None
+        if code == _MISSING:
+            raise FileNotFoundError(f"{failure}: no such file or directory")
+        if code:
+            raise OSError(f"{failure}: {_tail(stderr) or f'exit code {code}'}")
+
+
+class Pod(blocking.Blocking[AsyncPod]):
+    """A container of a pod, from `Cluster.run` or `Cluster.pod`."""
+
+    def __init__(self, wrapped: AsyncPod) -> None:
+        super().__init__(wrapped)
+        self.name, self.namespace = wrapped.name, wrapped.namespace
+
+    exec = blocking.method(AsyncPod.exec)
+    stream = blocking.context(AsyncPod.stream, Process)
+    read_file = blocking.method(AsyncPod.read_file)
+    write_file = blocking.method(AsyncPod.write_file)
+    upload = blocking.method(AsyncPod.upload)
+    download = blocking.method(AsyncPod.download)
+    logs = blocking.method(AsyncPod.logs)
+    follow_logs = blocking.iterator(AsyncPod.follow_logs)
+    port_forward = blocking.context(AsyncPod.port_forward, lambda address: address)
+    get = blocking.method(AsyncPod.get)
+    wait = blocking.method(AsyncPod.wait)
+
+
+def _prepare(command: Command, env: Mapping[str, str] | None, cwd: str) -> list[str]:
+    """Return a command's arguments. The API has no options for an environment or a directory."""
+    arguments = pod_specs.arguments(command)
+    steps = [shlex.join(["export", f"{name}={value}"]) for name, value in (env or {}).items()]
+    if cwd:
+        steps.append(shlex.join(["cd", "--", str(cwd)]))
+    if not steps:
+        return arguments
+    return ["sh", "-c", " && ".join([*steps, 'exec "$@"']), "sh", *arguments]
+
+
+def _save_download(received: IO[bytes], destination: Path) -> None:
+    received.seek(0)
+    if received.read(1) == b"d":
+        archives.unpack(received, destination)
+        return
+    destination.parent.mkdir(parents=True, exist_ok=True)
+    with destination.open("wb") as file:
+        shutil.copyfileobj(received, file)
+
+
+def _tail(output: io.BytesIO) -> str:
+    return output.getvalue()[-1000:].decode(errors="replace").strip()

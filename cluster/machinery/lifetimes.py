@@ -1,0 +1,36 @@
+"""The annotations with which an object asks the garbage collector for its own deletion."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+
+DELETE_AT, RAY_OWNER = "raykube.dev/delete-at", "raykube.dev/ray-owner"
+ANNOTATIONS = (DELETE_AT, RAY_OWNER)
+_RAY_OWNER = re.compile(r"[\w.-]+/(job/[0-9a-f]{8}|actor/[0-9a-f]{32}/[0-9]{1,18})")
+"""The format of `actors.hosts.ray_owners`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Lifetime:
+    delete_at_s: float | None
+    ray_owner: str
+
+
+def of(kind: str, obj: Object) -> Lifetime | None:
+    """Return an object's lifetime, or None if it is unlimited. Raises ValueError."""
+    annotations = obj["metadata"].get("annotations") or {}
+    time, owner = annotations.get(DELETE_AT), annotations.get(RAY_OWNER, "")
+    # Controllers copy annotations to their dependents, where the copies become stale. A kubelet
+    # may annotate its Node, but must not shed its taints by having the Node deleted.
+    if not (time or owner) or meta.controller_of(obj) or kind == "Node":
+        return None
+    if owner and not _RAY_OWNER.fullmatch(owner):
+        raise ValueError(f"{RAY_OWNER} names no Ray actor or job: remove the annotation")
+    try:
+        return Lifetime(meta.parse_time(time) if time else None, owner)
+    except ValueError:
+        raise ValueError(f"{DELETE_AT} must be a time such as 2030-01-31T12:00:00Z") from None

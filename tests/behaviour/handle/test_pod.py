@@ -1,0 +1,175 @@
+"""`Cluster.run`, and the commands, files, logs and ports of real containers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import node_cluster
+import pytest
+import uvloop
+from patience import eventually, seconds
+
+import raykube
+from cluster.handle import pod as pod_module
+
+pytestmark = pytest.mark.needs("containers", "kubectl")
+BOUND = {"spec": {"nodeName": "node-1"}}
+DATA = bytes(range(256)) * 8192
+REVERSER = """
+import os, socket
+server = socket.create_server((os.environ["POD_IP"], 8000))
+print("listening", flush=True)
+while connection := server.accept()[0]:
+    with connection, connection.makefile("rb") as request:
+        connection.sendall(request.read()[::-1])
+"""
+
+
+@pytest.fixture(scope="module")
+def kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[raykube.Cluster]:
+    node = node_cluster.Cluster(tmp_path_factory.mktemp("handle"), uvloop.new_event_loop())
+    with (
+        contextlib.closing(node),
+        contextlib.closing(raykube.Cluster(node.kubeconfig, None)) as handle,
+    ):
+        yield handle
+
+
+@pytest.fixture(scope="module")
+def pod(kube: raykube.Cluster) -> Iterator[raykube.Pod]:
+    with kube.run("any", "sleep 1000", env={"A": "a", "B": "$(A) $$"}, **BOUND) as running:
+        yield running
+
+
+def test_exec_passes_bytes_and_the_exit_code(pod: raykube.Pod) -> None:
+    result = pod.exec("cat; echo warning >&2; exit 3", stdin=DATA)
+    assert (result.returncode, result.stderr, result.stdout == DATA) == (3, b"warning\n", True)
+    assert pod.exec(["true"], stdin=DATA).returncode == 0
+    assert pod.exec(["cat"]).stdout == b""
+    assert pod.exec(["printf", "[%s]", "", "a b&c"]).stdout == b"[][a b&c]"
+    assert pod.exec('echo "$B $C $PWD"', env={"C": "'"}, cwd="/usr").stdout == b"$(A) $$ ' /usr\n"
+
+
+def test_exec_reports_failures(kube: raykube.Cluster, pod: raykube.Pod, monkeypatch) -> None:
+    with pytest.raises(subprocess.CalledProcessError, match=r"/missing.*No such file"):
+        pod.exec(["ls", "/missing"], check=True)
+    with pytest.raises(raykube.ApiError, match="no-such-program"):
+        pod.exec(["no-such-program"])
+    with pytest.raises(raykube.ApiError, match="not found"):
+        kube.pod("typo").exec("true")
+    monkeypatch.setattr(pod_module, "OUTPUT_BYTES_MAX", 1 << 20)
+    with pytest.raises(OSError, match="exceeds 1 MiB"):
+        pod.exec(["yes"])
+
+
+def test_a_timeout_stops_a_command(pod: raykube.Pod) -> None:
+    with pytest.raises(subprocess.TimeoutExpired):
+        pod.exec(["sleep", "1234"], timeout_s=0.3)
+    with (
+        pytest.raises(subprocess.TimeoutExpired),
+        pod.stream(["yes", "1234"], timeout_s=0.3) as yes,
+    ):
+        yes.wait()
+    eventually(lambda: pod.exec(["pgrep", "-fx", "(sleep|yes) 1234"]).returncode == 1)
+
+
+def test_a_stream_is_interactive(pod: raykube.Pod) -> None:
+    with pod.stream("cat; echo end >&2; exit 2", stdin=True) as process:
+        process.write("first\n")
+        assert next(iter(process)) == ("stdout", b"first\n")
+        process.close_stdin()
+        assert [*process] == [("stderr", b"end\n")]
+        assert process.wait() == 2
+
+
+def test_files_and_directories_make_a_round_trip(pod: raykube.Pod, tmp_path: Path) -> None:
+    remote, source, copy = tmp_path / "in a pod's $dir", tmp_path / "source", tmp_path / "copy"
+    (source / "empty").mkdir(parents=True)
+    (source / "run").write_text("#!/bin/sh\necho ran")
+    (source / "run").chmod(0o755)
+    pod.upload(source, remote)
+    pod.upload(source / "run", remote / "bin/run")
+    assert pod.exec([remote / "bin/run"]).stdout == b"ran\n"
+    for name, content in (("data", DATA), ("nothing", b"")):
+        pod.write_file(remote / name, content)
+        assert pod.read_file(remote / name) == content
+    pod.download(remote, copy)
+    assert sorted(os.listdir(copy)) == ["bin", "data", "empty", "nothing", "run"]
+    assert os.access(copy / "run", os.X_OK)
+    pod.download(remote / "data", tmp_path / "data")
+    with pytest.raises(FileNotFoundError, match="/typo in pod"):
+        pod.download("/typo", tmp_path / "data")
+    assert (tmp_path / "data").read_bytes() == (copy / "data").read_bytes() == DATA
+    with pytest.raises(OSError, match="Is a directory"):
+        pod.write_file(remote, DATA)
+
+
+def test_a_finished_pod_has_its_log_and_exit_code_until_the_block_exits(
+    kube: raykube.Cluster,
+) -> None:
+    with kube.run("any", r"printf 'a\n\nb'; exit 7", **BOUND) as pod:
+        assert [*pod.follow_logs()] == ["a", "", "b"]
+        assert pod.wait(seconds()) == 7
+    kube.wait_gone("pod", pod.name)
+
+
+@pytest.mark.parametrize(
+    ("image", "command", "options", "cause"),
+    [
+        ("any", ["no-such-program"], {}, "no-such-program"),
+        ("any", "true", {"container": {"workingDirectory": "/"}}, "workingDirectory"),
+        ("any", "true", {"container": {"envFrom": [{"secretRef": {"name": "typo"}}]}}, "typo"),
+        ("any", "true", {"cpu": 10_000}, "OutOfcpu"),
+    ],
+)
+def test_a_pod_that_cannot_start_is_explained_and_removed(kube, image, command, options, cause):
+    run = kube.run(image, command, labels={"fails": "yes"}, **options, **BOUND)
+    with pytest.raises((RuntimeError, raykube.ApiError), match=cause), run:
+        pass
+    assert not kube.list("pods", selector="fails")
+
+
+def test_the_next_pod_gets_the_resources_of_its_predecessor(kube: raykube.Cluster) -> None:
+    everything = kube.get("node", "node-1")["status"]["allocatable"]["cpu"]
+    for _ in range(3):
+        with kube.run("any", "sleep 1000", cpu=everything, **BOUND) as pod:
+            assert pod.get()["status"]["phase"] == "Running"
+
+
+def test_a_forwarded_port_supports_half_closed_connections(kube: raykube.Cluster, caplog) -> None:
+    env = [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]
+    with kube.run("any", [sys.executable, "-c", REVERSER], container={"env": env}, **BOUND) as pod:
+        assert next(pod.follow_logs()) == "listening"
+        with pod.port_forward(8000) as address:
+            for request in (b"abc", DATA):
+                with socket.create_connection(address) as client, client.makefile("rb") as response:
+                    client.sendall(request)
+                    client.shutdown(socket.SHUT_WR)
+                    assert response.read() == request[::-1]
+        with pod.port_forward(8001) as address, socket.create_connection(address) as client:
+            assert client.recv(1) == b""
+        assert "failed to forward port 8001" in caplog.text
+
+
+def test_coroutines_run_concurrently_and_cancellation_removes_the_pod(
+    kube: raykube.Cluster,
+) -> None:
+    async def work() -> None:
+        async with kube.aio.run("any", "sleep 1000", labels={"async": "yes"}, **BOUND) as pod:
+            pipe = (await pod.exec("p=$(mktemp -u); mkfifo $p; printf $p")).stdout.decode()
+            result, _ = await asyncio.gather(pod.read_file(pipe), pod.write_file(pipe, "met"))
+            assert result == b"met"
+            await pod.exec(["rm", pipe])
+            asyncio.current_task().cancel()
+            await pod.exec("sleep 1000")
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(work())
+    assert not asyncio.run(kube.aio.list("pods", selector="async"))
