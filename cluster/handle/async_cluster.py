@@ -69,7 +69,8 @@ class AsyncCluster:
         sources = [*manifests.sources(manifest)]
         if (values or release) and not any(map(charts.is_chart, sources)):
             raise ValueError("`values` and `release` need a Helm chart, which has a Chart.yaml")
-        annotations, applied = await self._annotations(owner, lifetime_s), []
+        annotations = await self._annotations(owner, lifetime_s)
+        applied: list[Object] = []
         for source in sources:
             if charts.is_chart(source):
                 applied += await self._install(
@@ -82,7 +83,7 @@ class AsyncCluster:
 
     async def _annotations(self, owner: owners.Owner | None, lifetime_s: float | None) -> Object:
         return await self._session.offload(
-            lambda: owners.annotations(self._commands, owner, lifetime_s)
+            lambda: owners.annotate(self._commands, owner, lifetime_s)
         )
 
     async def _apply(self, obj: Object, namespace: str, annotations: Object) -> Object:

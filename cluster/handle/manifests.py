@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -11,7 +11,7 @@ from cluster.handle.commands import run_client
 from cluster.machinery import config_files
 from cluster.machinery.meta import Object
 
-Manifest: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | Iterable[Manifest]"
+Manifest: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | Sequence[Manifest]"
 MANIFESTS = (".json", ".yaml", ".yml")
 """The file extensions that `kubectl apply` reads from a directory."""
 _KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")

@@ -17,7 +17,7 @@ def is_in_ray() -> bool:
     return "ray" in sys.modules and bool(sys.modules["ray"].is_initialized())
 
 
-def annotations(
+def annotate(
     commands: Commands | None, owner: Owner | None, lifetime_s: float | None
 ) -> dict[str, str]:
     """Return the annotations that make the garbage collector delete an object. Blocks."""

@@ -58,7 +58,8 @@ class Connection(asyncio.Protocol):
     @property
     def reusable(self) -> bool:
         """Whether the last response was fully read and the server keeps the connection open."""
-        return self._complete and self._keep_alive and not self._chunks and not self.closed
+        is_idle = self._complete and not self._chunks and not self.switched
+        return is_idle and self._keep_alive and not self.closed
 
     @property
     def switched(self) -> bool:

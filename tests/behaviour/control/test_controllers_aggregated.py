@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from cluster.client import Client
 from cluster.machinery import meta
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
@@ -139,6 +140,32 @@ def test_a_quota_counts_aggregated_objects(control_plane):
                     f"count/flunders.{GROUP}": "2",
                     "count/things.example.com": "0",
                 }
+
+            await plane.until(counted)
+
+    control_plane(test)
+
+
+def test_a_kind_that_cannot_be_listed_does_not_freeze_a_quota(control_plane, monkeypatch):
+    list_objects = Client.list
+
+    async def fail_for_flunders(client, resource, *arguments, **options):
+        if getattr(resource, "plural", "") == "flunders":
+            raise ApiError({"code": 500, "message": "conversion failed"})
+        return await list_objects(client, resource, *arguments, **options)
+
+    async def test(plane):
+        async with extension(plane):
+            monkeypatch.setattr(Client, "list", fail_for_flunders)
+            await plane.manager(controllers=["resourcequota"])
+            hard = {f"count/flunders.{GROUP}": "5", "resourcequotas": "2"}
+            await plane.client.create(
+                "resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": hard}}
+            )
+
+            async def counted():
+                quota = await plane.client.get("resourcequotas", "q", "default")
+                return quota["status"].get("used", {}).get("resourcequotas") == "1"
 
             await plane.until(counted)
 

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster.controllers.garbage_collection import garbage_collector
 from cluster.machinery import meta
 
 
@@ -161,5 +162,22 @@ def test_a_namespaced_owner_of_a_cluster_scoped_object_is_reported(control_plane
         (event,) = await plane.until(lambda: plane.items("events"))
         assert event["reason"] == "OwnerRefInvalidNamespace"
         assert await plane.client.get("nodes", "owned")
+
+    control_plane(test)
+
+
+def test_a_dependent_of_an_unwatched_owner_is_collected(control_plane, monkeypatch):
+    monkeypatch.setattr(garbage_collector, "UNSEEN_OWNER_S", 0.1)
+
+    async def test(plane):
+        await plane.manager(controllers=["garbage-collector"])
+        event = {"metadata": {"name": "owner"}, "involvedObject": {"namespace": "default"}}
+        owner = await plane.client.create("events", event)
+        await plane.client.create("configmaps", configmap("child", owner))
+        missing = owner | {"metadata": {"name": "missing", "uid": "missing"}}
+        await plane.client.create("configmaps", configmap("later", missing))
+        await plane.gone("configmaps", "later")
+        await plane.client.delete("events", "owner", "default")
+        await plane.gone("configmaps", "child")
 
     control_plane(test)
