@@ -14,7 +14,7 @@ IMAGE = sys.argv[2] if sys.argv[2:] else "busybox:1.37"
 @ray.remote(scheduling_strategy="SPREAD", num_cpus=0.1)
 class Worker:
     def square(self, kube: raykube.Cluster, number: int, crash: bool = False) -> int:
-        with kube.run(IMAGE, "sleep 3600", cpu=0.1, labels={"app": "square"}) as pod:
+        with kube.run(IMAGE, "sleep 900", cpu=0.1, labels={"app": "square"}) as pod:
             if crash:
                 os.kill(os.getpid(), 9)  # The cluster deletes the pod of a dead actor.
             pod.write_file("/tmp/job.sh", f"echo $(({number} * {number})) > /tmp/result")
@@ -24,7 +24,8 @@ class Worker:
 
 ray.init()
 kube = raykube.up(nodes="auto", members=1, exist_ok=True)
-workers = [Worker.options(runtime_env=raykube.runtime_env()).remote() for _ in range(4)]
+# If some hosts lack raykube, use Worker.options(runtime_env=raykube.runtime_env()).
+workers = [Worker.remote() for _ in range(4)]
 squares = ray.get([workers[n % 4].square.remote(kube, n) for n in range(COUNT)])
 print(f"{len(squares)} containers computed the sum {sum(squares)}")
 

@@ -55,7 +55,7 @@ JOB_EXITED = 'import raykube; raykube.connect().wait_gone("secret", "job", timeo
 @pytest.fixture(scope="module")
 @fixture_needs("host-profiles")
 def hosts() -> Iterator[Hosts]:
-    with profile_hosts("user-single-id", agents=True) as running:
+    with profile_hosts("user-single-id") as running:
         for number in running.numbers:
             hide(running, number, "kubectl")
         shutil.copy(EXAMPLE, running.shared)
@@ -77,7 +77,7 @@ def test_the_example_leaves_nothing_after_an_actor_is_killed(hosts: Hosts, count
     assert f"{count} containers computed the sum {sum(n * n for n in range(count))}\n" in output
     assert "Pods left by a killed actor: 0\n" in output
     for user in (login(hosts, number) for number in hosts.numbers):
-        eventually(lambda user=user: "sleep 3600" not in user.run("ps", "-eo", "args"))
+        eventually(lambda user=user: "sleep 900" not in user.run("ps", "-eo", "args"))
     eventually(lambda: python(hosts, "-c", RESERVATIONS) == "REMOVED\n")
 
 
