@@ -168,16 +168,16 @@ def test_a_namespaced_owner_of_a_cluster_scoped_object_is_reported(control_plane
 
 def test_a_dependent_of_an_unwatched_owner_is_collected(control_plane, monkeypatch):
     monkeypatch.setattr(garbage_collector, "UNSEEN_OWNER_S", 0.1)
+    monkeypatch.setattr(garbage_collector, "IGNORED", {"secrets"})
 
     async def test(plane):
         await plane.manager(controllers=["garbage-collector"])
-        event = {"metadata": {"name": "owner"}, "involvedObject": {"namespace": "default"}}
-        owner = await plane.client.create("events", event)
+        owner = await plane.client.create("secrets", {"metadata": {"name": "owner"}})
         await plane.client.create("configmaps", configmap("child", owner))
         missing = owner | {"metadata": {"name": "missing", "uid": "missing"}}
         await plane.client.create("configmaps", configmap("later", missing))
         await plane.gone("configmaps", "later")
-        await plane.client.delete("events", "owner", "default")
+        await plane.client.delete("secrets", "owner", "default")
         await plane.gone("configmaps", "child")
 
     control_plane(test)

@@ -18,7 +18,13 @@ def test_an_owner_in_another_namespace_counts_as_absent(
     graph = OwnershipGraph()
     owner = {"name": "owner", "uid": "1", "namespace": namespace}
     graph.put(Node.of(resources.find(plural), {"metadata": owner}))
-    child = {"name": "child", "uid": "2", "namespace": "a", "ownerReferences": [{"uid": "1"}]}
+    reference = {
+        "apiVersion": "v1",
+        "kind": resources.find(plural).kind,
+        "name": "owner",
+        "uid": "1",
+    }
+    child = {"name": "child", "uid": "2", "namespace": "a", "ownerReferences": [reference]}
     assert (
         "2" in graph.put(Node.of(resources.find("secrets"), {"metadata": child}))
     ) is is_candidate

@@ -137,6 +137,7 @@ async def expansion(stage: Stage) -> None:
         "storageclasses", storage_class, provisioner=_DRIVER, allowVolumeExpansion=True
     )
     await create_volume(stage, "v", csi={"driver": _DRIVER, "volumeHandle": stage.scoped("v")})
+    await stage.settle()
     await stage.create(CLAIMS, "c", claim(storage_class))
     await stage.settle()
     await stage.create("resourcequotas", "app", {"hard": {"requests.storage": "4Gi"}})
