@@ -195,7 +195,8 @@ async def references(stage: Stage) -> None:
     }
 
     async def add() -> None:
-        names = [stage.pick("valid", "misnamed", "mistyped"), *stage.pick([], ["foreign"])]
+        # Upstream warns only if the first invalid reference is the foreign one.
+        names = [*stage.pick([], ["foreign"]), stage.pick("valid", "misnamed", "mistyped")]
         metadata = {"ownerReferences": [choices[name] for name in names]}
         name = "-".join([*names, str(next(numbers))])
         await stage.create("podtemplates", name, metadata=metadata, template=template())
