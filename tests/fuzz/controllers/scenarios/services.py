@@ -102,7 +102,8 @@ async def hints(stage: Stage) -> None:
             await stage.create("pods", f"p{next(numbers)}", **template())
 
     async def set_mode() -> None:
-        annotations = {stage.pick(*_TOPOLOGY_MODES): stage.pick("Auto", "auto", "Disabled", None)}
+        annotations = dict.fromkeys(_TOPOLOGY_MODES)
+        annotations[stage.pick(*_TOPOLOGY_MODES)] = stage.pick("Auto", "auto", "Disabled", None)
         await stage.patch("services", "app", metadata={"annotations": annotations})
 
     metadata = {"labels": {view.INTERCHANGEABLE: ""}, "annotations": {_TOPOLOGY_MODES[0]: "Auto"}}
