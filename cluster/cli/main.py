@@ -187,10 +187,11 @@ def cli() -> None:
 @click.option("--registries", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
               help="A YAML file with settings for image registries (mirrors, server, "
               "plain_http, insecure, ca); '*' matches all other registries.")  # fmt: skip
-@click.option("--oci-runtime", type=click.Choice(["auto", "builtin", "runc", "crun"]),
+@click.option("--oci-runtime", type=click.Choice(["auto", "builtin", "runc", "crun", "proot"]),
               default="auto", show_default=True, envvar="RAYKUBE_OCI_RUNTIME", show_envvar=True,
               help="The executor of --runtime process. auto uses runc or crun where one is "
-              "installed and works, and the built-in executor elsewhere.")  # fmt: skip
+              "installed and works, and the built-in executor elsewhere. proot is like auto, "
+              "but uses proot on hosts without namespaces.")  # fmt: skip
 @click.option("--host-files", type=click.Choice(["never", "offline", "always"]), default="offline",
               show_default=True, envvar="RAYKUBE_HOST_FILES", show_envvar=True,
               help="When containers use the host's file system instead of their image: while "

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 OWN, TRANSLATED, HOST = "own", "translated", "host"
 """The kinds of pod network, as in `raykube up --pod-network`."""
 _HELPERS = "run `raykube install-helpers`, or install"
+_OPEN_PORTS = "; other users of the host can connect to all ports of pods, even on 127.0.0.1"
 _TIMEOUT_S = 50.0
 
 
@@ -73,7 +74,7 @@ def probe(directory: str, proxy_mode: str, pod_network: str = "") -> Capabilitie
     if problems.get("namespaces"):
         from cluster.kubelet.runtimes import proot
 
-        problems["proot"] = proot.why_not()
+        problems["proot"] = proot.why_not() if proot.is_needed() else ""
     return Capabilities(is_root and not problems.get("namespaces"), **problems)
 
 
@@ -182,9 +183,11 @@ def _network_limitations(host: Capabilities, pod_network: str) -> Iterator[Limit
         text += ", and pods on other hosts are reachable only at a Service's cluster IP"
         text += "" if host.is_root else "; pods reach neither cluster DNS nor the API"
         text += f" ({host.translation})" if host.translation else ""
+        text += _OPEN_PORTS
         yield Limitation("HostNetwork", text, recreate)
     elif pod_network == TRANSLATED:
         text = "pod addresses are translated: NetworkPolicies and network faults are unavailable"
+        text += _OPEN_PORTS
         yield Limitation("TranslatedNetwork", text, recreate)
     elif host.nftables:
         text = "pods reach no outside networks, and NetworkPolicies are not enforced"

@@ -65,7 +65,12 @@ class Calls:
 
     def _bind(self, call: Call, sock: PodSocket | None) -> Result:
         address = call.read_address(call.arguments[1], call.integer(2))
-        if address is None or (sock is None and _tcp_family(call) is None):
+        if address is None:
+            return None
+        if sock is None and _tcp_family(call) is None:
+            # Protocols such as SCTP are not translated, so they would listen on the host.
+            if address[1] and not (self._pod.is_on_host or address[0].startswith("127.")):
+                raise sockets.error(errno.EADDRNOTAVAIL)
             return None
         if sock is None or not sock.is_held:
             raise sockets.error(errno.EINVAL)
@@ -77,11 +82,20 @@ class Calls:
             self._table.sweep()  # The copy of a closed socket may still hold the port.
         if (scope := self._pod.scope_of(sock, address[0])) is None:
             return None
+        if address[1] and any(
+            _conflict(sock, address[0], scope, other) for other in self._table.bound_to(address[1])
+        ):
+            raise sockets.error(errno.EADDRINUSE)
         self._pod.bind(sock, address, scope)
         return 0
 
     def _listen(self, call: Call, sock: PodSocket | None) -> Result:
-        if sock is None or not sock.is_tcp or not sock.is_held:
+        if sock is None or not sock.is_tcp:
+            return None
+        if not sock.is_held:
+            # After a failed `connect`, the kernel would choose a port on the host's addresses.
+            if sock.local is None and not self._pod.is_on_host:
+                raise sockets.error(errno.EINVAL)
             return None
         stream_calls.listen(self._pod, sock, call.integer(1))
         return 0
@@ -112,6 +126,23 @@ class Calls:
         real, peer = self._accepted[inode]
         host, port = node.from_real(real)
         return LOCALHOST if (host, peer) == (self._pod.ip, LOCALHOST) else host, port
+
+
+def _conflict(sock: PodSocket, host: str, scope: Scope, other: PodSocket) -> bool:
+    """Check whether Linux would refuse to bind a socket to the port of another socket."""
+    assert other.local is not None
+    if other.is_tcp != sock.is_tcp or sock.copy.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT):
+        return False
+    # A listener is no longer held, and SO_REUSEADDR does not apply to its port.
+    reuse = socket.SOL_SOCKET, socket.SO_REUSEADDR
+    if other.is_held and sock.copy.getsockopt(*reuse) and other.copy.getsockopt(*reuse):
+        return False
+    if scope is other.scope:
+        return True
+    scopes = {scope: host, other.scope: other.local[0]}
+    return scopes.get(Scope.POD) == "::" or (
+        scopes.get(Scope.POD) == ANY and Scope.LOOPBACK in scopes
+    )
 
 
 def _return_address(call: Call, family: int, address: Address | None) -> Result:

@@ -105,6 +105,9 @@ class DatagramCalls:
     def _resolve(self, sock: PodSocket, destination: Address) -> Steps[Address]:
         """Return the real address to send to, and record it for translating responses."""
         pod, (host, port) = self._pod, destination
+        if (own := pod.redirect(socket.SOCK_DGRAM, destination)) != destination:
+            _remember(sock.destinations, pod.node.to_real(own), destination)
+            return pod.node.to_real(own)
         is_translated, is_real = sock.scope is not None, pod.kind_of(destination) is Kind.REAL
         # Resolvers connect to port 0 only to learn the source address.
         if not port or (is_real and (not is_translated or host.startswith("127."))):

@@ -4,12 +4,23 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import json
 import os
 import socket
+from typing import NamedTuple
 
 from actors import state_files
 from cluster.translation import sockets
-from cluster.translation.addresses import ANY, DNS_PORT, LOCALHOST, Address, Kind, NodeMap, Scope
+from cluster.translation.addresses import (
+    ANY,
+    DNS_PORT,
+    FIRST_UNPRIVILEGED_PORT,
+    LOCALHOST,
+    Address,
+    Kind,
+    NodeMap,
+    Scope,
+)
 from cluster.translation.closed_ports import ClosedPorts
 from cluster.translation.socket_table import PodSocket
 
@@ -26,6 +37,22 @@ def load_map(data_dir: str) -> NodeMap | None:
     return state_files.salvage_record(path, lambda fields: NodeMap(**fields))
 
 
+class Place(NamedTuple):
+    node: NodeMap
+    ip: str
+    data_dir: str
+
+
+def place_of(container_directory: str) -> Place | None:
+    """Return a container's node and address, if the node translates addresses. Raises OSError."""
+    data_dir, _, below = container_directory.rpartition("/pods/")
+    node = load_map(data_dir) if data_dir else None
+    if node is None or not node.translates:
+        return None
+    with open(os.path.join(data_dir, "pods", below.partition("/")[0], "pod.json"), "rb") as file:
+        return Place(node, json.load(file)["ip"], data_dir)
+
+
 class Pod:
     def __init__(self, node: NodeMap, ip: str, data_dir: str = "") -> None:
         self.node = node
@@ -36,6 +63,28 @@ class Pod:
         self.is_on_host = not node.serves((ip, 0))
         """Whether the pod has `hostNetwork`. Only cluster destinations are then translated."""
         self.ip = node.gateway if self.is_on_host else ip
+        self._host_binds: set[Address] = set()
+        """The addresses of the host at which this container believes that it listens."""
+
+    def redirect(self, kind: int, destination: Address) -> Address:
+        """Return the pod's own address if the pod has mistaken the host's address for its own.
+
+        Programs find that address among the host's interfaces. A host's listener has priority,
+        unless the container has bound the very address.
+        """
+        host, port = destination
+        if self.is_on_host or host.startswith("127.") or self.kind_of(destination) is not Kind.REAL:
+            return destination
+        if not sockets.is_bound(kind, self.node.to_real((self.ip, port))):
+            return destination
+        if destination in self._host_binds:
+            return self.ip, port
+        can_check = port >= FIRST_UNPRIVILEGED_PORT and ":" not in host and sockets.is_local(host)
+        return (
+            (self.ip, port)
+            if can_check and not sockets.is_bound(kind, destination)
+            else destination
+        )
 
     def kind_of(self, destination: Address) -> Kind:
         host, port = destination
@@ -58,7 +107,7 @@ class Pod:
         return real if sockets.is_bound(kind, real) else self.node.to_real((self.ip, port))
 
     def scope_of(self, sock: PodSocket, host: str) -> Scope | None:
-        """Return the scope for binding to a host, or None for a real address. Raises OSError."""
+        """Return the scope for binding to a host, or None with `hostNetwork`. Raises OSError."""
         if self.is_on_host:
             return None
         if host == "::":
@@ -68,9 +117,9 @@ class Pod:
             return Scope.POD
         if self.node.kind_of(host) is Kind.LOOPBACK:
             return Scope.IPV6 if host == "::1" else Scope.LOOPBACK
-        if host.startswith("127."):
+        if host.startswith("127.") or not sockets.is_local(host):
             raise sockets.error(errno.EADDRNOTAVAIL)
-        return None
+        return Scope.POD  # The pod sees the host's interfaces, but must not listen on them.
 
     def bind(self, sock: PodSocket, address: Address, scope: Scope) -> None:
         """Bind a socket. Raises OSError.
@@ -86,6 +135,8 @@ class Pod:
         elif not shares_port and sockets.is_bound(socket.SOCK_STREAM, real):
             raise sockets.error(errno.EADDRINUSE)
         sock.local, sock.scope = (address[0], port), scope
+        if self.node.kind_of(address[0]) is Kind.REAL:
+            self._host_binds.add(sock.local)
 
     def bind_if_unbound(self, sock: PodSocket) -> None:
         if sock.scope is None and not self.is_on_host and not sock.copy.getsockname()[1]:

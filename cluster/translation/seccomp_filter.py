@@ -1,8 +1,8 @@
 """Builds and installs the seccomp filter that sends socket calls to the translator.
 
 A filter sees only a call's arguments, so the translator encodes a socket's type in its descriptor
-number. Calls on Unix sockets must pass, because a notification would hide them from proot. Calls
-such as `recvmsg` must be intercepted for UDP, but would slow down TCP.
+number. Calls on Unix sockets must pass, because a notification would hide them from the tracer.
+Calls such as `recvmsg` must be intercepted for UDP, but would slow down TCP.
 """
 
 from __future__ import annotations
@@ -18,6 +18,11 @@ _WINDOW_ENDS = [1 << power for power in range(10, 17)]
 """The first window works with `select`. The others are for processes with many open files."""
 UNIX_DESCRIPTORS = [range(end - 192, end - 128) for end in _WINDOW_ENDS]
 UDP_DESCRIPTORS = [range(end - 128, end) for end in _WINDOW_ENDS]
+MARK_ARGUMENT, MARK = 3, 0x52415961
+"""A tracer sets this unused argument for sockets other than Unix sockets, whatever their number.
+
+The kernel runs the filter again after the tracer has seen a call.
+"""
 
 _ARCHITECTURES = {"x86_64": (0, 0xC000003E, (102, 359)), "aarch64": (1, 0xC00000B7, (281,))}
 """The column in `_NUMBERS`, the audit number, and the calls that create sockets in 32-bit code."""
@@ -48,10 +53,10 @@ def call_numbers() -> dict[str, int]:
     return {name: numbers[column] for name, numbers in _NUMBERS.items()}
 
 
-def install(other_calls: Sequence[int] = ()) -> int:
+def install(other_calls: Sequence[int], *, is_traced: bool) -> int:
     """Install the filter in the calling thread, and return its listener. Raises OSError."""
     libc = ctypes.CDLL(None, use_errno=True)
-    code = _assemble([*_dispatch(other_calls), *_checks()])
+    code = _assemble([*_dispatch(other_calls, is_traced), *_checks()])
     buffer = ctypes.create_string_buffer(code)
     program = struct.pack("HP", len(code) // 8, ctypes.addressof(buffer))
     libc.prctl(*map(ctypes.c_ulong, (_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)))
@@ -63,7 +68,7 @@ def install(other_calls: Sequence[int] = ()) -> int:
     raise OSError(number, f"failed to install a seccomp listener: {os.strerror(number)}")
 
 
-def _dispatch(other_calls: Sequence[int]) -> Iterator[_Line]:
+def _dispatch(other_calls: Sequence[int], is_traced: bool) -> Iterator[_Line]:
     _, audit_number, calls_of_32_bits = _architecture()
     yield from (_load(4), (_EQUAL, audit_number, "native", ""), _load(0))
     yield from _jump_if(calls_of_32_bits, "unsupported")
@@ -71,6 +76,7 @@ def _dispatch(other_calls: Sequence[int]) -> Iterator[_Line]:
     yield from _jump_if(other_calls, "notify")
     numbers = call_numbers()
     for label, names in {
+        "if marked": ["bind", "connect", "getsockname", "getpeername"] if is_traced else [],
         "socket": ["socket"],
         "address": ["bind", "connect"],
         "unless unix": ["listen", "getsockname", "getpeername"],
@@ -84,6 +90,7 @@ def _dispatch(other_calls: Sequence[int]) -> Iterator[_Line]:
 
 
 def _checks() -> Iterator[_Line]:
+    yield from ("if marked", _argument(MARK_ARGUMENT), (_EQUAL, MARK, "notify", "allow"))
     yield from ("socket", _argument(0))
     yield from _jump_if((socket.AF_INET, socket.AF_INET6, socket.AF_UNIX), "notify")
     yield _return(_ALLOW)

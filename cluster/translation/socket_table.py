@@ -57,6 +57,19 @@ class SocketTable:
     def held(self) -> list[PodSocket]:
         return [each for each in self._by_inode.values() if each.is_held]
 
+    def bound_to(self, port: int) -> list[PodSocket]:
+        """Return the unconnected sockets that the container has bound to a port."""
+
+        def matching() -> list[PodSocket]:
+            known = self._by_inode.values()
+            return [
+                each for each in known if each.local and each.local[1] == port and not each.peer
+            ]
+
+        if matching():
+            self.sweep()
+        return matching()
+
     def create(self, call: Call) -> Result:
         """Execute `socket`."""
         family, flags, protocol = map(call.integer, range(3))

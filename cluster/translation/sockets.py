@@ -49,20 +49,35 @@ def is_bound(kind: int, address: Address) -> bool:
     return False
 
 
+def is_local(host: str) -> bool:
+    """Check whether a socket of this host could be bound to an address."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+            probe.bind((host, 0))
+    except OSError as failure:
+        return failure.errno == errno.EINVAL  # A link-local or multicast address needs a scope.
+    return True
+
+
 def bind(sock: socket.socket, address: Address) -> None:
     if sock.family == socket.AF_INET6:
         sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
     sock.bind(for_family(sock.family, address))
 
 
-def start_connecting(sock: socket.socket, destination: Address, source: str = ANY) -> None:
+def start_connecting(
+    sock: socket.socket, destination: Address, source: str = ANY, port: int = 0
+) -> None:
     """Start a connection on a non-blocking TCP socket. Raises OSError."""
     with contextlib.suppress(OSError):
         sock.setsockopt(socket.IPPROTO_TCP, _TCP_FASTOPEN_CONNECT, 0)
     if not sock.getsockname()[1] or sock.getsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT):
         # Without a port, the socket can be bound again for an attempt at another destination.
         sock.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
-        bind(sock, (source, 0))
+        try:
+            bind(sock, (source, port))
+        except OSError:  # The port is privileged, or another program of the host has it.
+            bind(sock, (source, 0))
     with contextlib.suppress(BlockingIOError):
         sock.connect(for_family(sock.family, destination))
 

@@ -31,6 +31,7 @@ def connect(pod: Pod, call: Call, sock: PodSocket | None, destination: Address) 
         yield Wait(sock.copy.fileno(), select.POLLOUT)
     if sock is not None and sock.peer is not None:
         raise sockets.error(errno.EISCONN)
+    shown, destination = destination, pod.redirect(socket.SOCK_STREAM, destination)
     if pod.kind_of(destination) is Kind.REAL:
         if not pod.is_on_host:
             pod.closed_ports.check(destination)
@@ -44,14 +45,14 @@ def connect(pod: Pod, call: Call, sock: PodSocket | None, destination: Address) 
     os.set_blocking(sock.copy.fileno(), False)
     sock.is_connecting = True
     try:
-        yield from _establish(pod, call, sock.copy, destination, is_blocking=is_blocking)
+        yield from _establish(pod, call, sock, destination, is_blocking=is_blocking)
     except OSError:
         sockets.disconnect(sock.copy)
         raise
     finally:
         sock.is_connecting = False
         os.set_blocking(sock.copy.fileno(), is_blocking)
-    sock.local, sock.peer = (pod.source_for(destination), sock.copy.getsockname()[1]), destination
+    sock.local, sock.peer = (pod.source_for(destination), sock.copy.getsockname()[1]), shown
     sock.copy.close()
     if not is_blocking:
         raise sockets.error(errno.EINPROGRESS)  # Programs for Linux may expect no other success.
@@ -59,14 +60,15 @@ def connect(pod: Pod, call: Call, sock: PodSocket | None, destination: Address) 
 
 
 def _establish(
-    pod: Pod, call: Call, copy: socket.socket, destination: Address, *, is_blocking: bool
+    pod: Pod, call: Call, sock: PodSocket, destination: Address, *, is_blocking: bool
 ) -> Steps[None]:
-    real = pod.resolve_on_node(socket.SOCK_STREAM, destination)
+    copy, real = sock.copy, pod.resolve_on_node(socket.SOCK_STREAM, destination)
     if real is None:
         yield from node_requests.request(pod.node, "TCP", destination, pod.ip, copy.fileno())
         return
     is_loopback = pod.kind_of(destination) is Kind.LOOPBACK
-    sockets.start_connecting(copy, real, LOCALHOST if is_loopback else pod.ip)
+    port = sock.local[1] if sock.local and not is_loopback else 0
+    sockets.start_connecting(copy, real, LOCALHOST if is_loopback else pod.ip, port)
     while not sockets.has_connected(copy, real) and is_blocking:  # The backlog is full.
         yield Wait(copy.fileno(), select.POLLOUT)
         call.check_signals()

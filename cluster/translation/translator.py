@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
-import json
 import os
 import select
 import signal
@@ -21,32 +20,33 @@ from collections.abc import Callable, Mapping
 from cluster.translation import seccomp_filter, sockets
 from cluster.translation.calls import Calls
 from cluster.translation.notifications import Call, Handler, Result, Steps, Wait
-from cluster.translation.pod import Pod, load_map
+from cluster.translation.pod import Pod, place_of
 from cluster.translation.socket_table import SocketTable
 
 _RESUME_S, _SWEEP_S = 0.1, 1.0
 _SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1
 
 
-def start(container_directory: str, handlers: Mapping[int, Handler]) -> Callable[[], None]:
+def start(
+    container_directory: str, handlers: Mapping[int, Handler], *, is_traced: bool = False
+) -> Callable[[], None]:
     """Start the translator for a container, if its node translates addresses. Raises OSError.
 
     Call the result once in a forked child, to translate that process and its descendants.
     `handlers` respond to other system calls, by number.
     """
-    data_dir, _, below = container_directory.rpartition("/pods/")
-    node = load_map(data_dir) if data_dir else None
-    if node is None or not node.translates:
+    if (place := place_of(container_directory)) is None:
         return lambda: None
-    with open(os.path.join(data_dir, "pods", below.partition("/")[0], "pod.json"), "rb") as file:
-        return start_for(Pod(node, json.load(file)["ip"], data_dir), handlers)
+    return start_for(Pod(*place), handlers, is_traced=is_traced)
 
 
-def start_for(pod: Pod, handlers: Mapping[int, Handler] | None = None) -> Callable[[], None]:
+def start_for(
+    pod: Pod, handlers: Mapping[int, Handler] | None = None, *, is_traced: bool = False
+) -> Callable[[], None]:
     ours, theirs = socket.socketpair()
 
     def install() -> None:
-        listener = seccomp_filter.install(list(handlers or ()))
+        listener = seccomp_filter.install(list(handlers or ()), is_traced=is_traced)
         socket.send_fds(theirs, [b"l"], [listener])
         os.close(listener)
 

@@ -209,6 +209,8 @@ _FEATURES = {
         _succeeds("command -v crio; command -v pinns; command -v conmon"),
         ("mounts", "cgroups", "runc", "busybox", "docker-registry"),
     ),
+    "seaweedfs": Feature("put conda-forge's seaweedfs on PATH", _succeeds("command -v weed")),
+    "uv": Feature("install uv into .venv", Path(sys.prefix, "bin/uv").exists),
     "x86-64": Feature("use an x86-64 host", lambda: os.uname().machine == "x86_64"),
     "two-cpus": Feature("use a host with two CPUs", lambda: len(os.sched_getaffinity(0)) > 1),
     "apt": Feature("use Debian or Ubuntu", _succeeds("command -v apt-get")),

@@ -22,10 +22,18 @@ class DiskFootprint:
         return DiskFootprint(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
 
 
-def of_folder(path: str, changed_after_ns: int = 0, skipped: Collection[str] = ()) -> DiskFootprint:
-    """Measure a directory, or return zeros if it is missing. Hard links count once."""
+def of_folder(
+    path: str,
+    changed_after_ns: int = 0,
+    skipped: Collection[str] = (),
+    shared: Collection[int] = (),
+) -> DiskFootprint:
+    """Measure a directory, or return zeros if it is missing. Hard links count once.
+
+    Hard links to the `shared` inodes do not count.
+    """
     size = inodes = 0
-    seen: set[int] = set()
+    seen = set(shared)
     try:
         device = os.stat(path).st_dev
     except OSError:

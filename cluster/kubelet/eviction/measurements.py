@@ -93,7 +93,14 @@ def layers(data_dir: str, pod: Object) -> dict[str, DiskFootprint]:
 def _bundles(parent: str) -> DiskFootprint:
     """Measure a container's bundles. In a copy of the image, only changed files count."""
     roots = glob.glob(f"{glob.escape(parent)}/*/{ROOTFS}")
-    changes = (of_folder(root, root_copies.copied_at_ns(os.path.dirname(root))) for root in roots)
+    changes = (
+        of_folder(
+            f"{bundle}/{ROOTFS}",
+            root_copies.copied_at_ns(bundle),
+            shared=root_copies.shared_inodes(bundle),
+        )
+        for bundle in map(os.path.dirname, roots)
+    )
     return sum(changes, of_folder(parent, skipped=roots))
 
 

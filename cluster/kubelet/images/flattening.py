@@ -15,15 +15,20 @@ _FICLONE = 0x40049409
 _COPY_BYTES = 1 << 30
 
 
-def flatten(layers: Sequence[str], target: str, path: str = "/", *, links: bool = False) -> None:
+def flatten(
+    layers: Sequence[str], target: str, path: str = "/", *, link_from_bytes: int | None = None
+) -> set[int]:
     """Fill the empty directory `target` with the directory at `path`, if any. Raises OSError.
 
-    With `links`, regular files become hard links where possible, so they must never be changed.
+    Files of at least `link_from_bytes` become hard links where possible, so they must never be
+    changed. Return the inodes of those files.
     """
     with layer_stack.open_root(layers) as root, opened(f"{target}/.", os.O_DIRECTORY) as top:
         source = layer_stack.look_up(root, path)
+        copy = _Copy(top, link_from_bytes)
         if source is not None and source.is_directory:
-            _Copy(top, links).fill(source, "")
+            copy.fill(source, "")
+        return copy.linked
 
 
 def copy_attributes(source: StackEntry, target: int) -> None:
@@ -40,8 +45,9 @@ def copy_attributes(source: StackEntry, target: int) -> None:
 
 
 class _Copy:
-    def __init__(self, top: int, links: bool) -> None:
-        self._top, self._links = top, links
+    def __init__(self, top: int, link_from_bytes: int | None) -> None:
+        self._top, self._link_from_bytes = top, link_from_bytes
+        self.linked: set[int] = set()
         self._copies: dict[int, str] = {}
         """The first copy of each inode that has several names."""
 
@@ -59,9 +65,10 @@ class _Copy:
             copy_attributes(directory, target)
 
     def _copy_file(self, entry: StackEntry, path: str) -> None:
-        if self._links:
+        if self._link_from_bytes is not None and entry.status.st_size >= self._link_from_bytes:
             with contextlib.suppress(OSError):  # Another file system, or too many links.
                 os.link(entry.path, path, src_dir_fd=entry.roots[0], dst_dir_fd=self._top)
+                self.linked.add(os.lstat(path, dir_fd=self._top).st_ino)
                 return
         if entry.status.st_nlink > 1:
             first = self._copies.setdefault(entry.status.st_ino, path)

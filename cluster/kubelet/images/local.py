@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -36,6 +37,8 @@ from cluster.kubelet.runtimes.images import (
     PullFailed,
     Unreachable,
 )
+
+log = logging.getLogger(__name__)
 
 HOST_FILES = ("never", "offline", "always")
 """When containers run on the host's files. `offline`: while the image's registry is unreachable.
@@ -243,8 +246,12 @@ class LocalImages:
         await asyncio.to_thread(self.roots.remove, image_id)
 
     async def collect(self, *, former_trees: bool = False) -> None:
-        if os.path.isdir(self.store.folder):
-            await asyncio.to_thread(self.roots.collect, former_trees=former_trees)
+        """Free unreachable layers. A damaged store must not stop the node's other cleanups."""
+        try:
+            if os.path.isdir(self.store.folder):
+                await asyncio.to_thread(self.roots.collect, former_trees=former_trees)
+        except OSError as error:
+            log.warning("failed to delete unused image layers: %s", error)
 
     async def in_use(self) -> set[str]:
         """Return the IDs of the images that any node sharing the store is using."""

@@ -24,15 +24,18 @@ from cluster.kubelet.runtimes import (
     records,
     root_copies,
     seccomp_profiles,
+    traced_root,
 )
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import bundle, capabilities, id_maps, users
 from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.kubelet.runtimes.helpers.tracing import availability
 from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
 from cluster.kubelet.volumes import directories
 
 _OPEN_FILES = 1 << 20
 """The highest soft limit. Some programs allocate memory for every possible descriptor."""
+_SUDO = ("/usr/bin/sudo", "/usr/bin/doas", "/bin/sudo")
 _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 
 
@@ -52,12 +55,21 @@ def write(
     kept = ("layers", "image_lock", "image_id", "stop_signal")
     record = record | {key: from_image[key] for key in kept if key in from_image}
     program = _program(spec, from_image)
-    if placement.has_single_id and image is not None and _may_change_ids(spec, program):
+    if placement.has_single_id and image is not None and _may_change_ids(spec, program, image):
         placement = replace(placement, emulates_ids=not record["executor"])
     program = _adapt(program, placement, folder)
     remove(folder)
     try:
-        spec = _create_root(folder, spec, record, image_process.volumes(spec, image), data_dir)
+        os.makedirs(folder)
+        image_volumes = image_process.volumes(spec, image)
+        if placement.isolation in ("traced", "proot"):
+            pod_folder = os.path.join(data_dir, "pods", spec.pod_uid)
+            root = traced_root.create(folder, pod_folder, spec, record, image_volumes, program.cwd)
+            record[placement.isolation] = record.get("proot", {}) | root
+            if placement.isolation == "proot":
+                proot.adapt_root(root)
+        else:
+            spec = _create_root(folder, spec, record, image_volumes)
     except OSError as error:
         remove(folder)
         raise RuntimeFailure("CreateContainerError", str(error)) from None
@@ -99,15 +111,9 @@ def remove(folder: str) -> None:
 
 
 def _create_root(
-    folder: str, spec: ContainerSpec, record: Json, volumes: Sequence[str], data_dir: str
+    folder: str, spec: ContainerSpec, record: Json, volumes: Sequence[str]
 ) -> ContainerSpec:
     """Create the bundle's root directory, and return `spec` with the image's `volumes` added."""
-    os.makedirs(folder)
-    if "proot" in record:
-        pod_folder = os.path.join(data_dir, "pods", spec.pod_uid)
-        root = proot.create_root(folder, pod_folder, spec, record, volumes)
-        record["proot"] = record["proot"] | root
-        return spec
     directories.create(os.path.join(folder, bundle.ROOTFS))
     if "layers" not in record:
         return spec
@@ -130,10 +136,20 @@ def _adapt(program: Program, placement: Placement, folder: str) -> Program:
     return replace(program, cwd=cwd, env=env)
 
 
-def _may_change_ids(spec: ContainerSpec, program: Program) -> bool:
-    return program.uid == 0 and bool(
-        isolation.capabilities_of(spec) & {"CHOWN", "SETGID", "SETUID"}
-    )
+def _may_change_ids(spec: ContainerSpec, program: Program, image: UnpackedImage) -> bool:
+    if not isolation.capabilities_of(spec) & {"CHOWN", "SETGID", "SETUID"}:
+        return False
+    if program.uid == 0:
+        return True
+    # Nearly every image has a set-user-ID program such as su, which does not justify tracing.
+    with layer_stack.open_root(image.layers) as root:
+        has_sudo = any(layer_stack.look_up(root, path) for path in _SUDO)
+    return has_sudo and not spec.no_new_privileges and _can_trace()
+
+
+@cache
+def _can_trace() -> bool:
+    return not availability.why_not()
 
 
 def _program(spec: ContainerSpec, from_image: Json) -> Program:

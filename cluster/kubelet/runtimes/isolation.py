@@ -2,7 +2,8 @@
 
 - "root": a container has namespaces and a root file system of its own.
 - "user": the same, inside a user namespace; all its users map to one host user.
-- "proot": a container has no namespaces, but sees its own files through proot.
+- "traced": a container has no namespaces, but sees its own files through `helpers.tracing`.
+- "proot": the same, through proot.
 - "plain": a container has only its own session, directory and environment.
 """
 
@@ -19,16 +20,18 @@ PLAIN_WARNING = (
     "overlayfs): the pod can read all that the node's user can, keys and other pods included, and "
     "its volumes are under $RAYKUBE_MOUNTS instead of at their mountPath"
 )
+TRACED_WARNING = (
+    "this node cannot create namespaces, so containers run without isolation: the pod can reach "
+    "all files and processes of the node's user, keys and other pods included"
+)
 
 
 def proot_warning() -> str:
-    warning = (
-        "this node cannot create namespaces, so containers run under proot without isolation: the "
-        "pod can reach all files and processes of the node's user, keys and other pods included"
-    )
     if landlock.is_available():
-        return warning
-    return f"{warning}, and read-only mounts are writable because the kernel lacks Landlock 2"
+        return TRACED_WARNING
+    return (
+        f"{TRACED_WARNING}, and read-only mounts are writable because the kernel lacks Landlock 2"
+    )
 
 
 def kernel_version() -> tuple[int, ...]:

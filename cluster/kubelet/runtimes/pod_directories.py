@@ -1,6 +1,6 @@
 """A pod's directories outside `DATA/pods/UID`, on nodes that cannot mount. All calls block.
 
-proot passes host paths to the kernel, which limits the path of a Unix socket to 107 bytes. Root
+The tracer passes host paths to the kernel, which limits a Unix socket's path to 107 bytes. Root
 file systems and emptyDir volumes therefore need shorter paths than the pod's directory has. Links
 in the pod's directory record the locations.
 """

@@ -105,7 +105,8 @@ class ProcessRuntime:
         from containers that run on the host's files. `oci_runtime` and `oci_handlers` are described
         in `KubeletSettings`.
         """
-        self._requested = oci_runtime
+        self._prefers_proot = oci_runtime == proot.NAME
+        self._requested = executors.AUTO if self._prefers_proot else oci_runtime
         self._installed = executors.installed(oci_handlers or {})
         self._default = BUILTIN
         self.executor = BUILTIN.name
@@ -120,6 +121,8 @@ class ProcessRuntime:
         self.isolation = "plain"
         self._own_users = False
         """Whether containers can get a user namespace on a node without root."""
+        self._traces = False
+        """Whether the built-in tracer gives containers their files, without namespaces."""
         self._proot: dict[str, Any] = {}
         """The result of `proot.set_up`, if containers run under proot."""
         self._why_no_images = ""
@@ -149,7 +152,7 @@ class ProcessRuntime:
     @property
     def handlers(self) -> Collection[str]:
         installed = self._installed if self.isolation == "root" else [BUILTIN.name]
-        return {"", self.name, _GPU_HANDLER, *installed}
+        return {"", self.name, _GPU_HANDLER, *installed, *([] if self._is_apart else [proot.NAME])}
 
     def mounts_read_only_below(self, handler: str) -> bool:
         return self._is_apart and self._installed.get(handler, BUILTIN).shares_host_kernel
@@ -171,6 +174,8 @@ class ProcessRuntime:
 
     @property
     def warning(self) -> str:
+        if self._traces:
+            return isolation.TRACED_WARNING
         if self._proot:
             return isolation.proot_warning()
         return "" if self._is_apart else isolation.PLAIN_WARNING
@@ -193,7 +198,9 @@ class ProcessRuntime:
         self._default = await executors.choose(requested, self._installed, probe)
         self.executor = await asyncio.to_thread(self._default.describe)
         if not self._is_apart:
-            await self._set_up_proot()
+            self._traces = not (self._prefers_proot or await asyncio.to_thread(proot.is_needed))
+            if not self._traces:
+                await self._set_up_proot()
         for folder in records.folders(self.data_dir):
             container = records.load(folder)
             if container is None:  # It must not keep running next to its replacement.
@@ -297,7 +304,7 @@ class ProcessRuntime:
                 await self._networks.attach(sandbox.uid, sandbox.addresses, sysctls)
         except OSError as error:
             raise SandboxFailure(f"Failed to create pod sandbox: {error}") from error
-        shares = sandbox.share_processes and self.isolation == "root" and not sandbox.host_pid
+        shares = sandbox.share_processes and self._is_apart and not sandbox.host_pid
         if shares and sandbox.uid not in self._holders:
             await self._hold(sandbox)
         return ()
@@ -393,11 +400,14 @@ class ProcessRuntime:
         """
         if self._is_apart:
             return "root" if self.isolation == "root" else "user"
-        if image is not None and not self._proot:
+        asks_for_proot = spec.sandbox is not None and spec.sandbox.runtime_handler == proot.NAME
+        if self._traces and not asks_for_proot:
+            return "traced"
+        if (image is not None or asks_for_proot) and not self._proot:
             await self._set_up_proot()  # The user may have installed proot in the meantime.
         if self._proot:
             return "proot"
-        if image is not None:
+        if image is not None or asks_for_proot:
             text = f"failed to run image {spec.image}: {self._why_no_images}"
             raise RuntimeFailure("CreateContainerError", text)
         if (spec.uid is not None or spec.gid is not None) and os.geteuid() != 0:
@@ -485,7 +495,7 @@ class ProcessRuntime:
         Raises RuntimeFailure.
         """
         found = {"network": path} if (path := self.network(spec.pod_uid)) else {}
-        if kind in ("plain", "proot"):
+        if kind in ("plain", "proot", "traced"):
             return found
         found |= {"mount": "", "uts": ""}
         if not sandbox.host_ipc:

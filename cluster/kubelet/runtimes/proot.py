@@ -1,7 +1,4 @@
-"""Prepares containers for proot, which runs images on hosts that forbid namespaces.
-
-Without overlayfs, each container gets a copy of its image. All calls block.
-"""
+"""Sets up proot, the alternative to `helpers.tracing` without namespaces. All calls block."""
 
 from __future__ import annotations
 
@@ -11,13 +8,13 @@ import re
 import select
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
 
-from cluster.kubelet.runtimes import pod_directories, proot_loader, root_copies
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount
-from cluster.kubelet.runtimes.helpers import filesystem, linux, paths, rootfs
-from cluster.kubelet.runtimes.helpers.bundle import ROOTFS, Json
+from cluster.kubelet.runtimes import proot_loader
+from cluster.kubelet.runtimes.helpers import linux, paths
+from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.kubelet.runtimes.helpers.tracing import availability, ptrace
 
+NAME = "proot"
 _PROBE_TIMEOUT_S = 20.0
 _SETPRIV = """#!/bin/sh
 # Written by raykube. setpriv changes the user before the group, which proot refuses.
@@ -39,6 +36,11 @@ while [ $# -gt 0 ]; do
 done
 exec $real $group --keep-groups -- $real $user $reset -- "$@"
 """
+
+
+def is_needed() -> bool:
+    """Whether the built-in tracer cannot translate paths here. It is tested only on x86-64."""
+    return not ptrace.IS_X86 or bool(availability.why_not())
 
 
 def why_not() -> str:
@@ -92,53 +94,14 @@ def _read_loader() -> bytes:
     raise OSError(f"proot failed ({cause}): allow ptrace, and writing and executing files in /tmp")
 
 
-def create_root(
-    folder: str, pod_folder: str, spec: ContainerSpec, record: Json, image_volumes: Sequence[str]
-) -> Json:
-    """Create a container's root, and return it with the bindings for proot. Raises OSError."""
-    if spec.app_armor.name and not spec.privileged:
-        raise OSError("AppArmor profiles do not work under proot: remove `appArmorProfile`")
-    root = pod_directories.create_short(pod_folder)
-    os.symlink(root, os.path.join(folder, ROOTFS))
-    mounts = [*_system_mounts(spec, pod_folder), *spec.mounts]
-    if system := record.get("system"):
-        rootfs.create_skeleton(root, system)
-        mounts[:0] = [
-            Mount(each, each, read_only=True) for each in filter(os.path.exists, system["mounts"])
-        ]
-    else:
-        root_copies.create(folder, record["layers"])
-    with paths.directory(root) as descriptor:
-        _create_device_links(descriptor)
+def adapt_root(root: Json) -> None:
+    """Prepare the result of `traced_root.create` for proot. Raises OSError."""
+    for target, source in root["bindings"].items():
+        if ":" in source:
+            cause = "proot cannot bind a path with a colon"
+            raise OSError(f'error mounting "{source}" to rootfs at "{target}": {cause}')
+    with paths.directory(root["root"]) as descriptor:
         _wrap_setpriv(descriptor)
-        bindings = {_create_mount_point(descriptor, each): each for each in mounts}
-        writable = [
-            root + _create_mount_point(descriptor, Mount(root, each)) for each in image_volumes
-        ]
-    writable += [each.source for each in bindings.values() if not each.read_only]
-    return {
-        "root": root,
-        "bindings": {target: mount.source for target, mount in bindings.items()},
-        "writable": writable if spec.read_only_root else [root, *writable],
-    }
-
-
-def _system_mounts(spec: ContainerSpec, pod_folder: str) -> Iterator[Mount]:
-    devices = [f"/dev/{name}" for name in (*filesystem.DEVICES, "pts", "ptmx")]
-    for path in filter(os.path.exists, ["/proc", "/sys", *devices]):
-        yield Mount(path, path, read_only=path == "/sys")
-    on_host = spec.sandbox is not None and spec.sandbox.host_ipc
-    yield Mount("/dev/shm" if on_host else pod_directories.shared_memory(pod_folder), "/dev/shm")
-
-
-def _create_device_links(root: int) -> None:
-    with paths.resolve(root, "/dev", "directory") as dev:
-        if dev.path != "/dev":
-            raise OSError("the image's /dev must be a directory, not a link")
-        for name in filesystem.LINKS.keys() - {"ptmx"}:
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(name, dir_fd=dev.descriptor)
-            os.symlink(filesystem.LINKS[name], name, dir_fd=dev.descriptor)
 
 
 def _wrap_setpriv(root: int) -> None:
@@ -154,13 +117,3 @@ def _wrap_setpriv(root: int) -> None:
                     file.write(_SETPRIV)
                     os.fchmod(file.fileno(), 0o755)
                 return
-
-
-def _create_mount_point(root: int, mount: Mount) -> str:
-    """Create a mount point in the container's root, and return its path without links."""
-    if ":" in mount.source or not os.path.exists(mount.source):
-        cause = "proot cannot bind a path with a colon" if ":" in mount.source else "no such file"
-        raise OSError(f'error mounting "{mount.source}" to rootfs at "{mount.target}": {cause}')
-    kind: paths.Create = "directory" if os.path.isdir(mount.source) else "file"
-    with paths.resolve(root, mount.target, kind) as target:
-        return target.path

@@ -14,13 +14,25 @@ from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.runtimes.helpers.bundle import ROOTFS
 
 _MARKER = "copied"
+_SHARED_FROM_BYTES = 32 << 10
+"""Smaller files are copied, because programs lock and watch them, which would cross containers."""
 
 
-def create(folder: str, layers: Sequence[str]) -> None:
-    """Copy an image to a bundle's root directory."""
-    flatten(layers, os.path.join(folder, ROOTFS))
+def create(folder: str, layers: Sequence[str], *, shares_files: bool = False) -> set[int]:
+    """Copy an image to a bundle's root directory, and return the inodes that it shares.
+
+    `shares_files` is for a container whose tracer copies a file before the file is changed.
+    """
+    link_from_bytes = _SHARED_FROM_BYTES if shares_files else None
+    inodes = flatten(layers, os.path.join(folder, ROOTFS), link_from_bytes=link_from_bytes)
     with open(os.path.join(folder, _MARKER), "wb"):
         pass
+    return inodes
+
+
+def shared_inodes(folder: str) -> frozenset[int]:
+    settings = (records.read_json(folder, "spec.json") or {}).get("traced") or {}
+    return frozenset(settings.get("shared_inodes", ()))
 
 
 def copied_at_ns(folder: str) -> int:

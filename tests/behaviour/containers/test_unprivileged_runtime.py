@@ -25,9 +25,10 @@ from cluster.kubelet.runtimes.interactive import StreamOptions
 BUSYBOX = "/bin/busybox"
 IMAGE = "busybox:1"
 pytestmark = pytest.mark.needs("other-user", "busybox")
-UNDER_PROOT = [
-    pytest.param(each, marks=pytest.mark.needs("proot"))
-    for each in ("restricted", "no-mounts", "root")
+WITHOUT_NAMESPACES = [
+    pytest.param(host, executor, marks=pytest.mark.needs("proot"))
+    for host in ("restricted", "no-mounts", "root")
+    for executor in ("auto", "proot")
 ]
 IDLE = ("sh", "-c", "trap 'exit 7' TERM; echo up; sleep 1000 & wait")
 
@@ -62,8 +63,8 @@ async def use_image_and_host_files(node: Node) -> None:
     script = (
         "cat /etc/shadow /closed/file; stat -c %u:%g:%a /data /far; rm -r /sealed; mkdir /sealed"
     )
-    owner = "999:998" if node.host == "subordinate" else "0:0"
-    equal(await node.output(IMAGE, script), ["secret", "secret", f"{owner}:755", "0:0:755"])
+    far = "0:0:755" if node.host == "subordinate" else "3000000:3000000:4755"
+    equal(await node.output(IMAGE, script), ["secret", "secret", "999:998:755", far])
     script = "touch /etc/new /usr/bin/new; ls -d /etc/hosts /usr/share/doc; test ! -e /etc/shadow"
     equal(await node.output("", script), ["/etc/hosts", "/usr/share/doc"])
 
@@ -120,9 +121,17 @@ async def change_users_and_use_volumes(node: Node) -> None:
         equal(output, ["/data", "/dev/shm", "initial"])
 
 
-@pytest.mark.parametrize("host", ["subordinate", "single", "no-overlay", "user", *UNDER_PROOT])
-def test_containers_change_users_and_have_private_roots_and_volumes(home: Path, host: str) -> None:
-    run(host, change_users_and_use_volumes, home, "auto")
+@pytest.mark.parametrize(
+    ("host", "executor"),
+    [
+        *((host, "auto") for host in ("subordinate", "single", "no-overlay", "user")),
+        *WITHOUT_NAMESPACES,
+    ],
+)
+def test_containers_change_users_and_have_private_roots_and_volumes(
+    home: Path, host: str, executor: str
+) -> None:
+    run(host, change_users_and_use_volumes, home, executor)
 
 
 def has_no_container_processes() -> bool:
@@ -167,8 +176,11 @@ async def follow_lifecycle(node: Node) -> None:
 
 
 @pytest.mark.needs("proot")
-def test_proot_reports_exit_codes_runs_commands_and_leaves_no_process(home: Path) -> None:
-    run("restricted", follow_lifecycle, home)
+@pytest.mark.parametrize("executor", ["auto", "proot"])
+def test_a_tracer_reports_exit_codes_runs_commands_and_leaves_no_process(
+    home: Path, executor: str
+) -> None:
+    run("restricted", follow_lifecycle, home, executor)
 
 
 async def run_without_proot(node: Node) -> None:
@@ -185,7 +197,7 @@ async def run_without_proot(node: Node) -> None:
 
 @pytest.mark.needs("proot")
 def test_an_image_is_not_replaced_by_host_files_when_proot_is_missing(home: Path) -> None:
-    run("restricted", run_without_proot, home)
+    run("restricted", run_without_proot, home, "proot")
 
 
 async def run_servers(node: Node) -> None:
@@ -210,6 +222,7 @@ async def run_servers(node: Node) -> None:
         ("single", "auto"),
         # tests/behaviour/hosts/test_real_images.py runs the servers on these hosts.
         pytest.param("restricted", "auto", marks=[pytest.mark.needs("proot"), pytest.mark.more]),
+        pytest.param("restricted", "proot", marks=[pytest.mark.needs("proot"), pytest.mark.more]),
         pytest.param("subordinate", "builtin", marks=pytest.mark.more),
         pytest.param("subordinate", "runc", marks=pytest.mark.more),
     ],

@@ -181,6 +181,20 @@ async def test_pods_have_their_own_ports_and_see_their_clients(nodes: list[Node]
 
 
 @on_two_nodes
+async def test_ports_conflict_as_on_linux(nodes: list[Node]) -> None:
+    await nodes[0].run("""
+        bound, private = socket(), create_server(("127.0.0.1", 81))
+        bound.bind(("", 80))
+        assert fails(socket().bind, ("", 80)) == fails(create_server, ("", 81)) == "EADDRINUSE"
+        public = create_server((CLIENT, 81))
+        bound.close()
+        shared = [create_server(("", 80), reuse_port=True) for _ in range(2)]
+        client = create_connection((CLIENT, 81), source_address=(CLIENT, 8400))
+        assert public.accept()[1] == (CLIENT, 8400)
+    """)
+
+
+@on_two_nodes
 async def test_no_cluster_address_leads_to_a_listener_of_the_host(nodes: list[Node]) -> None:
     with socket.socket() as server:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")

@@ -38,6 +38,8 @@ from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 
 USER = 1000
+HOST_ADDRESS = "192.0.2.1"
+"""The host's own address, which exists only in the test's network namespace."""
 _HOME = Path("/mnt")
 
 
@@ -162,6 +164,7 @@ async def _run_scenario(node: Node, scenario: Any) -> None:
 
 def _set_up_network() -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["ip", "address", "add", f"{HOST_ADDRESS}/32", "dev", "lo"], check=True)
     Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
 
 

@@ -113,6 +113,7 @@ def run(tmp_path: Path) -> Any:
         runtime = ProcessRuntime(str(tmp_path / "node"))
         await runtime.start(lambda _uid: None)
         runtime.isolation, runtime._own_users, runtime._proot = "plain", False, {}
+        runtime._traces = False
         log = str(tmp_path / "0.log")
         env = {"PATH": os.environ["PATH"]}
         spec = ContainerSpec("u", "c", 0, uuid.uuid4().hex, ["sleep", "1000"], env, log)

@@ -165,7 +165,7 @@ def test_container_usage_includes_exited_processes(
         assert used.cpu_ns >= 250_000_000
         assert used.rss_bytes > 20 << 20
         assert used.working_set_bytes >= used.rss_bytes
-        assert used.processes == (2 if runtime._proot else 1)  # proot is a process too.
+        assert used.processes == (2 if runtime._proot or runtime._traces else 1)  # With a tracer.
         await check_pages(runtime)
         await runtime.kill(wanted.container_id)
         assert await runtime.usage() == {}

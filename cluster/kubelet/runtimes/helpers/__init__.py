@@ -1,9 +1,9 @@
 """The helper processes that the process runtime starts alongside the kubelet.
 
 The `launcher` forks a `shim` for each container and a `session` for each exec. Both stay outside
-the container. They pass the OCI bundle to an executor: `builtin`, or `external` for runc and other
-OCI runtimes. The helpers outlive the kubelet, and import only the standard library,
-`actors.syscalls` and `actors.state_files`.
+the container. They pass the OCI bundle to an executor: `builtin`, `traced` without namespaces, or
+`external` for runc and other OCI runtimes. The helpers outlive the kubelet, and import only the
+standard library, `actors.syscalls` and `actors.state_files`.
 
 - The shim neither occupies PID 1 nor appears in `/proc`. If it dies, the container is killed.
 - A process that enters a container is non-dumpable, cannot import modules, and closes the host's

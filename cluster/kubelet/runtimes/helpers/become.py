@@ -17,8 +17,6 @@ from typing import NamedTuple
 from cluster.kubelet.runtimes.helpers import (
     capabilities,
     executable,
-    id_calls,
-    id_emulation,
     id_maps,
     linux,
     mapped_users,
@@ -28,6 +26,9 @@ from cluster.kubelet.runtimes.helpers import (
     users,
 )
 from cluster.kubelet.runtimes.helpers.bundle import SECCOMP_PROGRAM, Bundle, Json
+from cluster.kubelet.runtimes.helpers.tracing import filters, id_calls, tracer
+from cluster.kubelet.runtimes.helpers.tracing.file_calls import FileCalls
+from cluster.kubelet.runtimes.helpers.tracing.views import View
 
 
 class HostHandles(NamedTuple):
@@ -37,7 +38,7 @@ class HostHandles(NamedTuple):
     user_namespace: int | None
     proc: int
     may_set_groups: bool
-    has_id_tracer: bool = False
+    tracer_filter: bytes = b""
 
 
 def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
@@ -56,11 +57,14 @@ def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
 
 
 def emulate_ids(bundle: Bundle, host: HostHandles) -> HostHandles:
-    """Start `id_emulation` for the next child process, if the container needs the emulation."""
+    """Start a tracer for the next child process, if the container needs emulated users."""
     if not bundle.record.get("emulates_ids"):
         return host
-    user = bundle.config["process"]["user"]
-    return host._replace(has_id_tracer=id_emulation.trace_next_child(user))
+    view = View(mount["destination"] for mount in bundle.config["mounts"])
+    handlers = id_calls.HANDLERS | FileCalls(view).handlers()
+    if not tracer.trace_next_child(bundle.config["process"], view, handlers):
+        return host
+    return host._replace(tracer_filter=filters.for_users(handlers))
 
 
 def _may_set_groups() -> bool:
@@ -90,6 +94,8 @@ def take_streams(root: int, bundle: Bundle, process: Json, pipes: Sequence[int |
     owner = mapped_users.host_id(
         bundle.config["linux"].get("uidMappings", ()), process["user"]["uid"]
     )
+    if bundle.record.get("emulates_ids"):
+        owner = 0
     if process["terminal"]:
         master, slave = terminal.new(root) if bundle.is_isolated else os.openpty()
         os.fchown(slave, owner, -1)
@@ -156,8 +162,8 @@ def drop_privileges(
     linux.close_files_except(*([report.fileno()] if report else []))
     if process["noNewPrivileges"]:
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
-    if host.has_id_tracer:
-        seccomp.install(id_calls.build_filter())
+    if host.tracer_filter:
+        seccomp.install(host.tracer_filter)
     code = bytes.fromhex(bundle.config["annotations"].get(SECCOMP_PROGRAM, ""))
     # Without no_new_privs, installing a filter needs a capability that is about to be dropped.
     if code and is_root and not process["noNewPrivileges"]:

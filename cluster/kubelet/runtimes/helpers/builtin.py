@@ -58,7 +58,8 @@ def start(bundle: Bundle, pipes: Pipes) -> StartedProcess:
         elif kind in namespaces:
             linux.unshare(flag)
     mounts = os.open("/proc/self/ns/mnt", os.O_RDONLY) if bundle.is_tracked_by_mounts else None
-    started = _fork(partial(_first_process, bundle, pipes, host), hook_runner.run)
+    become.seal()
+    started = fork(partial(_first_process, bundle, pipes, host), hook_runner.run)
     return started._replace(mounts=mounts)
 
 
@@ -77,7 +78,8 @@ def execute(bundle: Bundle, process: Json, pipes: Pipes) -> StartedProcess:
         if descriptor is not None:
             linux.enter_namespace(descriptor, kind)
             os.close(descriptor)
-    return _fork(partial(_other_process, bundle, process, pipes, host))
+    become.seal()
+    return fork(partial(_other_process, bundle, process, pipes, host))
 
 
 def _open_if_other(directory: str, kind: str) -> int | None:
@@ -87,12 +89,11 @@ def _open_if_other(directory: str, kind: str) -> int | None:
     return os.open(f"{directory}/{kind}", os.O_RDONLY)
 
 
-def _fork(
+def fork(
     child: Callable[[socket.socket], None], on_mounted: Callable[[int], None] = lambda _pid: None
 ) -> StartedProcess:
     """Run `child` in a new process, and wait until it has executed its program or failed."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    become.seal()
     pid = os.fork()
     if pid == 0:
         try:
@@ -137,7 +138,7 @@ def _first_process(bundle: Bundle, pipes: Pipes, host: HostHandles, link: socket
         _other_process(bundle, process, pipes, host, link)
         return
     if PAUSE in config["annotations"]:
-        _pause(bundle, host)
+        _pause(bundle, host, link)
     with paths.directory(config["root"]["path"]) as root:
         linux.set_hostname(config["hostname"])
         mapped_users.create_files_as(bundle.record["first_user"])
@@ -156,7 +157,7 @@ def _first_process(bundle: Bundle, pipes: Pipes, host: HostHandles, link: socket
             link.recv(1)
         filesystem.protect(root, config)
         filesystem.pivot(root)
-    if bundle.record.get("emulates_ids") and not host.has_id_tracer:
+    if bundle.record.get("emulates_ids") and not host.tracer_filter:
         os.write(2, _NO_TRACER)
     hooks.run_in_container(bundle, partial(become.drop_privileges, bundle, process, host, None))
     become.program(bundle, process, host, link)
@@ -175,10 +176,14 @@ def _take_streams(
 ) -> None:
     master = become.take_streams(root, bundle, process, pipes)
     if master >= 0:
-        socket.send_fds(link, [_TERMINAL], [master])
+        send_terminal(link, master)
 
 
-def _pause(bundle: Bundle, host: HostHandles) -> NoReturn:
+def send_terminal(link: socket.socket, master: int) -> None:
+    socket.send_fds(link, [_TERMINAL], [master])
+
+
+def _pause(bundle: Bundle, host: HostHandles, link: socket.socket) -> NoReturn:
     """Act as the pause process: PID 1 of a pod's shared PID namespace.
 
     The process only reaps orphans, and has no privileges and an empty root file system.
@@ -190,7 +195,10 @@ def _pause(bundle: Bundle, host: HostHandles) -> NoReturn:
     filesystem.pivot(empty)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-    become.drop_privileges(bundle, bundle.config["process"], host, None)
+    become.drop_privileges(bundle, bundle.config["process"], host, link)
+    if bundle.record["isolation"] == "user":  # The node's user could not open its namespaces.
+        linux.prctl(linux.PR_SET_DUMPABLE, 1)
+    link.close()
     os.closerange(0, 3)
     while True:
         signal.pause()

@@ -35,7 +35,7 @@ class Bundle(NamedTuple):
 
     @property
     def is_isolated(self) -> bool:
-        return self.record["isolation"] not in ("plain", "proot")
+        return self.record["isolation"] not in ("plain", "proot", "traced")
 
     @property
     def cgroup(self) -> Json:
@@ -61,7 +61,7 @@ class StartedProcess(NamedTuple):
     mounts: int | None = None
     """The mount namespace, if the bundle `is_tracked_by_mounts`."""
     tracer: int = 0
-    """The proot process, without which the container's process must not continue."""
+    """The process that translates paths, without which the container must not continue."""
 
 
 def load(folder: str) -> Bundle:

@@ -19,6 +19,7 @@ from cluster.kubelet.runtimes.helpers import (
     proot_calls,
     proot_executor,
     rootfs,
+    traced,
 )
 from cluster.kubelet.runtimes.helpers.bundle import Bundle, Json, StartedProcess
 from cluster.translation import translator
@@ -39,7 +40,9 @@ class Creator:
     ) -> None:
         """Begin to start an exec command's `process`, or by default the container itself."""
         self._bundle, self._pipes, self._process = bundle, pipes, process
-        translate = translator.start(bundle.folder, proot_calls.handlers(bundle))
+        translate = translator.start(
+            bundle.folder, proot_calls.handlers(bundle), is_traced="traced" in bundle.record
+        )
         self._link, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self.pid = os.fork()
         if self.pid == 0:
@@ -82,6 +85,8 @@ class Creator:
         if "proot" in bundle.record:
             return proot_executor.execute(bundle, process or bundle.config["process"], self._pipes)
         executor: _Executor = external if bundle.record.get("executor") else builtin
+        if "traced" in bundle.record:
+            executor = traced
         if process is not None:
             return executor.execute(bundle, process, self._pipes)
         if bundle.is_isolated:

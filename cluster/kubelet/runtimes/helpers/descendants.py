@@ -16,7 +16,7 @@ _TRACER_ROUNDS = 200
 def kill_all(tracer: int = 0) -> None:
     """Kill and reap all descendants.
 
-    `tracer` is a proot process, which exits by itself after its last tracee. If proot were killed
+    `tracer` translates paths, and exits by itself after its last tracee. If proot were killed
     first, the tracees would use the host's paths, and proot's temporary files would remain.
     """
     patience = _TRACER_ROUNDS

@@ -31,7 +31,7 @@ ATTR_RDONLY, ATTR_NODEV = 1, 4
 """Flags for `restrict`."""
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER, PR_SET_NO_NEW_PRIVS = 1, 36, 38
 PR_CAPBSET_DROP, PR_SET_SECUREBITS = 24, 28
-PR_SET_DUMPABLE, PR_SET_KEEPCAPS = 4, 8
+PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME = 4, 8, 15
 _PR_SET_SECCOMP, _SECCOMP_MODE_FILTER = 22, 2
 SECBIT_NO_SETUID_FIXUP = 4
 """Keep capabilities when the user ID changes."""
@@ -244,8 +244,8 @@ def rename_process(title: str) -> None:
     with open("/proc/self/stat", "rb") as file:
         start, end = map(int, file.read().rpartition(b")")[2].split()[45:47])
     ctypes.memmove(start, title.encode().ljust(end - start, b"\0"), end - start)
-    with open("/proc/self/comm", "w", encoding="utf-8") as file:
-        file.write(os.path.basename(title))
+    name = ctypes.create_string_buffer(os.fsencode(os.path.basename(title)))
+    prctl(PR_SET_NAME, ctypes.addressof(name))
 
 
 def close_files_except(*kept: int) -> None:

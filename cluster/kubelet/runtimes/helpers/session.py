@@ -50,8 +50,8 @@ class Command:
         self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
         linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
         self._lifelines: list[int] = []
-        """Under proot, the pidfds of the processes that the command must not outlive."""
-        if "proot" in container.record:
+        """With a tracer, the pidfds of the processes that the command must not outlive."""
+        if container.record["isolation"] in ("proot", "traced"):
             self._lifelines.append(syscalls.pidfd_open(bundle.init_pid(folder)))
         self._pid, self.terminal, _, self._tracer = Creator(container, pipes, process).wait()
         if self._tracer:
@@ -63,7 +63,7 @@ class Command:
         if exited not in select.select([exited, cancelled, *self._lifelines], [], [])[0]:
             _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
         code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
-        if self._tracer:  # Without proot, the command has not run on the container's files.
+        if self._tracer:  # Without its tracer, the command has not run on the container's files.
             tracer = os.waitid(os.P_PID, self._tracer, os.WEXITED | os.WNOHANG | os.WNOWAIT)
             code = -tracer.si_status if tracer and tracer.si_code != os.CLD_EXITED else code
         return code if code >= 0 else 128 - code

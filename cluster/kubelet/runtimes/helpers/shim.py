@@ -232,7 +232,7 @@ class _Shim:
                     self._on_tracer_exit(status)
 
     def _on_tracer_exit(self, status: int) -> None:
-        """Fail a container that has lost proot, even if its program still exits successfully."""
+        """Fail a container that has lost its tracer, even if its program exits successfully."""
         self._tracer_failure = status if os.WIFSIGNALED(status) else 0
         if self._status is None:
             descendants.kill([self._init])

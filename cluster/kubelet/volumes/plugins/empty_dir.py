@@ -66,7 +66,7 @@ class EmptyDir:
 
 
 def _create(path: str) -> None:
-    """Create a volume's directory. If containers may run under proot, link to a shorter path."""
+    """Create a volume's directory. If containers have no namespaces, link to a shorter path."""
     os.makedirs(os.path.dirname(path), exist_ok=True)
     pod_directories.remove_linked(path)
     if mounting.can_mount():

@@ -93,7 +93,7 @@ def _show(layers: Sequence[str], path: str) -> None:
         return
     _hide(path)
     os.makedirs(_unfinished(path))
-    flatten(layers, _unfinished(path), links=True)
+    flatten(layers, _unfinished(path), link_from_bytes=0)
     state_files.publish(_unfinished(path), path)
 
 

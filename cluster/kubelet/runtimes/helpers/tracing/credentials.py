@@ -26,9 +26,11 @@ class Credentials(NamedTuple):
     def is_privileged(self) -> bool:
         return self.uids.effective == 0 or self.keeps_capabilities
 
-    def after_exec(self) -> Credentials:
-        uids, gids = (each._replace(saved=each.effective) for each in (self.uids, self.gids))
-        return Credentials(uids, gids, self.groups)
+    def after_exec(self, uid: int, gid: int) -> Credentials:
+        """Return the credentials of a new program that has these effective IDs."""
+        return Credentials(
+            Ids(self.uids.real, uid, uid), Ids(self.gids.real, gid, gid), self.groups
+        )
 
 
 def change(old: Ids, arguments: Sequence[int], *, is_privileged: bool) -> Ids | None:

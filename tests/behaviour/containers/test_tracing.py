@@ -1,0 +1,222 @@
+"""Emulated users, owners and paths behave like real ones, which the host "privileged" has."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import uuid
+from pathlib import Path
+from typing import Any
+
+import pytest
+from unprivileged_runtime import HOST_ADDRESS, Node, equal, run
+
+from actors import state_files
+from cluster.kubelet.images import packing
+from cluster.kubelet.images.names import parse
+from cluster.kubelet.images.store import ImageStore
+from cluster.kubelet.runtimes.base import Mount, PodSandbox
+from cluster.translation.addresses import NodeMap
+from cluster.translation.pod import MAP_FILE
+
+pytestmark = pytest.mark.needs("other-user", "busybox", "x86-64")
+IMAGE, PYTHON = "users:1", os.path.realpath(sys.executable)
+SYSTEM = [Mount(each, each, read_only=True) for each in {"/usr", "/lib", "/lib64", sys.base_prefix}]
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory: pytest.TempPathFactory) -> str:
+    root = tmp_path_factory.mktemp("root")
+    script = """
+    mkdir bin etc tmp home; chmod 755 . *; chmod 1777 tmp; chown 999:998 home
+    printf 'root:x:0:0::/:/bin/sh\napp:x:999:998::/home:/bin/sh\n' > etc/passwd
+    cp /usr/bin/id bin/sudo; chmod 4755 bin/sudo; ln -s /usr/bin/sh bin/sh
+    for name in a b c d e f g; do head -c 100000 /dev/zero > etc/$name; done
+    """
+    subprocess.run(["sh", "-ec", script], cwd=root, check=True, umask=0o022)
+    images = ImageStore(str(tmp_path_factory.mktemp("store")))
+    packing.from_root(images, str(root), "amd64", parse(IMAGE))
+    return images.folder
+
+
+@pytest.fixture
+def home(tmp_path: Path, store: str) -> Path:
+    shutil.copytree(store, tmp_path / "images")
+    (tmp_path / "volume/sub").mkdir(parents=True)
+    return tmp_path
+
+
+async def run_python(node: Node, code: str, **changes: Any) -> None:
+    container = await node.start(
+        IMAGE, PYTHON, "-S", "-c", PRELUDE + code, **{"mounts": SYSTEM} | changes
+    )
+    assert await node.exit_code(container) == 0, node.log(container)
+
+
+PRELUDE = """
+import errno, os, socket, struct
+def fails(function, *arguments):
+    try:
+        function(*arguments)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+def owner(path):
+    status = os.stat(path)
+    return f"{status.st_uid}:{status.st_gid}:{status.st_mode & 0o7777:o}"
+def write(path, text="", mode=0o644):
+    file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
+    os.write(file, text.encode())
+    os.close(file)
+"""
+OWNERS = """
+assert (owner("/home"), owner("/bin/sudo")) == ("999:998:755", "0:0:4755")
+write("/tmp/roots", mode=0); write("/tmp/roots"); write("/tmp/given", mode=0o4755)
+os.chown("/tmp/given", 999, 5); os.mkdir("/tmp/team"); os.chown("/tmp/team", -1, 7)
+os.chmod("/tmp/team", 0o2775); os.rename("/tmp/given", "/tmp/moved")
+assert (owner("/tmp/roots"), owner("/tmp/moved")) == ("0:0:0", "999:5:755")
+assert not [name for name in os.listxattr("/tmp/moved") if name.startswith("user.")]
+os.setgroups([7]); os.setgid(998); os.setuid(999)
+for change in (write, os.mkdir, lambda path: os.symlink("a", path)):
+    assert fails(change, "/etc/new") == "EACCES"
+assert fails(write, "/etc/a") == fails(os.unlink, "/etc/a") == "EACCES"
+assert fails(os.unlink, "/tmp/roots") == fails(os.chmod, "/etc/a", 0o777) == "EPERM"
+assert fails(os.chown, "/tmp/moved", 0, 0) == "EPERM" and not os.access("/etc", os.W_OK)
+os.mkdir("/tmp/team/mine"); write("/home/mine", mode=0o444); write("/dev/null")
+assert (owner("/tmp/team/mine"), owner("/home/mine")) == ("999:7:2755", "999:998:444")
+assert fails(write, "/home/mine") == "EACCES"
+assert os.system("test $(/bin/sudo -u):$(/bin/sudo -ur) = 0:999") == 0
+"""
+PEER_SERVER = """
+os.umask(0); os.setuid(5)
+server = socket.create_server("/tmp/socket", family=socket.AF_UNIX)
+print("listening", flush=True)
+while client := server.accept()[0]:
+    client.send(b"%d:%d" % struct.unpack("4xII", client.getsockopt(1, socket.SO_PEERCRED, 12)))
+"""
+PEER_CLIENT = "import _socket; s = _socket.socket(1); s.connect('/tmp/socket'); print(s.recv(99))"
+
+
+async def use_owners(node: Node) -> None:
+    await run_python(node, OWNERS)
+    for forbids, uid in ((False, "0"), (True, "999")):
+        changes = {"uid": 999, "mounts": SYSTEM, "no_new_privileges": forbids}
+        equal(await node.output(IMAGE, "/bin/sudo -u", **changes), [uid])
+    server = await node.start(IMAGE, PYTHON, "-Sc", PRELUDE + PEER_SERVER, mounts=SYSTEM)
+    await node.logged(server, "listening")
+    client = f'{PYTHON} -Sc "{PEER_CLIENT}"'
+    script = f"{client}; setpriv --reuid=999 --regid=998 --clear-groups {client}"
+    equal(await node.exec(server, script), (0, "b'0:0'\nb'999:998'"))
+
+
+PATHS = """
+os.symlink("/../../etc", "/tmp/up"); os.symlink("loop", "/tmp/loop"); os.symlink("/mnt", "/tmp/out")
+assert os.path.samefile("/tmp/up/../home", "/home") and fails(os.stat, "/tmp/loop") == "ELOOP"
+assert fails(os.lstat, "/tmp/out/") == fails(os.stat, "/missing/../etc") == "ENOENT"
+assert fails(os.stat, "/etc/a/") == fails(os.rmdir, "/tmp/up/") == "ENOTDIR"
+for path in ("/v/sub", "/twice"):
+    os.chdir(path)
+    assert os.getcwd() == os.readlink("/proc/self/cwd") == path
+assert os.path.samefile("..", "/") and os.path.samefile("/proc/self/root/etc", "/etc")
+assert fails(os.rename, "/etc/a", "/v/a") == "EXDEV" and fails(os.rmdir, "/twice") == "EBUSY"
+assert fails(os.mkdir, "/usr/bin") == "EEXIST" and fails(os.utime, "/usr/bin") == "EROFS"
+write("/tmp/inner", "#!/usr/bin/echo one two\\n", 0o755); write("/tmp/outer", "#!/tmp/inner", 0o755)
+assert os.system("test \\"$(/tmp/outer a)\\" = 'one two /tmp/inner /tmp/outer a'") == 0
+assert os.system("test $(/tmp/outer $(seq 9000) | wc -w) = 9004") == 0
+assert os.system("cp /usr/bin/readlink /; test $(/readlink /proc/self/exe) = /readlink") == 0
+assert os.system("test $(cat /proc/self/comm) = cat") == 0
+if not os.fork():
+    os.write(program := os.memfd_create("true"), open("/usr/bin/true", "rb").read())
+    os.execve(program, ["true"], {})
+assert os.wait()[1] == 0
+os.mkdir(directory := "/tmp/" + "d" * 90)
+server = socket.create_server(directory + "/socket", family=socket.AF_UNIX)
+socket.socket(socket.AF_UNIX).connect(server.getsockname())
+assert server.getsockname() == directory + "/socket"
+
+for name in "abcdefg":
+    status = os.stat(f"/etc/{name}")
+    assert (status.st_size, status.st_nlink, owner(f"/etc/{name}")) == (100000, 1, "0:0:644"), name
+    assert status.st_mtime > 1
+write("/etc/a"); os.truncate("/etc/b", 1); os.chown("/etc/c", 1, 1); os.link("/etc/d", "/etc/link")
+write("/etc/link"); os.chmod(e := os.open("/etc/e", os.O_RDONLY), 0o600); os.chown(e, 2, 2)
+os.utime(os.open("/etc/f", os.O_RDONLY), (1, 1)); write(f"/dev/fd/{os.open('/etc/g', os.O_RDONLY)}")
+assert (owner("/etc/e"), os.stat("/etc/d").st_size, os.stat("/etc/f").st_mtime) == ("2:2:600", 0, 1)
+os.chroot("/etc"); os.chdir("/..")
+assert os.getcwd() == "/" and os.path.exists("/passwd")
+"""
+
+
+async def use_paths(node: Node) -> None:
+    volumes = [Mount(f"{node.home}/volume", "/v"), Mount(f"{node.home}/volume/sub", "/twice")]
+    for _ in range(2):  # The second container must not see the changes of the first.
+        await run_python(node, PATHS, mounts=[*SYSTEM, *volumes])
+    if node.host == "restricted":
+        await node.start(IMAGE, "sleep", "1000", mounts=SYSTEM)
+        assert next(node.home.glob("images/layers/*/fs-single/etc/a")).stat().st_nlink > 1
+
+
+async def use_owners_and_paths(node: Node) -> None:
+    await use_owners(node)
+    await use_paths(node)
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        "privileged",
+        "single",
+        "restricted",
+        *(pytest.param(each, marks=pytest.mark.more) for each in ("user", "no-overlay", "root")),
+    ],
+)
+def test_owners_peer_credentials_and_paths_are_those_of_linux(home: Path, host: str) -> None:
+    run(host, use_owners_and_paths, home)
+
+
+HOST_SERVER = f"""
+address = "{HOST_ADDRESS}", 9333
+server, datagrams = socket.create_server(address), socket.socket(type=socket.SOCK_DGRAM)
+datagrams.bind(address)
+for host in (address[0], "127.240.1.2"):
+    assert socket.create_connection((host, 9333)).getpeername() == (host, 9333)
+    socket.socket(type=socket.SOCK_DGRAM).sendto(b"a", (host, 9333))
+    assert datagrams.recv(1) == b"a"
+assert " 0201F07F:2475 " in open("/proc/net/tcp").read()
+assert fails(socket.create_server, ("192.0.2.2", 80)) == "EADDRNOTAVAIL"
+print("listening", flush=True)
+datagrams.recv(1)
+"""
+
+
+async def bind_to_the_hosts_address(node: Node) -> None:
+    node_map = NodeMap("127.240.1", HOST_ADDRESS, "127.241.0.10", 61000)
+    state_files.write_record(Path(node.data_dir, MAP_FILE), node_map._asdict())
+    (directory := Path(node.data_dir, "pods", str(uuid.uuid4()))).mkdir()
+    (directory / "pod.json").write_text(json.dumps({"ip": "127.240.1.2"}))
+    command = PYTHON, "-Sc", PRELUDE + HOST_SERVER
+    server = await node.start(IMAGE, *command, mounts=SYSTEM, pod_uid=directory.name)
+    await node.logged(server, "listening")
+    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+        with socket.socket(type=kind) as on_host:
+            on_host.bind((HOST_ADDRESS, 9333))
+
+
+def test_a_pod_that_binds_to_the_hosts_address_listens_at_its_own(home: Path) -> None:
+    run("restricted", bind_to_the_hosts_address, home)
+
+
+async def share_processes(node: Node) -> None:
+    sandbox = PodSandbox(str(uuid.uuid4()), share_processes=True)
+    await node.runtime.run_pod(sandbox)
+    pod = {"pod_uid": sandbox.uid, "sandbox": sandbox, "mounts": SYSTEM}
+    await node.start(IMAGE, "sleep", "1000", name="other", **pod)
+    equal(await node.output(IMAGE, "cat /proc/[0-9]*/comm 2>&1 | grep sleep", **pod), ["sleep"])
+
+
+@pytest.mark.parametrize("host", ["user", "restricted"])
+def test_containers_share_their_processes(home: Path, host: str) -> None:
+    run(host, share_processes, home)
