@@ -11,9 +11,10 @@ import os
 import secrets
 import signal
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
-from fuzz.controllers import recordings, scenarios
+from fuzz.controllers import nodes, recordings, scenarios
 from fuzz.controllers.peer import Peer
 from fuzz.controllers.plane import simulate
 from fuzz.controllers.stage import Transcript
@@ -49,18 +50,21 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def batches(names: list[str], size: int) -> list[list[str]]:
-    alone = [name for name in names if scenarios.options_of(name).runs_alone]
-    others = [name for name in names if name not in alone]
-    shared = [others[start : start + size] for start in range(0, len(others), size)]
-    return shared + [[name] for name in alone]
+def batches(ours: dict[str, Transcript], size: int) -> Iterator[list[str]]:
+    """Group the scenarios. Those that lose a node are slow, and need heartbeats."""
+    groups: dict[str | bool, list[str]] = {}
+    for name, transcript in ours.items():
+        key = name if scenarios.options_of(name).runs_alone else nodes.has_loss(transcript)
+        groups.setdefault(key, []).append(name)
+    for names in groups.values():
+        yield from (names[start : start + size] for start in range(0, len(names), size))
 
 
 async def compare(arguments: argparse.Namespace, ours: dict[str, Transcript]) -> list[str]:
     """Print the differences, and return the names of the scenarios that have any."""
     peer, different = Peer(arguments.peer, arguments.manager, arguments.log), []
     async with peer.running():
-        for names in batches([*ours], arguments.jobs):
+        for names in batches(ours, arguments.jobs):
             batch = {name: ours[name] for name in names}
             transcripts = await peer.play_all(batch)
             agreed = {name: steps for name, steps in transcripts.items() if steps == ours[name]}

@@ -21,6 +21,11 @@ AGE_S = 7200
 _LEASES = "kube-node-lease"
 GRACE_S, HEARTBEAT_S = 50.0, 15.0
 EVICTION_S, COLLECTION_S = 20.0, 45.0
+_LOSS = "lose a node"
+
+
+def has_loss(transcript: list[str]) -> bool:
+    return any(_LOSS in step for step in transcript)
 
 
 class Nodes:
@@ -75,7 +80,7 @@ class Nodes:
             if pod["spec"]["nodeName"] == name:
                 await self._skip_job_back_off(pod)
         self.alive.remove(name)
-        self._stage.log("lose a node")
+        self._stage.log(_LOSS)
         await self._settle_after(GRACE_S + EVICTION_S)
 
     async def remove(self, name: str) -> None:

@@ -5,20 +5,24 @@ from __future__ import annotations
 import asyncio
 import bisect
 import contextlib
+import functools
 import secrets
 import ssl
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
+from typing import Any
 
-from fuzz.controllers import recordings, scenarios
+from fuzz.controllers import nodes, recordings, scenarios
 from fuzz.controllers.manager import Manager
 from fuzz.controllers.plane import Plane, scenario_of
 from fuzz.controllers.stage import Stage, Transcript
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
+from cluster.handle.session import until_reachable
+from cluster.http.client import Response
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 from cluster.simulation.world import fixed_certificate
@@ -29,12 +33,19 @@ ROUNDS_MAX = 600
 """A state that keeps changing is judged after this many rounds."""
 
 
+class _PatientClient(Client):
+    """Repeats requests that were not sent. On a busy host, a TLS handshake can time out."""
+
+    async def raw(self, *arguments: Any, **options: Any) -> Response:
+        return await until_reachable(functools.partial(super().raw, *arguments, **options))
+
+
 class Peer(Plane):
     """Measures progress in rounds, in each of which the manager proves that it has caught up."""
 
     def __init__(self, kubeconfig: str, manager: str, log: Path) -> None:
         config = ClientConfig.from_kubeconfig(kubeconfig)
-        super().__init__(Client(config, system_seams(), "fuzz", timeout_s=120))
+        super().__init__(_PatientClient(config, system_seams(), "fuzz", timeout_s=120))
         self._manager = Manager(self.client, manager, kubeconfig, log)
         self._round_starts_s: list[float] = []
         self._changed_s: dict[str, float] = {}
@@ -62,6 +73,9 @@ class Peer(Plane):
         The manager is restarted when every unfinished scenario is waiting for a restart.
         """
         flags = [flag for name in expected for flag in scenarios.options_of(name).flags]
+        self.needs_heartbeats = any(map(nodes.has_loss, expected.values()))
+        if not self.needs_heartbeats:  # A busy host then cannot lose a node by accident.
+            flags.append("--node-monitor-grace-period=24h")
         await self._manager.restart(flags)
         tasks = {
             name: asyncio.create_task(self._play(name, steps)) for name, steps in expected.items()
@@ -107,6 +121,7 @@ class Peer(Plane):
             await self.play(name, stage)
         except* Exception as errors:
             stage.transcript.append(f"the scenario failed: {errors.exceptions!r}")
+        self._paused.pop(stage, None)
         if difference := recordings.first_difference(expected, stage.transcript):
             print(f"{name}: {difference}", flush=True)
         await self._clean_up(stage)

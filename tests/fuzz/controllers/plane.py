@@ -31,6 +31,8 @@ def scenario_of(obj: Object) -> list[str]:
 
 
 class Plane:
+    needs_heartbeats = True
+
     def __init__(self, client: Client) -> None:
         self.client, self.started_s = client, client.seams.clock.wall()
         self.stages: dict[str, Stage] = {}
@@ -84,7 +86,7 @@ class Plane:
 
 
 async def _send_heartbeats(stage: Stage) -> None:
-    while True:
+    while stage.plane.needs_heartbeats:
         await asyncio.sleep(nodes.HEARTBEAT_S)
         await stage.nodes.heartbeat()
 

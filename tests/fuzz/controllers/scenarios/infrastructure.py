@@ -258,4 +258,4 @@ async def devicetaints(stage: Stage) -> None:
     await improvise(stage, [taint, taint, add_pod, disturb(stage, "delete", 0)])
 
 
-FAMILIES = (node, quota, devices, ownership)
+FAMILIES = (node, ipam, quota, devices, devicetaints, ownership, references)

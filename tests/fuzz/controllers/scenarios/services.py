@@ -118,4 +118,4 @@ async def hints(stage: Stage) -> None:
     await improvise(stage, actions)
 
 
-FAMILIES = (service, mirroring)
+FAMILIES = (service, mirroring, hints)

@@ -193,4 +193,4 @@ async def attributes(stage: Stage) -> None:
     await stage.delete(VOLUMES, stage.scoped("v"))
 
 
-FAMILIES = (volume, attachment, ephemeral, attributes)
+FAMILIES = (volume, attachment, ephemeral, expansion, attributes)
