@@ -7,7 +7,7 @@ import contextlib
 import os
 import secrets
 import time
-from collections.abc import AsyncIterator, Callable, Container, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, cast, get_args
@@ -383,17 +383,25 @@ class AsyncCluster:
 
 async def _create_pod(client: Client, manifest: Object, namespace: str) -> None:
     """Create a pod. Unlike a creation, an apply rejects unknown fields and can be repeated."""
-    try:
+    with _repeating_if_unknown():
         await client.patch("pods", meta.name(manifest), manifest, namespace, kind="apply")
-    except UnknownOutcome as error:
-        raise Unreachable(str(error)) from error  # The session repeats the request.
 
 
 async def _delete_pod(client: Client, pod: AsyncPod) -> None:
     try:
-        await client.delete("pods", pod.name, pod.namespace)
-    except UnknownOutcome as error:
-        raise Unreachable(str(error)) from error  # The session repeats the request.
+        with _repeating_if_unknown():
+            await client.delete("pods", pod.name, pod.namespace)
     except ApiError as error:
         if error.code != 404:
             raise
+
+
+@contextlib.contextmanager
+def _repeating_if_unknown() -> Iterator[None]:
+    """Make the session repeat an idempotent write whose outcome is unknown."""
+    try:
+        yield
+    except (UnknownOutcome, ApiError) as error:
+        if isinstance(error, ApiError) and error.code != 504:
+            raise
+        raise Unreachable(str(error)) from error

@@ -27,13 +27,15 @@ Call = Callable[[Client], Awaitable[T]]
 MANAGER = "raykube-testing"
 """The field manager. Another name would keep the fields that earlier releases have applied."""
 REACH_S, RETRY_S = 120.0, 0.1
+REQUEST_S = 65.0
+"""A busy API server reports its own timeout after 60 s."""
 _CLOSED = "this handle is closed: get another from raykube.connect()"
 
 
 class _Thread(threading.Thread):
     def __init__(self, config: ClientConfig) -> None:
         super().__init__(name="raykube", daemon=True)
-        self.client = Client(config, system_seams(), MANAGER)
+        self.client = Client(config, system_seams(), MANAGER, timeout_s=REQUEST_S)
         self.loop = asyncio.new_event_loop()
         self.start()
 

@@ -54,11 +54,11 @@ class EndpointSliceController(ServiceController):
             new = wanted(service, members, current, self._zones(members))
             if topology_hints.is_auto(service):
                 self._add_hints(service, new)
-            if pods.is_deleting(service):  # The garbage collector would delete new slices again.
-                new = [item for item in new if meta.name(item) in current]
         else:
             return None
-        await slices.replace(self.client, new, current.values())
+        # The garbage collector would delete the new slices of a terminating Service again.
+        may_create = service is not None and not pods.is_deleting(service)
+        await slices.replace(self.client, new, current.values(), may_create=may_create)
         return None
 
     def _on_node(self, kind: str, old: Object | None, new: Object | None) -> None:
@@ -130,6 +130,15 @@ def _of_family(
     found = addresses.with_address(members, family)
     for ports, group in sorted((addresses.group(service, found) or {(): []}).items()):
         names = _names(service, family, ports, len(group))
+        # A slice that was reused for these ports still has its earlier name.
+        shape = family, _slice(service, family, ports, "", [])["ports"] or None
+        existing = [
+            name
+            for name, each in current.items()
+            if (each["addressType"], each.get("ports") or None) == shape
+        ]
+        existing.sort(key=lambda name: (-len(current[name].get("endpoints") or ()), name))
+        names = [*dict.fromkeys(existing + names)][: len(names)]
         for name, chunk in zip(names, _chunks(names, group, current), strict=True):
             endpoints = [_endpoint(service, family, pod, zones) for pod in chunk]
             yield _slice(service, family, ports, name, endpoints)
