@@ -40,6 +40,8 @@ def read_objects(source: str | Path | Mapping[str, Any]) -> list[Object]:
     if isinstance(source, Mapping):
         return [*_unpack([source], "manifest")]
     if isinstance(source, str):
+        if source.startswith(("http://", "https://")):
+            raise ValueError(f"cannot apply the URL {source}: download it, or use kubectl()")
         return _parse(source.encode(), "manifest")
     if source.name in _KUSTOMIZATIONS and source.is_file():
         return read_objects(source.parent)

@@ -20,7 +20,7 @@ from cluster.machinery.status import ApiError
 WAIT_S = 60.0
 RECHECK_S = 0.25
 """A user's check may also depend on other state, so it is repeated without a new request."""
-_FIRST_READ_S = 5.0
+_FIRST_READ_S = 15.0
 _WATCH_S = 60
 """A watch is renewed after this time, in case its connection has died silently."""
 

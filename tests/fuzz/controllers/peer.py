@@ -29,7 +29,7 @@ from cluster.simulation.world import fixed_certificate
 
 PATIENCE_S, PATIENCE_ROUNDS = 60.0, 10
 """An unexpected state counts as settled once it has lasted for this time and these rounds."""
-ROUNDS_MAX = 600
+ROUNDS_MAX = 200
 """A state that keeps changing is judged after this many rounds."""
 
 

@@ -255,7 +255,9 @@ async def devicetaints(stage: Stage) -> None:
 
     for _ in range(4):
         await add_pod()
-    await improvise(stage, [taint, taint, add_pod, disturb(stage, "delete", 0)])
+    # No pod exits: upstream reserves and releases the claim of a finished pod in an endless loop
+    # unless the scheduler has allocated the claim.
+    await improvise(stage, [taint, taint, add_pod, disturb(stage, "delete", "force")])
 
 
 FAMILIES = (node, ipam, quota, devices, devicetaints, ownership, references)
