@@ -37,6 +37,7 @@ IMAGE, COMMAND = "bench.test/busybox:1", "echo hello"
 GVISOR = (
     "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: gvisor}, handler: runsc}"
 )
+SANDBOX = {"readonly": False, "shell": "/bin/sh", "env": {"PATH": "/bin"}}
 PHASES = ("start", "exec", "delete", "start, exec and delete")
 Exec = Callable[[], str]
 
@@ -52,7 +53,7 @@ def in_pod(kube: raykube.Cluster, **spec: str) -> Iterator[Exec]:
 
 @contextlib.contextmanager
 def in_sandbox_actor(files: Path) -> Iterator[Exec]:
-    actor = sandbox.create(str(files), readonly=False, shell="/bin/sh")
+    actor = sandbox.create(str(files), **SANDBOX)
     ray.get(actor.get_instance_id.remote())
     yield lambda: ray.get(actor.exec.remote(COMMAND)).stdout
     ray.get(actor.delete.remote())
@@ -61,7 +62,7 @@ def in_sandbox_actor(files: Path) -> Iterator[Exec]:
 
 @contextlib.contextmanager
 def in_local_sandbox(runtime: sandbox.SandboxRuntime, files: Path) -> Iterator[Exec]:
-    instance = runtime.create(str(files), readonly=False, shell="/bin/sh")
+    instance = runtime.create(str(files), **SANDBOX)
     yield lambda: runtime.exec(instance, COMMAND).stdout
     runtime.delete(instance)
 

@@ -235,6 +235,11 @@ class GarbageCollector(Controller):
         """
         blocking = [n for n in self._graph.dependents(owner.uid) if n.blocks(owner.uid)]
         if not blocking:
+            if owner.finalizers != {FOREGROUND}:
+                # Another finalizer keeps the owner, which its dependents would then take for alive.
+                for dependent in self._graph.dependents(owner.uid):
+                    with contextlib.suppress(ApiError, UnknownKind):
+                        await self._judge(dependent)
             await self._drop_finalizer(owner, FOREGROUND)
         for dependent in blocking:
             if not dependent.deletes_dependents:

@@ -20,7 +20,7 @@ import ray
 ray.init()
 print(*{group["state"] for group in ray.util.placement_group_table().values()})
 """
-ACTORS = """
+MODULE = """
 import os
 
 def create(kube, name, **options):
@@ -35,16 +35,16 @@ class Owner:
         return self.name
 """
 RESTART = """
-import os, ray, raykube, actors
+import os, ray, raykube, cluster
 ray.init()
 kube = raykube.up(nodes="auto", members=1, exist_ok=True)
-ray.get(ray.remote(max_calls=1)(actors.create).remote(kube, "job", owner="job"))
-actor = ray.remote(max_restarts=1, max_task_retries=-1)(actors.Owner).remote(kube)
+ray.get(ray.remote(max_calls=1)(cluster.create).remote(kube, "job", owner="job"))
+actor = ray.remote(max_restarts=1, max_task_retries=-1)(cluster.Owner).remote(kube)
 first = ray.get(actor.secret.remote())
 ray.kill(actor, no_restart=False)
 kube.wait_gone("secret", first, timeout_s=300)
 second = ray.get(actor.secret.remote())
-actors.create(kube, "marker", lifetime_s=3)
+cluster.create(kube, "marker", lifetime_s=3)
 kube.wait_gone("secret", "marker", timeout_s=300)
 assert [each["metadata"]["name"] for each in kube.list("secrets", "default")] == [second, "job"]
 os._exit(0)
@@ -60,8 +60,8 @@ def hosts() -> Iterator[Hosts]:
             hide(running, number, "kubectl")
         shutil.copy(EXAMPLE, running.shared)
         # The user's modules have the names of raykube's packages.
-        (running.shared / "actors.py").write_text(ACTORS)
-        (running.shared / "cluster.py").touch()
+        (running.shared / "cluster.py").write_text(MODULE)
+        (running.shared / "actors.py").touch()  # These hosts preload raykube's in workers.
         yield running
 
 

@@ -96,6 +96,9 @@ async def hints(stage: Stage) -> None:
     numbers = itertools.count()
     for name, cpus in zip(stage.nodes.alive, stage.random.sample((7, 11, 17, 29), 3), strict=True):
         await stage.patch("nodes", name, status={"allocatable": {"cpu": str(cpus)}})
+        # Upstream recounts the CPUs only if a node's zone or readiness changes.
+        labels = {"topology.kubernetes.io/zone": f"cpus{cpus}"}
+        await stage.patch("nodes", name, metadata={"labels": labels})
 
     async def add_pods(count: int = 2) -> None:
         for _ in range(count):
