@@ -101,11 +101,12 @@ class StatefulSetController(Controller):
     ) -> None:
         now_s = self.clock.wall()
         plan = decision.step(owner, by_ordinal, update["metadata"]["name"], now_s)
+        leaving = {}
         for ordinal, pod in by_ordinal.items():
-            # A pod that waits for its turn in a scale-down must not take its claims with it yet.
-            is_staying = ordinal in decision.ordinals(owner) and not pods.is_deleting(pod)
-            if is_staying or plan.may_scale_down:
+            if ordinal in decision.ordinals(owner) and not pods.is_deleting(pod):
                 await self._retain(owner, ordinal, pod)
+            else:
+                leaving[ordinal] = pod
             await self._restore_labels(ordinal, pod)
         # Claims are created before their pod, and again whenever the pod is pending.
         creatable = [n for n in plan.create if not self._waits_for_claims(owner, n)]
@@ -114,6 +115,10 @@ class StatefulSetController(Controller):
             await self._claim_volumes(owner, ordinal)
         new = [self._pod(owner, ordinal, current, update) for ordinal in creatable]
         await self._control.create(key, owner, new)
+        # A pod that waits for its turn in a scale-down must not take its claims with it yet.
+        if plan.may_scale_down:
+            for ordinal, pod in leaving.items():
+                await self._retain(owner, ordinal, pod)
         await self._control.delete(key, owner, plan.delete)
 
     def _pod(self, owner: Object, ordinal: int, current: Object, update: Object) -> Object:
