@@ -87,7 +87,7 @@ def measure(rounds: int) -> None:
     files = shared_host.home() / "files.tar"
     files.write_bytes(image_archives.layer(image_archives.busybox_files(), applets=True))
     image = image_archives.busybox(shared_host.home() / "image.tar", IMAGE)
-    os.environ["RAY_worker_niceness"] = "0"  # SandboxRuntime runs at the priority of this process.
+    os.environ.update(RAY_worker_niceness="0")  # SandboxRuntime has the priority of this process.
     shared_host.start_ray("--num-cpus=2")
     kube = raykube.up(
         f"--kubeconfig={shared_host.home()}/kubeconfig", "--host-files=never", nodes=1

@@ -13,7 +13,7 @@ RECORDED = recordings.load()
 _DEFAULT = {
     *scripted.SCENARIOS,
     *("replicaset-2", "statefulset-2", "cronjob-2", "mirroring-2", "attachment-1"),
-    *("ephemeral-1", "node-1", "quota-1", "devices-1", "ownership-2"),
+    *("ephemeral-1", "node-1", "quota-1", "devices-1", "ownership-2", "hints-1"),
     *("mirroring-15", "ipam-1", "expansion-1", "attributes-4", "devicetaints-4", "references-1"),
 }
 """The scripted scenarios, and seeded scenarios for the remaining controllers."""
