@@ -45,11 +45,12 @@ def _mode(modes: set[str], single_writer: bool) -> Any:
     return _MODE.SINGLE_NODE_SINGLE_WRITER if pod else _MODE.SINGLE_NODE_MULTI_WRITER
 
 
-def of_volume(volume: Object, single_writer: bool) -> Any:
-    """Build the capability of a PersistentVolume."""
+def of_volume(volume: Object, single_writer: bool, *, on_node: bool = False) -> Any:
+    """Build the capability of a PersistentVolume. Nodes use only its first access mode."""
     spec = volume["spec"]
+    modes = spec.get("accessModes") or ()
     return of(
-        spec.get("accessModes") or (),
+        modes[:1] if on_node else modes,
         block=spec.get("volumeMode") == "Block",
         fs_type=spec["csi"].get("fsType") or "",
         options=spec.get("mountOptions") or (),

@@ -10,10 +10,16 @@ from cluster.csi.channel import CallFailed, Channel
 
 CALL_TIMEOUT_S = 120.0
 _IDENTITY = ("GetPluginInfo", "GetPluginCapabilities", "Probe")
+_UNCERTAIN = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUSTED", "ABORTED")
 
 
 class CsiError(CallFailed):
     """A driver rejected a call or did not respond."""
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the operation has failed for certain. Otherwise it may still be in progress."""
+        return self.code not in _UNCERTAIN
 
     @property
     def is_infeasible(self) -> bool:

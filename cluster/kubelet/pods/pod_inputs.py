@@ -11,7 +11,7 @@ from cluster.kubelet.images.manager import pull_secrets
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods.tokens import TOKENS
 from cluster.kubelet.runtimes.base import Mount
-from cluster.kubelet.volumes import payload
+from cluster.kubelet.volumes import payload, uses
 from cluster.kubelet.volumes.manager import NotMounted
 from cluster.kubelet.volumes.plugin import AttachLimitExceeded, retry_after_s
 from cluster.machinery.meta import Object
@@ -53,7 +53,8 @@ class PodInputs:
 
     async def set_up_volumes(self, pod: Object) -> bool:
         """Mount the pod's volumes, and return whether all are mounted."""
-        volumes = pod["spec"].get("volumes") or ()
+        pod = uses.without_unused_volumes(pod)
+        volumes = pod["spec"]["volumes"]
         wanted = {ref for volume in volumes for ref in payload.references(volume)}
         if any(volume.get("image") is not None for volume in volumes):
             wanted |= {("secrets", name) for name in pull_secrets(pod)}

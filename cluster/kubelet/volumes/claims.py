@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cluster.client import Client
+from cluster.kubelet.volumes import uses
 from cluster.kubelet.volumes.plugin import NotReady
 from cluster.machinery import meta, node_selector
 from cluster.machinery.meta import Object
@@ -11,6 +12,8 @@ from cluster.machinery.status import ApiError
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 SINGLE_POD = "ReadWriteOncePod"
 _BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
+_PROTECTION = "kubernetes.io/pvc-protection"
+"""The finalizer that keeps a deleted claim usable for as long as a pod refers to it."""
 
 
 def claim_name(pod: Object, volume: Object) -> str:
@@ -32,7 +35,7 @@ async def find(client: Client, pod: Object, volume: Object) -> tuple[Object, Obj
         owner = meta.controller_of(claim) or {}
         if owner.get("uid") != pod["metadata"]["uid"]:
             raise NotReady(f'PVC "{namespace}/{name}" was not created for this pod')
-    if claim["metadata"].get("deletionTimestamp"):
+    if claim["metadata"].get("deletionTimestamp") and _PROTECTION not in meta.finalizers(claim):
         raise NotReady(f'persistentvolumeclaim "{name}" is being deleted')
     chosen = claim["spec"].get("volumeName")
     marks = claim["metadata"].get("annotations") or {}
@@ -54,6 +57,14 @@ async def _get(client: Client, resource: str, name: str, namespace: str = "") ->
         if error.code in (403, 404):  # A node may read only objects that its pods refer to.
             return None
         raise
+
+
+def check_mode(pod: Object, name: str, volume: Object) -> None:
+    """Raise NotReady if a container mounts a block device, or uses a file system as a device."""
+    mode = volume["spec"].get("volumeMode") or "Filesystem"
+    field = "volumeMounts" if mode == "Block" else "volumeDevices"
+    if name in uses.names_in(pod, field):
+        raise NotReady(f"volume {name} has volumeMode {mode}, but is specified in {field}")
 
 
 def check_node(volume: Object, node: Object) -> None:

@@ -27,10 +27,10 @@ _DONE = ("Resizing", "FileSystemResizePending", ERROR)
 
 
 def is_due(claim: Object, volume: Object) -> bool:
-    """Whether the volume is larger than the capacity in its claim's status."""
+    """Whether the volume is larger than its claim's capacity, and the resizer has finished."""
     has = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"
     larger = quantity.parse(volume["spec"]["capacity"]["storage"]) > quantity.parse(has)
-    return larger and _step(claim) != INFEASIBLE
+    return larger and _step(claim) in ("", PENDING, IN_PROGRESS)
 
 
 def _step(claim: Object) -> str:

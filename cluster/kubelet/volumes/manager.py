@@ -75,14 +75,19 @@ class VolumeManager:
     async def set_up(self, pod: Object, objects: payload.Objects) -> None:
         """Set up or update all volumes of a pod. Idempotent.
 
-        Raises NotMounted for the first volume that fails or is still waiting for something.
+        Raises NotMounted for the first volume that fails or is still waiting for something. The
+        others are still updated, so that a broken disk cannot let the pod's token expire.
         """
+        failures = []
         for volume in pod["spec"].get("volumes") or ():
             try:
                 await self._set_up(pod, volume, objects)
                 await self._serve_if_prepared(pod["metadata"]["uid"], volume["name"])
             except (ConfigError, NotReady, ValueError, OSError) as error:
-                raise NotMounted(volume["name"], error) from error
+                failures.append((volume["name"], error))
+        if failures:
+            name, cause = failures[0]
+            raise NotMounted(name, cause) from cause
 
     async def _set_up(self, pod: Object, volume: Object, objects: payload.Objects) -> None:
         if payload.kind_of(volume) in payload.WRITTEN:
@@ -163,6 +168,7 @@ class VolumeManager:
             raise ConfigError("claims require a connection to the API server")
         claim, found = await claims.find(self._client, pod, volume)
         claims.check_node(found, self._node())
+        claims.check_mode(pod, volume["name"], found)
         own = volume.get("persistentVolumeClaim") or {}
         read_only = bool(own.get("readOnly")) or bool(
             (found["spec"].get("csi") or {}).get("readOnly")
@@ -182,12 +188,14 @@ class VolumeManager:
     async def _place(self, wanted: VolumeSpec) -> None:
         plugin = self._plugin(wanted)
         claim = meta.key(wanted.claim) if wanted.claim else ""
-        placed = replace(plugin.plan(wanted), claim=claim, block=wanted.block)
+        placed = plugin.plan(wanted)
+        read_only = placed.read_only or wanted.read_only
+        placed = replace(placed, claim=claim, block=wanted.block, read_only=read_only)
         async with self._locks[placed.storage]:
             self._check_single(wanted, placed)
             ready = self._placements.is_ready(placed)
-            if not ready:
-                self._placements.put(placed, ready=False)
+            if placed != self._placements.get(placed.pod_uid, placed.name):
+                self._placements.put(placed, ready=ready)
             if placed.in_use:
                 await self._report(self.in_use())
             await self._make(plugin, wanted, placed)
@@ -400,8 +408,11 @@ def _part(root: str, text: str, name: str, place: str) -> str:
 class MeasuringPlugin(Protocol):
     """A plugin that measures volumes itself, for accuracy or to avoid blocking."""
 
-    async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
-        """Return (size, available, used) in bytes. Raises OSError."""
+    async def usage(self, placed: MountedVolume) -> tuple[int, ...] | None:
+        """Return size, available and used bytes, then total and free inodes if they are known.
+
+        Raises OSError.
+        """
         ...
 
 

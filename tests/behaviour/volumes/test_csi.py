@@ -201,6 +201,7 @@ def test_a_volume_is_unstaged_after_its_last_use_on_the_node(
 ) -> None:
     twice = user("twice", f"echo kept > /data/x; {IDLE}", volume=of_claim("shared"))
     twice["spec"]["volumes"].append({"name": "w", **of_claim("shared")})
+    twice["spec"]["containers"][0]["volumeMounts"].append({"name": "w", "mountPath": "/again"})
     cluster.apply(on("shared"), twice)
     cluster.runs("twice")
     name = cluster.get("pvc", "shared")["spec"]["volumeName"]

@@ -278,3 +278,10 @@ def test_a_hostile_pod_gets_nothing_outside_its_volume(cluster: VolumeCluster) -
 
     eventually(refused)
     cluster.kubectl("delete", "pod", "hostile", timeout())
+
+
+def test_a_volume_that_no_container_uses_need_not_exist(cluster: VolumeCluster) -> None:
+    pod = user("unused", "echo ok", volume={"emptyDir": {}})
+    pod["spec"]["volumes"].append({"name": "tls", "secret": {"secretName": "missing"}})
+    cluster.apply(pod)
+    assert cluster.ended("unused") == "ok\n"

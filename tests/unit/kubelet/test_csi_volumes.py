@@ -10,8 +10,10 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from bound_claims import BoundClaim, claim_volume
 
 from cluster.csi import csi_pb2 as pb
+from cluster.csi.driver import CsiError
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.volumes.manager import NotMounted, VolumeManager
 from cluster.kubelet.volumes.plugins.csi import Csi
@@ -19,23 +21,32 @@ from cluster.kubelet.volumes.plugins.csi_facts import CsiFacts
 
 Object = dict[str, Any]
 
+RPC = pb.NodeServiceCapability.RPC
+SOURCE = {"driver": "d.example", "volumeHandle": "h"}
 PUBLISH = "NodePublishVolumeRequest"
 
 
 class Driver:
-    """A fake driver that accepts and records every call."""
+    """A fake driver that records every call, and fails those in `errors`."""
 
     name = "d.example"
 
     def __init__(self, *capabilities: int, seen: Callable[[str], str] = str) -> None:
         self.able, self.seen = capabilities, seen
         self.asked: list[Any] = []
+        self.errors: dict[str, str] = {}
 
     async def node_can(self, capability: int) -> bool:
         return capability in self.able
 
     async def call(self, request: Any) -> Any:
         self.asked.append(request)
+        if code := self.errors.get(self.calls()[-1]):
+            raise CsiError(self.calls()[-1], code, "")
+
+    def calls(self) -> list[str]:
+        names = (type(request).__name__ for request in self.asked)
+        return [name.removeprefix("Node").removesuffix("VolumeRequest") for name in names]
 
     def published(self) -> list[Any]:
         return [each for each in self.asked if type(each).__name__ == PUBLISH]
@@ -49,14 +60,14 @@ class Tokens:
         return None
 
 
-def manager(folder: Path, driver: Driver, **spec: Any) -> VolumeManager:
+def manager(folder: Path, driver: Driver, api: Any = None, **spec: Any) -> VolumeManager:
     """Return the volume manager of a node with this driver, whose CSIDriver has `spec`."""
-    known = {"volumeLifecycleModes": ["Ephemeral"], **spec}
+    known = {"volumeLifecycleModes": ["Ephemeral", "Persistent"], "attachRequired": False, **spec}
     objects = SimpleNamespace(has_synced=True, get=lambda _name: {"spec": known})
     facts = CsiFacts(cast(Any, None), cast(Any, objects), cast(Any, Tokens()))
     drivers = SimpleNamespace(get=lambda name: driver if name == driver.name else None)
     plugin = Csi(str(folder), cast(Any, None), cast(Any, drivers), facts, dict)
-    return VolumeManager(str(folder), {}, [plugin])
+    return VolumeManager(str(folder), {}, [plugin], api)
 
 
 def pod(**spec: Any) -> Object:
@@ -99,7 +110,7 @@ def test_only_drivers_that_ask_for_it_publish_a_volume_again(tmp_path: Path, aga
 
 
 def test_a_capable_driver_applies_the_fs_group(tmp_path: Path) -> None:
-    driver = Driver(pb.NodeServiceCapability.RPC.VOLUME_MOUNT_GROUP)
+    driver = Driver(RPC.VOLUME_MOUNT_GROUP)
     grouped = pod(securityContext={"fsGroup": 4321})
     asyncio.run(manager(tmp_path, driver, fsGroupPolicy="File").set_up(grouped, {}))
     (request,) = driver.published()
@@ -117,3 +128,63 @@ def test_a_persistent_only_driver_rejects_inline_volumes(tmp_path: Path) -> None
     volumes = manager(tmp_path, Driver(), volumeLifecycleModes=["Persistent"])
     with pytest.raises(NotMounted, match="not supported by driver"):
         asyncio.run(volumes.set_up(pod(), {}))
+
+
+def test_an_ephemeral_only_driver_rejects_claims(tmp_path: Path) -> None:
+    api = BoundClaim(csi=SOURCE)
+    volumes = manager(tmp_path, Driver(), api, volumeLifecycleModes=["Ephemeral"])
+    with pytest.raises(NotMounted, match='"Persistent" not supported by driver'):
+        asyncio.run(volumes.set_up(pod(volumes=[claim_volume()]), {}))
+
+
+def test_volumes_are_published_at_upstreams_paths_unless_they_already_have_one(
+    tmp_path: Path,
+) -> None:
+    driver, root = Driver(), tmp_path / "pods/u/volumes"
+    (root / "persistentVolumeClaim/old").mkdir(parents=True)
+    listed = [*pod()["spec"]["volumes"], *map(claim_volume, ("first", "second", "old"))]
+    asyncio.run(manager(tmp_path, driver, BoundClaim(csi=SOURCE)).set_up(pod(volumes=listed), {}))
+    assert [request.target_path for request in driver.published()] == [
+        f"{root}/kubernetes.io~csi/v/mount",
+        f"{root}/kubernetes.io~csi/pv/mount",
+        f"{root}/kubernetes.io~csi/pv~second/mount",
+        f"{root}/persistentVolumeClaim/old/mount",
+    ]
+
+
+def test_a_node_uses_the_first_access_mode(tmp_path: Path) -> None:
+    driver, api = Driver(), BoundClaim(csi=SOURCE, accessModes=["ReadWriteOnce", "ReadOnlyMany"])
+    asyncio.run(manager(tmp_path, driver, api).set_up(pod(volumes=[claim_volume()]), {}))
+    access = driver.published()[0].volume_capability.access_mode
+    assert access.mode == access.SINGLE_NODE_WRITER
+
+
+@pytest.mark.parametrize(
+    ("call", "codes", "undone"),
+    [
+        ("Stage", ["NOT_FOUND", "NOT_FOUND"], []),
+        ("Stage", ["DEADLINE_EXCEEDED"], ["Unstage"]),
+        ("Stage", ["DEADLINE_EXCEEDED", "INTERNAL"], ["Unstage"]),
+        ("Publish", ["INVALID_ARGUMENT"], ["Unstage"]),
+        ("Publish", ["UNAVAILABLE"], ["Unpublish", "Unstage"]),
+    ],
+)
+def test_only_calls_that_may_have_succeeded_are_undone(
+    tmp_path: Path, call: str, codes: list[str], undone: list[str]
+) -> None:
+    driver, api = Driver(RPC.STAGE_UNSTAGE_VOLUME), BoundClaim(csi=SOURCE)
+    for code in codes:
+        driver.errors[call] = code
+        with pytest.raises(NotMounted, match=code):
+            asyncio.run(manager(tmp_path, driver, api).set_up(pod(volumes=[claim_volume()]), {}))
+    driver.asked.clear()
+    asyncio.run(manager(tmp_path, driver, api).tear_down("u"))
+    assert driver.calls() == undone
+
+
+def test_a_pod_runs_if_its_volume_cannot_be_expanded_while_in_use(tmp_path: Path) -> None:
+    driver, api = Driver(RPC.EXPAND_VOLUME), BoundClaim(csi=SOURCE, capacity={"storage": "2Gi"})
+    driver.errors["Expand"] = "FAILED_PRECONDITION"
+    asyncio.run(manager(tmp_path, driver, api).set_up(pod(volumes=[claim_volume()]), {}))
+    assert driver.calls() == ["Publish", "Expand"]
+    assert driver.asked[-1].staging_target_path == ""

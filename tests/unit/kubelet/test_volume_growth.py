@@ -85,3 +85,7 @@ def test_nothing_is_reported_while_the_driver_may_still_be_working() -> None:
 
 def test_resizers_without_recovery_get_no_intermediate_status() -> None:
     assert grow(None, step="").steps == [""]
+
+
+def test_a_node_waits_for_the_resizer() -> None:
+    assert grow(None, step="ControllerResizeInProgress").steps == []

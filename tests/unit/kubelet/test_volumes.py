@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from bound_claims import BoundClaim, claim_volume
 from patience import eventually
 
 from actors.state_files import DamagedFile
@@ -49,10 +50,10 @@ def manager(tmp_path: Path) -> Iterator[VolumeManager]:
     assert not mounting.below(str(tmp_path))
 
 
-def fresh(folder: Path) -> VolumeManager:
+def fresh(folder: Path, api: Any = None) -> VolumeManager:
     """Return a volume manager like that of a newly started kubelet."""
-    plugins = [HostPath(NodePaths(str(folder))), EmptyDir({"memory": "1Gi"})]
-    return VolumeManager(str(folder), {"memory": "1Gi"}, plugins)
+    plugins = [HostPath(NodePaths(str(folder))), EmptyDir({"memory": "1Gi"}), Local()]
+    return VolumeManager(str(folder), {"memory": "1Gi"}, plugins, api)
 
 
 def set_up(manager: VolumeManager, obj: Any) -> None:
@@ -440,3 +441,42 @@ def test_a_pods_own_volume_may_be_relabelled_but_not_a_host_path(
         asyncio.run(manager.set_up(each, {}))
     assert mount(manager, own).relabel
     assert not mount(manager, shared).relabel
+
+
+@pytest.mark.parametrize("kind", ["hostPath", "local"])
+def test_a_read_only_claim_is_mounted_read_only(tmp_path: Path, kind: str) -> None:
+    volumes = fresh(tmp_path, BoundClaim(**{kind: {"path": str(tmp_path)}}))
+    obj = pod(claim_volume(readOnly=True))
+    set_up(volumes, obj)
+    assert mount(volumes, obj).read_only
+
+
+def test_a_deleted_claim_is_usable_while_it_is_protected(tmp_path: Path) -> None:
+    api, obj = BoundClaim(hostPath={"path": str(tmp_path)}), pod(claim_volume())
+    api.claim["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    volumes = fresh(tmp_path, api)
+    with pytest.raises(NotMounted, match="is being deleted"):
+        set_up(volumes, obj)
+    api.claim["metadata"]["finalizers"] = ["kubernetes.io/pvc-protection"]
+    set_up(volumes, obj)
+    assert mount(volumes, obj).source == str(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("mode", "field"), [("Block", "volumeMounts"), ("Filesystem", "volumeDevices")]
+)
+def test_a_volume_is_used_only_in_its_own_mode(tmp_path: Path, mode: str, field: str) -> None:
+    volumes = fresh(tmp_path, BoundClaim(local={"path": str(tmp_path)}, volumeMode=mode))
+    with pytest.raises(NotMounted, match=f"has volumeMode {mode}, but is specified in {field}"):
+        set_up(volumes, pod(claim_volume(), containers=[{field: [{"name": "v"}]}]))
+
+
+def test_a_failing_volume_does_not_hold_back_the_others(
+    manager: VolumeManager, tmp_path: Path
+) -> None:
+    broken = {"name": "broken", "hostPath": {"path": str(tmp_path / "none"), "type": "File"}}
+    item = {"path": "name", "fieldRef": {"fieldPath": "metadata.name"}}
+    obj = pod(broken, {"name": "v", "downwardAPI": {"items": [item]}})
+    with pytest.raises(NotMounted, match='"broken"'):
+        set_up(manager, obj)
+    assert Path(mount(manager, obj).source, "name").read_text() == "p"

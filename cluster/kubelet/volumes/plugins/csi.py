@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import hashlib
 import os
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from cluster.client import Client
-from cluster.kubelet.volumes import ownership
+from cluster.kubelet.volumes import claims, ownership
 from cluster.kubelet.volumes.csi_drivers import CsiDrivers
 from cluster.kubelet.volumes.plugin import (
     AttachLimitExceeded,
@@ -26,8 +28,6 @@ if TYPE_CHECKING:
     from cluster.csi.driver import Driver
 
 _ONE_NODE = "ReadWriteOnceWithFSType"
-_MAY_GO_ON = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUSTED", "ABORTED")
-"""The errors after which the driver's operation may still be in progress."""
 _RESOURCE_EXHAUSTED = 8
 """gRPC's code for a node that has reached its volume limit."""
 ATTACHMENTS = "volumeattachments.storage.k8s.io"
@@ -78,9 +78,9 @@ class Csi:
         csi, uid = wanted.source["csi"], wanted.pod["metadata"]["uid"]
         driver, inline = csi["driver"], wanted.volume is None
         self._driver(driver)
-        modes = self._facts.spec(driver).get("volumeLifecycleModes") or ()
-        if inline and "Ephemeral" not in modes:
-            raise NotReady(f'volume mode "Ephemeral" not supported by driver {driver}')
+        mode = "Ephemeral" if inline else "Persistent"
+        if mode not in (self._facts.spec(driver).get("volumeLifecycleModes") or ["Persistent"]):
+            raise NotReady(f'volume mode "{mode}" not supported by driver {driver}')
         handle = csi_names.inline_handle(uid, wanted.name) if inline else csi["volumeHandle"]
         attached = not inline and self._facts.spec(driver).get("attachRequired") is not False
         place = hashlib.sha256(handle.encode()).hexdigest()
@@ -95,11 +95,24 @@ class Csi:
             uid,
             wanted.name,
             wanted.identity,
-            os.path.join(wanted.folder, "device" if wanted.block else "mount"),
+            os.path.join(self._pod_directory(wanted), "device" if wanted.block else "mount"),
             wanted.read_only,
             in_use=csi_names.unique_name(driver, handle) if attached else "",
             details=details,
         )
+
+    def _pod_directory(self, wanted: VolumeSpec) -> str:
+        """Return the parent of the target path. Drivers and backup tools parse upstream's path."""
+        if os.path.isdir(wanted.folder):  # An earlier release has published the volume there.
+            return wanted.folder
+        pod, name = wanted.pod, wanted.name
+        if wanted.claim is not None:
+            claim = wanted.claim["metadata"]["name"]
+            first = next(v for v in pod["spec"]["volumes"] if claims.claim_name(pod, v) == claim)
+            # A second use of the claim may differ in readOnly, so it needs its own path.
+            name = wanted.identity if first["name"] == name else f"{wanted.identity}~{name}"
+        uid = pod["metadata"]["uid"]
+        return os.path.join(self._data_dir, "pods", uid, "volumes", "kubernetes.io~csi", name)
 
     def _driver(self, name: str) -> Driver:
         found = self._drivers.get(name)
@@ -164,7 +177,7 @@ class Csi:
         rpcs = csi_pb2.NodeServiceCapability.RPC
         if wanted.volume is not None:
             single = await driver.node_can(rpcs.SINGLE_NODE_MULTI_WRITER)
-            found = capability.of_volume(wanted.volume, single)
+            found = capability.of_volume(wanted.volume, single, on_node=True)
         else:
             fs_type = wanted.source["csi"].get("fsType") or ""
             found = capability.of(("ReadWriteOnce",), block=False, fs_type=fs_type)
@@ -183,14 +196,13 @@ class Csi:
         if not await driver.node_can(csi_pb2.NodeServiceCapability.RPC.STAGE_UNSTAGE_VOLUME):
             return
         staging, csi = placed.details["staging"], wanted.source["csi"]
-        os.makedirs(staging, mode=0o750, exist_ok=True)
         request = csi_pb2.NodeStageVolumeRequest(
             **common,
             staging_target_path=driver.seen(staging),
             secrets=await self._facts.secrets(csi.get("nodeStageSecretRef"), wanted),
             volume_context=csi.get("volumeAttributes") or {},
         )
-        await driver.call(request)
+        await _mount(driver, request, staging)
 
     async def _publish(
         self, driver: Driver, wanted: VolumeSpec, placed: MountedVolume, common: Mapping[str, Any]
@@ -198,45 +210,46 @@ class Csi:
         from cluster.csi import csi_pb2
 
         attributes, secrets = await self._facts.for_publishing(wanted)
-        staged = await driver.node_can(csi_pb2.NodeServiceCapability.RPC.STAGE_UNSTAGE_VOLUME)
-        os.makedirs(os.path.dirname(placed.path), mode=0o750, exist_ok=True)
         request = csi_pb2.NodePublishVolumeRequest(
             **common,
-            staging_target_path=driver.seen(placed.details["staging"]) if staged else "",
+            staging_target_path=await _staging_path(driver, placed),
             target_path=driver.seen(placed.path),
             readonly=placed.read_only,
             secrets=secrets,
             volume_context=attributes,
         )
-        await driver.call(request)
+        await _mount(driver, request, os.path.dirname(placed.path))
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
-        """Unpublish and unstage a volume. Raises OSError while the driver is missing or fails."""
+        """Unpublish and unstage a volume. Raises OSError while the driver is missing or fails.
+
+        The driver is asked to undo only the calls that may have succeeded (see `_mount`).
+        """
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
-        handle, staging = placed.details["handle"], placed.details["staging"]
-        driver = self._drivers.get(placed.details["driver"])
-        if driver is None:
-            raise OSError(f"driver {placed.details['driver']} is not registered on this node")
+        name, handle, staging = (placed.details[key] for key in ("driver", "handle", "staging"))
         try:
-            await driver.call(
-                csi_pb2.NodeUnpublishVolumeRequest(
-                    volume_id=handle, target_path=driver.seen(placed.path)
-                )
-            )
-            stages = csi_pb2.NodeServiceCapability.RPC.STAGE_UNSTAGE_VOLUME
-            if last and staging and await driver.node_can(stages):
+            if _is_listed(os.path.dirname(placed.path)):
+                driver = self._driver(name)
+                target = driver.seen(placed.path)
                 await driver.call(
-                    csi_pb2.NodeUnstageVolumeRequest(
-                        volume_id=handle, staging_target_path=driver.seen(staging)
-                    )
+                    csi_pb2.NodeUnpublishVolumeRequest(volume_id=handle, target_path=target)
                 )
-        except CsiError as error:
+            if last and _is_listed(staging):
+                driver = self._driver(name)
+                target = driver.seen(staging)
+                await driver.call(
+                    csi_pb2.NodeUnstageVolumeRequest(volume_id=handle, staging_target_path=target)
+                )
+                with contextlib.suppress(FileNotFoundError):
+                    os.rmdir(staging)
+        except (CsiError, NotReady) as error:
             raise OSError(str(error)) from error
         self._facts.forget(placed.pod_uid)
-        if last and os.path.isdir(staging):
-            os.rmdir(staging)
+        if last:
+            with contextlib.suppress(OSError):  # Some drivers keep their own files there.
+                os.rmdir(os.path.dirname(staging))
 
     async def expand(self, wanted: VolumeSpec, placed: MountedVolume) -> int | None:
         from cluster.csi import csi_pb2
@@ -251,21 +264,20 @@ class Csi:
                 volume_id=placed.details["handle"],
                 volume_path=driver.seen(placed.path),
                 capacity_range=csi_pb2.CapacityRange(required_bytes=size),
-                staging_target_path=driver.seen(placed.details["staging"]),
+                staging_target_path=await _staging_path(driver, placed),
                 volume_capability=await self._capability(driver, wanted),
                 secrets=await self._facts.secrets(csi.get("nodeExpandSecretRef"), wanted),
             )
             return int((await driver.call(request)).capacity_bytes)
         except CsiError as error:
-            final = error.code not in _MAY_GO_ON
+            if error.code == "FAILED_PRECONDITION":  # The driver expands only unused volumes.
+                raise OSError(errno.EBUSY, str(error)) from error
             raise NotExpanded(
-                str(error), is_final=final, is_infeasible=error.is_infeasible
+                str(error), is_final=error.is_final, is_infeasible=error.is_infeasible
             ) from error
 
-    async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
-        """Return a volume's (capacity, available, used) bytes, or None if the driver has no
-        stats.
-        """
+    async def usage(self, placed: MountedVolume) -> tuple[int, ...] | None:
+        """Return a volume's bytes and inodes, or None if the driver has no stats."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
@@ -277,12 +289,47 @@ class Csi:
             request = csi_pb2.NodeGetVolumeStatsRequest(
                 volume_id=placed.details["handle"],
                 volume_path=driver.seen(placed.path),
-                staging_target_path=driver.seen(placed.details["staging"]),
+                staging_target_path=await _staging_path(driver, placed),
             )
             answer = await driver.call(request, timeout_s=5.0)
         except CsiError:
             return None
-        for usage in answer.usage:
-            if usage.unit == csi_pb2.VolumeUsage.BYTES:
-                return usage.total, usage.available, usage.used
-        return None
+        by_unit = {usage.unit: usage for usage in answer.usage}
+        if (size := by_unit.get(csi_pb2.VolumeUsage.BYTES)) is None:
+            return None
+        inodes = by_unit.get(csi_pb2.VolumeUsage.INODES, csi_pb2.VolumeUsage())
+        return size.total, size.available, size.used, inodes.total, inodes.available
+
+
+async def _staging_path(driver: Driver, placed: MountedVolume) -> str:
+    """Return the staging path as the driver sees it, or "" if the driver does not stage."""
+    from cluster.csi import csi_pb2
+
+    stages = await driver.node_can(csi_pb2.NodeServiceCapability.RPC.STAGE_UNSTAGE_VOLUME)
+    return driver.seen(placed.details["staging"]) if stages else ""
+
+
+async def _mount(driver: Driver, request: Any, directory: str) -> None:
+    """Stage or publish a volume. `directory` remains if any such call may have succeeded.
+
+    A driver that rejects a volume often rejects its teardown too, which would block the pod's
+    deletion forever.
+    """
+    from cluster.csi.driver import CsiError
+
+    is_first = not _is_listed(directory)
+    if is_first:
+        os.makedirs(directory, mode=0o750)
+    try:
+        await driver.call(request)
+    except CsiError as error:
+        if is_first and error.is_final:
+            with contextlib.suppress(OSError):  # The driver has left something to tear down.
+                os.rmdir(directory)
+        raise
+
+
+def _is_listed(path: str) -> bool:
+    """Return whether a path exists, without a stat, which fails or hangs on a broken mount."""
+    parent, name = os.path.split(path)
+    return os.path.isdir(parent) and name in os.listdir(parent)
