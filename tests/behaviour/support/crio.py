@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -102,9 +103,31 @@ class Crio:
             self._runc("delete", "--force", container_id)
 
 
+def _default_cgroups() -> set[Path]:
+    """Return the cgroups in which CRI-O puts sandboxes that have no cgroup parent."""
+    root = Path("/sys/fs/cgroup")
+    return {*root.glob("crio/**/"), *root.glob("*/crio/**/")}
+
+
+@contextlib.contextmanager
+def _restored_host() -> Iterator[None]:
+    """Remove what CRI-O creates at paths that it has no setting for, unless it existed before."""
+    cache = Path("/var/lib/containers/cache")
+    missing = {path for path in (cache, cache.parent) if not path.exists()}
+    cgroups = _default_cgroups()
+    try:
+        yield
+    finally:
+        if cache in missing:
+            shutil.rmtree(cache, ignore_errors=True)
+        for path in sorted(missing | (_default_cgroups() - cgroups), reverse=True):
+            with contextlib.suppress(OSError):  # It is gone, or another CRI-O uses it.
+                path.rmdir()
+
+
 @contextlib.contextmanager
 def started() -> Iterator[Crio]:
-    with contextlib.ExitStack() as stack:
+    with _restored_host(), contextlib.ExitStack() as stack:
         directory = Path(tempfile.mkdtemp(prefix="crio-"))
         stack.callback(remove_directory, directory)
         registry = stack.enter_context(docker_registry(directory / "registry"))
