@@ -28,6 +28,12 @@ MODIFY_SECRET = (
 )
 """The volume annotations that name the Secret for ControllerModifyVolume."""
 _MARK = re.compile(r"\$\{([^}]*)\}")
+_TENANT_CHOSEN = ("pvc.name", "pvc.annotations", "volumesnapshot.name")
+"""The variables that may not select a Secret's namespace, as any tenant can set their values."""
+
+
+class InvalidParameters(Exception):
+    """The parameters of a StorageClass or VolumeSnapshotClass cannot be used."""
 
 
 class CsiDrivers:
@@ -94,7 +100,8 @@ def plain(parameters: dict[str, str]) -> dict[str, str]:
 
 
 def fs_type(parameters: dict[str, str]) -> str:
-    return parameters.get(f"{_PREFIX}fstype") or ""
+    deprecated = next((value for key, value in parameters.items() if key.lower() == "fstype"), "")
+    return parameters.get(f"{_PREFIX}fstype") or deprecated
 
 
 def about_claim(volume: str, claim: Object) -> dict[str, str]:
@@ -148,13 +155,18 @@ def secret_ref(parameters: dict[str, str], use: str, marks: Mapping[str, str]) -
     """Return the name and namespace of the Secret for a CSI operation such as `node-stage`.
 
     They are read from the class's `parameters`, with `${...}` variables filled in from `marks`.
-    Returns None if no Secret is configured.
+    An operation without its own Secret uses the class's default Secret, if there is one. Raises
+    InvalidParameters.
     """
-    name = parameters.get(f"{_PREFIX}{use}-secret-name")
-    namespace = parameters.get(f"{_PREFIX}{use}-secret-namespace")
-    if not name or not namespace:
-        return None
-    return {"name": _filled(name, marks), "namespace": _filled(namespace, marks)}
+    for key in (f"{_PREFIX}{use}-secret", f"{_PREFIX}secret"):
+        name, namespace = parameters.get(f"{key}-name"), parameters.get(f"{key}-namespace")
+        if name is None and namespace is None:
+            continue
+        if not name or not namespace:
+            raise InvalidParameters(f"the class must set both {key}-name and {key}-namespace")
+        trusted = {k: v for k, v in marks.items() if k.partition("[")[0] not in _TENANT_CHOSEN}
+        return {"name": _filled(name, marks), "namespace": _filled(namespace, trusted)}
+    return None
 
 
 def note_secret(reference: Object | None, keys: tuple[str, str]) -> dict[str, str]:
@@ -169,7 +181,11 @@ def noted_secret(annotations: Mapping[str, str], keys: tuple[str, str]) -> Objec
 
 
 def _filled(text: str, marks: Mapping[str, str]) -> str:
-    return _MARK.sub(lambda found: marks.get(found[1], found[0]), text)
+    for variable in _MARK.findall(text):
+        if variable not in marks:
+            known = ", ".join(sorted(marks))
+            raise InvalidParameters(f"cannot resolve {text!r}: its variables can be {known}")
+    return _MARK.sub(lambda found: marks[found[1]], text)
 
 
 async def secrets(client: Client, reference: Object | None) -> dict[str, str]:

@@ -6,20 +6,21 @@ with the same volume name.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from cluster.client import Client
 from cluster.controllers.framework import Context, Watch
-from cluster.controllers.storage import csi_drivers, csi_topology
-from cluster.controllers.storage.csi_drivers import CsiDrivers
+from cluster.controllers.storage import csi_drivers, csi_sources, csi_topology
+from cluster.controllers.storage.csi_attacher import ATTACHMENTS
+from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
 from cluster.controllers.storage.csi_modifier import ATTRIBUTES
 from cluster.controllers.storage.provisioner import (
+    OutcomeUnknown,
     ProvisionedVolume,
     Provisioner,
     ProvisioningError,
 )
-from cluster.machinery import quantity
+from cluster.machinery import meta, quantity
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -32,8 +33,6 @@ DELETE_SECRET = (
     "volume.kubernetes.io/provisioner-deletion-secret-name",
     "volume.kubernetes.io/provisioner-deletion-secret-namespace",
 )
-_SNAPSHOT_GROUP = "snapshot.storage.k8s.io"
-_RESCHEDULED = ("RESOURCE_EXHAUSTED",)
 
 
 class CsiProvisioner(Provisioner):
@@ -50,9 +49,11 @@ class CsiProvisioner(Provisioner):
         super().__init__(context)
         self._drivers = CsiDrivers(context.config["csi_folder"])
         self._csi_nodes, self._nodes = self.informers.of(CSI_NODES), self.informers.of("nodes")
+        self._attachments = self.informers.indexed(ATTACHMENTS, "volume key", _volume_keys)
 
     def watches(self) -> Sequence[Watch]:
-        return [*super().watches(), *(Watch(kind, lambda _: ()) for kind in (CSI_NODES, "nodes"))]
+        cached = (Watch(kind, lambda _: ()) for kind in (CSI_NODES, "nodes"))
+        return [*super().watches(), Watch(ATTACHMENTS, _volume_keys), *cached]
 
     def serves(self, driver: str) -> bool:
         """Whether `driver` has the form of a CSI driver name.
@@ -69,6 +70,8 @@ class CsiProvisioner(Provisioner):
     ) -> ProvisionedVolume:
         from cluster.csi.driver import CsiError
 
+        if claim["spec"].get("selector"):
+            raise ProvisioningError("a claim with a selector is not provisioned")
         driver = await self._driver(storage_class["provisioner"])
         try:
             return await self._create(driver, name, claim, storage_class, node)
@@ -76,8 +79,13 @@ class CsiProvisioner(Provisioner):
             if error.code != 404:
                 raise
             raise ProvisioningError(str(error)) from error
+        except InvalidParameters as error:
+            raise ProvisioningError(str(error)) from error
         except CsiError as error:
-            again = bool(node) and error.code in _RESCHEDULED
+            is_full = error.code == "RESOURCE_EXHAUSTED"
+            if not error.is_final and not is_full:
+                raise OutcomeUnknown(str(error), after_s=2.0) from error
+            again = bool(node) and is_full
             raise ProvisioningError(str(error), reschedule=again, after_s=2.0) from error
 
     async def _driver(self, name: str) -> Driver:
@@ -95,34 +103,39 @@ class CsiProvisioner(Provisioner):
 
         parameters, spec = storage_class.get("parameters") or {}, claim["spec"]
         kind, rpcs = csi_drivers.fs_type(parameters), csi_pb2.ControllerServiceCapability.RPC
-        wanted = capability.of(
-            spec["accessModes"],
-            block=spec.get("volumeMode") == "Block",
-            fs_type=kind,
-            options=storage_class.get("mountOptions") or (),
-            single_writer=await driver.controller_can(rpcs.SINGLE_NODE_MULTI_WRITER),
-        )
+        single_writer = await driver.controller_can(rpcs.SINGLE_NODE_MULTI_WRITER)
+        capabilities = [
+            capability.of(
+                [mode],
+                block=spec.get("volumeMode") == "Block",
+                fs_type=kind,
+                options=storage_class.get("mountOptions") or (),
+                single_writer=single_writer,
+            )
+            for mode in spec["accessModes"]
+        ]
         marks = csi_drivers.marks_of_claim(name, claim)
         secret = csi_drivers.secret_ref(parameters, "provisioner", marks)
         size = quantity.value(spec["resources"]["requests"]["storage"])
         request = csi_pb2.CreateVolumeRequest(
             name=name,
             capacity_range=csi_pb2.CapacityRange(required_bytes=size),
-            volume_capabilities=[wanted],
+            volume_capabilities=capabilities,
             parameters=csi_drivers.plain(parameters) | csi_drivers.about_claim(name, claim),
             secrets=await csi_drivers.secrets(self.client, secret),
-            volume_content_source=await content_source(self.client, claim),
+            volume_content_source=await csi_sources.resolve(self.client, driver, claim),
             mutable_parameters=await self._attributes(driver, claim),
         )
         if await driver.has_topology():
             topology = await self._topology(driver.name, node, storage_class, name)
             request.accessibility_requirements.CopyFrom(topology)
-        volume = (await driver.call(request)).volume
         noted = csi_drivers.note_secret(secret, DELETE_SECRET) | csi_drivers.note_secret(
             csi_drivers.secret_ref(parameters, "controller-modify", marks),
             csi_drivers.MODIFY_SECRET,
         )
-        return _made(driver.name, volume, claim, _secrets(parameters, marks), kind, noted)
+        references = _secrets(parameters, marks)
+        volume = await _create_checked(driver, request)
+        return _made(driver.name, volume, claim, references, kind, noted)
 
     async def _attributes(self, driver: Driver, claim: Object) -> dict[str, str]:
         """Return the parameters of the claim's VolumeAttributesClass."""
@@ -165,58 +178,50 @@ class CsiProvisioner(Provisioner):
         return {key: labels[key] for key in keys if key in labels}
 
     async def unmake(self, volume: Object) -> bool:
-        from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
+        for attachment in self._attachments.by_index("volume key", f"volume:{meta.name(volume)}"):
+            node = attachment["spec"]["nodeName"]
+            raise ProvisioningError(f"the volume is still attached to node {node}")
         csi, marks = volume["spec"]["csi"], volume["metadata"].get("annotations") or {}
         reference = csi_drivers.noted_secret(marks, DELETE_SECRET)
         driver = await self._driver(csi["driver"])
         try:
-            request = csi_pb2.DeleteVolumeRequest(
-                volume_id=csi["volumeHandle"],
-                secrets=await csi_drivers.secrets(self.client, reference),
-            )
-            await driver.call(request)
+            secrets = await csi_drivers.secrets(self.client, reference)
+        except ApiError as error:
+            if error.code != 404:
+                raise
+            secrets = {}  # The Secret is often deleted with the claim's namespace.
+        try:
+            await _delete(driver, csi["volumeHandle"], secrets)
         except CsiError as error:
             if error.code != "NOT_FOUND":
                 raise ProvisioningError(str(error), after_s=2.0) from error
         return True
 
 
-async def content_source(client: Client, claim: Object) -> Any:
-    """Return the data source of a new volume. Raises ProvisioningError until it is ready."""
+def _volume_keys(attachment: Object) -> list[str]:
+    name = attachment["spec"]["source"].get("persistentVolumeName")
+    return [f"volume:{name}"] if name else []
+
+
+async def _create_checked(driver: Driver, request: Any) -> Any:
+    """Create a volume, and delete it again if it is too small or lacks the requested content."""
+    volume = (await driver.call(request)).volume
+    if 0 < volume.capacity_bytes < request.capacity_range.required_bytes:
+        problem = f"of only {volume.capacity_bytes} bytes"
+    elif request.HasField("volume_content_source") and not volume.HasField("content_source"):
+        problem = "without the content of its data source"
+    else:
+        return volume
+    await _delete(driver, volume.volume_id, request.secrets)
+    raise ProvisioningError(f"the driver {driver.name} created a volume {problem}")
+
+
+async def _delete(driver: Driver, handle: str, secrets: Mapping[str, str]) -> None:
     from cluster.csi import csi_pb2
 
-    source = claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef")
-    if not source:
-        return None
-    found = csi_pb2.VolumeContentSource()
-    namespace, name = claim["metadata"]["namespace"], source["name"]
-    if source["kind"] == "PersistentVolumeClaim" and not source.get("apiGroup"):
-        other = await client.get("persistentvolumeclaims", name, namespace)
-        volume = other["spec"].get("volumeName")
-        if (other.get("status") or {}).get("phase") != "Bound":
-            raise ProvisioningError(f"the source claim {name} is not bound", after_s=2.0)
-        spec = (await client.get("persistentvolumes", volume))["spec"]
-        if "csi" not in spec:
-            raise ProvisioningError(f"the source claim {name} has no CSI volume")
-        found.volume.volume_id = spec["csi"]["volumeHandle"]
-        return found
-    if source["kind"] == "VolumeSnapshot" and source.get("apiGroup") == _SNAPSHOT_GROUP:
-        found.snapshot.snapshot_id = await _snapshot_handle(client, namespace, name)
-        return found
-    raise ProvisioningError(f"a volume cannot be created from a {source['kind']}", after_s=300.0)
-
-
-async def _snapshot_handle(client: Client, namespace: str, name: str) -> str:
-    from cluster.controllers.storage.snapshots import CONTENTS, SNAPSHOTS
-
-    snapshot = await client.get(SNAPSHOTS, name, namespace)
-    status = snapshot.get("status") or {}
-    if not status.get("readyToUse"):
-        raise ProvisioningError(f"snapshot {name} is not ready to use", after_s=2.0)
-    content = await client.get(CONTENTS, status["boundVolumeSnapshotContentName"])
-    return str(content["status"]["snapshotHandle"])
+    await driver.call(csi_pb2.DeleteVolumeRequest(volume_id=handle, secrets=secrets))
 
 
 def _made(
@@ -235,7 +240,7 @@ def _made(
         csi["fsType"] = kind
     csi |= secrets
     asked = claim["spec"]["resources"]["requests"]["storage"]
-    size = str(volume.capacity_bytes or quantity.value(asked))
+    size = quantity.format(quantity.parse(volume.capacity_bytes or asked), binary=True)
     return ProvisionedVolume({"csi": csi}, _size(size, asked), _affinity(volume), annotations)
 
 

@@ -14,8 +14,8 @@ from typing import Any
 
 from cluster.client import ClientError
 from cluster.controllers.framework import Context, Controller, Result, Watch
-from cluster.controllers.storage import csi_drivers, snapshots
-from cluster.controllers.storage.csi_drivers import CsiDrivers
+from cluster.controllers.storage import csi_drivers, csi_sources, snapshots
+from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
 from cluster.controllers.storage.snapshots import CLASSES, CONTENTS, SNAPSHOTS
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -107,7 +107,7 @@ class CsiSnapshotter(Controller):
             return None
         try:
             await self._settle(snapshot)
-        except Problem as problem:
+        except (Problem, InvalidParameters) as problem:
             await self._say(SNAPSHOTS, snapshot, str(problem))
             return Result(_RETRY_S)
         return None
@@ -224,7 +224,11 @@ class CsiSnapshotter(Controller):
         name = (snapshot.get("status") or {}).get("boundVolumeSnapshotContentName")
         name = name or f"snapcontent-{snapshot['metadata']['uid']}"
         content = await self.client.find(CONTENTS, name)
-        if content is not None and content["spec"]["deletionPolicy"] == "Delete":
+        if (
+            content is not None
+            and csi_sources.is_bound(content, snapshot)
+            and content["spec"]["deletionPolicy"] == "Delete"
+        ):
             if not content["metadata"].get("deletionTimestamp"):
                 await self.client.delete(CONTENTS, name, uid=content["metadata"]["uid"])
             return Result(_RETRY_S)
@@ -239,6 +243,8 @@ class CsiSnapshotter(Controller):
         deleting = bool(content["metadata"].get("deletionTimestamp"))
         if not deleting and status.get("readyToUse"):
             return None
+        if deleting and await self._is_in_use(content):
+            return Result(_POLL_S)
         driver = await self._drivers.get(spec["driver"])
         if driver is None:
             return Result(_RETRY_S)
@@ -250,10 +256,18 @@ class CsiSnapshotter(Controller):
                 await self._set_status(content, {"snapshotHandle": handle, "readyToUse": True})
             else:
                 return await self._take(driver, content)
-        except (CsiError, Problem) as error:
+        except (CsiError, Problem, InvalidParameters) as error:
             await self._say(CONTENTS, content, str(error))
             return Result(_RETRY_S)
         return None
+
+    async def _is_in_use(self, content: Object) -> bool:
+        """Whether a content's VolumeSnapshot still exists, and is not being deleted."""
+        reference = content["spec"]["volumeSnapshotRef"]
+        snapshot = await self.client.find(SNAPSHOTS, reference["name"], reference["namespace"])
+        if snapshot is None or snapshot["metadata"].get("deletionTimestamp"):
+            return False
+        return csi_sources.is_bound(content, snapshot)
 
     async def _take(self, driver: Any, content: Object) -> Result | None:
         from cluster.csi import csi_pb2

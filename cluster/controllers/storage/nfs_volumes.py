@@ -44,7 +44,11 @@ class NfsVolumeProvisioner(Provisioner):
                 "the class needs the parameters server and share", after_s=_LATER_S
             )
         spec = claim["spec"]
-        if spec.get("volumeMode") == "Block" or spec.get("dataSource") or spec.get("dataSourceRef"):
+        if spec.get("selector"):
+            raise ProvisioningError("a claim with a selector is not provisioned", after_s=_LATER_S)
+        if spec.get("volumeMode") == "Block":
+            raise ProvisioningError("NFS volumes cannot be block devices", after_s=_LATER_S)
+        if spec.get("dataSource") or spec.get("dataSourceRef"):
             raise ProvisioningError("NFS volumes do not support data sources", after_s=_LATER_S)
         try:
             async with _mounted(server, share, storage_class.get("mountOptions") or ()) as root:

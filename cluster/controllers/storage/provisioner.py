@@ -10,6 +10,7 @@ import copy
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from cluster.client import ClientError
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.machinery import meta
 from cluster.machinery import volume_matching as matching
@@ -41,6 +42,10 @@ class ProvisioningError(Exception):
         self.after_s = after_s
 
 
+class OutcomeUnknown(ProvisioningError):
+    """The driver may have created the volume, or may still be creating it."""
+
+
 @dataclass(frozen=True)
 class ProvisionedVolume:
     """A provisioned volume: parts of its spec, and its size as a quantity."""
@@ -64,6 +69,8 @@ class Provisioner(Controller):
         self._claims = self.informers.of(CLAIMS)
         self._classes = self.informers.of(CLASSES)
         self._volumes = self.informers.indexed(VOLUMES, "provisioner", _provisioners)
+        self._unfinished: dict[str, tuple[Object, Object, str]] = {}
+        """The claim, class and node of each volume that may exist without a PersistentVolume."""
 
     def serves(self, driver: str) -> bool:
         raise NotImplementedError
@@ -101,7 +108,8 @@ class Provisioner(Controller):
 
     async def reconcile(self, key: str) -> Result | None:
         if key.startswith("volume:"):
-            return await self._end(key.removeprefix("volume:"))
+            name = key.removeprefix("volume:")
+            return await self._finish(name) or await self._end(name)
         claim = self._claims.get(key)
         if claim is None or not self._is_asked(claim):
             return None
@@ -109,14 +117,38 @@ class Provisioner(Controller):
         node = (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE, "")
         if storage_class is None or (_waits(storage_class) and not node):
             return None
+        return await self._attempt(claim, storage_class, node)
+
+    async def _finish(self, name: str) -> Result | None:
+        """Finish a volume that its claim no longer waits for, so that the storage is reclaimed."""
+        if name not in self._unfinished:
+            return None
+        claim, storage_class, node = self._unfinished[name]
+        current = self._claims.get(meta.key(claim))
+        if current is not None and _volume_name(current) == name and self._is_asked(current):
+            return Result(_LOOK_S)  # The claim's own key is being retried.
+        return await self._attempt(claim, storage_class, node)
+
+    async def _attempt(self, claim: Object, storage_class: Object, node: str) -> Result | None:
         if not await self.is_here(storage_class["provisioner"]):
             return Result(_LOOK_S)
+        name, request = _volume_name(claim), (claim, storage_class, node)
+        self._unfinished.pop(name, None)
         try:
-            await self._provision(claim, storage_class, node)
+            await self._provision(name, *request)
         except ProvisioningError as refused:
+            if isinstance(refused, OutcomeUnknown):
+                self._keep_unfinished(name, request)
             await self._refuse(claim, storage_class, refused)
             return Result(refused.after_s)
+        except (ApiError, ClientError):
+            self._keep_unfinished(name, request)
+            raise
         return None
+
+    def _keep_unfinished(self, name: str, request: tuple[Object, Object, str]) -> None:
+        self._unfinished[name] = request
+        self.queue.add_after(f"volume:{name}", _LOOK_S)
 
     def _is_asked(self, claim: Object) -> bool:
         """Whether the binder found no matching volume and requested one from this provisioner."""
@@ -125,8 +157,7 @@ class Provisioner(Controller):
         marks = claim["metadata"].get("annotations") or {}
         return self.serves(marks.get(ASKED[0]) or marks.get(ASKED[1]) or "")
 
-    async def _provision(self, claim: Object, storage_class: Object, node: str) -> None:
-        name = f"pvc-{claim['metadata']['uid']}"
+    async def _provision(self, name: str, claim: Object, storage_class: Object, node: str) -> None:
         if self._volumes.get(name) is not None:
             return
         made = await self.make(name, claim, storage_class, node)
@@ -192,6 +223,10 @@ class Provisioner(Controller):
         metadata = volume["metadata"]
         kept = [each for each in metadata["finalizers"] if each != self.finalizer]
         await self.client.update(VOLUMES, {**volume, "metadata": {**metadata, "finalizers": kept}})
+
+
+def _volume_name(claim: Object) -> str:
+    return f"pvc-{claim['metadata']['uid']}"
 
 
 def _provisioners(volume: Object) -> list[str]:

@@ -381,6 +381,8 @@ def test_a_snapshot_is_taken_restored_and_deleted(cluster: VolumeCluster, driver
     asked = json.loads((driver.folder / "snapshot").read_text())
     assert asked["secrets"] == {"key": "x"}
     assert asked["parameters"]["csi.storage.k8s.io/volumesnapshot/name"] == "snap"
+    # The content is kept for as long as its snapshot exists.
+    cluster.kubectl("delete", "volumesnapshotcontents", "--all", "--wait=false")
     cluster.apply(
         user("changes", "echo second > /data/x; echo ok", volume=of_claim("origin")),
     )

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
+
 from cluster.controllers.storage import csi_drivers, csi_topology
 from cluster.csi import sockets
 
@@ -24,7 +26,16 @@ def test_a_class_names_secrets_by_the_claim_and_its_volume() -> None:
 
     assert named("${pvc.name}-${pv.name}") == "db-pvc-1"
     assert named("of-${pvc.annotations['team']}") == "of-a"
-    assert named("${nobody}") == "${nobody}"
+    with pytest.raises(csi_drivers.InvalidParameters, match="cannot resolve"):
+        named("${nobody}")
+
+
+@pytest.mark.parametrize("namespace", ["", "${pvc.name}", "${pvc.annotations['team']}"])
+def test_a_secret_needs_a_namespace_that_tenants_cannot_choose(namespace: str) -> None:
+    start = "csi.storage.k8s.io/secret-"
+    parameters = {f"{start}name": "key", f"{start}namespace": namespace}
+    with pytest.raises(csi_drivers.InvalidParameters):
+        csi_drivers.secret_ref(parameters, "node-stage", csi_drivers.marks_of_claim("pv", CLAIM))
 
 
 def test_a_volume_without_a_selected_node_uses_the_allowed_topologies() -> None:
