@@ -30,21 +30,14 @@ class Balancer:
         """Return the backends to try for a new connection, in order of preference."""
         backends = self.rule.backends_of(client)
         first = crc32(client.encode()) if self.rule.is_sticky else self._next
-        start = first % len(backends) if backends else 0
         self._next += 1
-        ordered = [*backends[start:], *backends[:start]]
-        chosen = self._stuck_to(client, now_s)
-        if chosen is not None and chosen in ordered:
-            ordered.remove(chosen)
-            ordered.insert(0, chosen)
-        return ordered
-
-    def _stuck_to(self, client: str, now_s: float) -> Backend | None:
-        if self.rule.affinity_s is None or client not in self._sticky:
-            return None
-        backend, last_s = self._sticky[client]
-        expired = now_s - last_s > self.rule.affinity_s
-        return None if expired else backend
+        previous, last_s = self._sticky.get(client, (None, 0.0))
+        if self.rule.affinity_s is not None and previous is not None and previous in backends:
+            first = backends.index(previous)
+            if now_s - last_s > self.rule.affinity_s:
+                first += 1  # The hash would keep the client on the same backend forever.
+        start = first % len(backends) if backends else 0
+        return [*backends[start:], *backends[:start]]
 
     def connected(self, client: str, backend: Backend, now_s: float) -> None:
         """Record a client's backend for session affinity."""

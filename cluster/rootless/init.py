@@ -21,6 +21,7 @@ _SET_FLAGS, _UP = 0x8914, 1
 
 def main() -> None:
     set_up_loopback()
+    _keep_half_closed_connections()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # Reap orphans automatically.
     print("ready", flush=True)
     os.dup2(os.open(os.devnull, os.O_RDWR), 1)
@@ -34,6 +35,15 @@ def main() -> None:
 def set_up_loopback() -> None:
     with socket.socket() as any_socket:
         fcntl.ioctl(any_socket, _SET_FLAGS, struct.pack("16sh", b"lo", _UP))
+
+
+def _keep_half_closed_connections() -> None:
+    """Set kube-proxy's conntrack timeout. By default, a response after 60 s would be dropped."""
+    try:
+        with open("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait", "wb") as file:
+            file.write(b"3600")
+    except OSError:  # The kernel has not loaded conntrack.
+        return
 
 
 if __name__ == "__main__":

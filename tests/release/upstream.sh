@@ -24,7 +24,7 @@ node)
   options+=('--label-filter=!Serial')
   ;;
 e2e)
-  "${up[@]}" --nodes 3 --node-network own --node-label=topology.kubernetes.io/zone={a@node-0,b@node-1,c@node-2}
+  "${up[@]}" --nodes 3 --node-label=topology.kubernetes.io/zone={a@node-0,b@node-1,c@node-2}
   # This is kind's filter, without the conformance tests and those that need SSH or a cloud.
   options+=('--label-filter=Feature: isEmpty && !Slow && !Disruptive && !Flaky && !Conformance')
   options+=('--skip=Provider:|SSH|crictl')

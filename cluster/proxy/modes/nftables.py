@@ -19,8 +19,8 @@ from cluster.proxy.rules import Frontend, Rule
 
 IN_KERNEL = True
 STICKY_MAX = 10_000
-"""Combinations of frontend and endpoint in one Service with session affinity. Each takes two rules,
-which nft loads at about 5,000 per second while the updates of all other Services wait."""
+"""Combinations of frontend and endpoint in one Service with session affinity. Each takes three
+rules, which nft loads at about 5,000 per second while the updates of all other Services wait."""
 
 
 def create(seams: Seams, settings: Settings) -> KernelProxy:

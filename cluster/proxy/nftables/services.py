@@ -23,6 +23,8 @@ from cluster.proxy.nftables.table import (
 from cluster.proxy.node_ranges import NodeRanges, has_others
 from cluster.proxy.rules import Frontend, Rule
 
+_SEEN_S = 3600
+"""How long a client is remembered after its affinity has expired."""
 _SEED = "0x72617931"
 """The hash seed. It is the same on all nodes, so all pick the same endpoint for a new client."""
 
@@ -94,25 +96,32 @@ def _draw(protocol: str, rule: Rule) -> list[str]:
         for backend in rule.backends
     }
     stay = [f"{ip} saddr @{clients} {ways[backend]}" for backend, clients in known.items()]
-    count = len(ways)
-    if known:
-        draws = [f"jhash {ip} saddr mod {count} seed {_SEED} {at}" for at in range(count)]
-    else:
-        draws = [f"numgen random mod {count - at} 0" for at in range(count)]
-    return stay + [f"{draw} {way}" for draw, way in zip(draws, ways.values(), strict=True)]
+    count, numbered = len(ways), list(enumerate(ways.values()))
+    drawn = [f"numgen random mod {count - at} 0 {way}" for at, way in numbered]
+    if not known or count == 1:
+        return stay + drawn
+    # All nodes send a new client to the same endpoint. A client whose affinity has expired gets a
+    # random endpoint, because the hash would keep it on the same one forever.
+    seen = _seen(rule)
+    is_seen, mark_seen = f"{ip} saddr @{seen}", f"update @{seen} {{ {ip} saddr }}"
+    redrawn = [f"{is_seen} {line}" for line in drawn]
+    hashed = [f"jhash {ip} saddr mod {count} seed {_SEED} {at} {way}" for at, way in numbered]
+    return [f"{is_seen} {mark_seen}", *stay, *redrawn, mark_seen, *hashed]
 
 
 def _memory(rule: Rule) -> dict[str, str]:
-    """Return the nftables sets that record session affinity, one per endpoint.
+    """Return the nftables sets that record session affinity: one per endpoint, and `_seen`.
 
     The sets have no explicit `size`, which would make the kernel preallocate 2 MB per endpoint. The
     kernel's default limit is 65,535 clients per set.
     """
-    if not rule.is_sticky:
+    if rule.affinity_s is None:
         return {}
-    kept = f"flags dynamic,timeout; timeout {_time(rule)};"
-    options = f"type {_family(rule).address}; {kept}"
-    return {_clients(backend, rule): options for backend in rule.reachable}
+    options = f"type {_family(rule).address}; flags dynamic,timeout; timeout"
+    sets = {_clients(backend, rule): f"{options} {_time(rule)};" for backend in rule.reachable}
+    if len(sets) > 1:
+        sets[_seen(rule)] = f"{options} {rule.affinity_s + _SEEN_S:.0f}s;"
+    return sets
 
 
 def without_shared(gone: Objects, left: Callable[[], Objects]) -> Objects:
@@ -178,6 +187,11 @@ def _collapsed(ranges: Sequence[str]) -> Iterator[str]:
 def _clients(backend: Backend, rule: Rule) -> str:
     """Return the name of an endpoint's set of sticky clients, shared by the Service's addresses."""
     return f"clients/{rule.owner}/{_word(backend.host)}-{backend.port}-{_time(rule)}"
+
+
+def _seen(rule: Rule) -> str:
+    """Return the name of the set of a Service's recent clients."""
+    return f"clients/{rule.owner}/seen-{_time(rule)}"
 
 
 def _time(rule: Rule) -> str:

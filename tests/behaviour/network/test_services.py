@@ -96,13 +96,15 @@ def test_session_affinity_lasts_until_its_timeout(
         services.apply(wanted, endpoints(*pods))
         assert reached(services, client, SERVICE) == {other}
     services.apply(service(SERVICE, **sticky(time_s=1)), endpoints(*pods))
+    visited = set()
 
-    def returns() -> bool:
+    def has_moved() -> bool:
         """Session affinity expires only after this long without traffic."""
         time.sleep(1.1)
-        return services.lab.ask(client, SERVICE, 80)[0] == first
+        visited.add(services.lab.ask(client, SERVICE, 80)[0])
+        return visited == set(pods)
 
-    eventually(returns)
+    eventually(has_moved)
 
 
 def sticky(time_s: int = 10800) -> dict[str, object]:

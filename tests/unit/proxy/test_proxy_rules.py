@@ -224,6 +224,8 @@ def test_a_client_stays_with_its_backend_until_the_affinity_times_out() -> None:
     chosen.connected("c", Backend("h", 3), 0.0)
     assert [chosen.order("c", 10.0)[0].port for _ in range(3)] == [3, 3, 3]
     assert [chosen.order("c", 10.1)[0].port for _ in range(3)] == [1, 1, 1]
+    chosen.connected("c", Backend("h", 1), 10.1)
+    assert chosen.order("c", 30.0)[0].port == 2
 
 
 def test_a_new_affinity_client_gets_the_same_backend_from_each_proxy() -> None:
