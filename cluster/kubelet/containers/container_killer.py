@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from functools import partial
 
@@ -23,7 +23,8 @@ class _Stop:
     min_grace_s: float
     may_signal: asyncio.Event
     task: asyncio.Task[None] | None = None
-    has_run_hook: bool = False
+    hook: asyncio.Task[None] | None = None
+    """The preStop hook. After the deadline, it keeps running until the container has stopped."""
 
 
 class ContainerKiller:
@@ -35,7 +36,7 @@ class ContainerKiller:
     def __init__(
         self,
         clock: Clock,
-        run_pre_stop: Callable[[Kill], Awaitable[None]],
+        run_pre_stop: Callable[[Kill], Coroutine[None, None, None]],
         stop_container: Callable[[str, float], Awaitable[None]],
         on_done: Callable[[], None],
     ) -> None:
@@ -70,11 +71,13 @@ class ContainerKiller:
     async def _kill(self, action: Kill, stop: _Stop) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(stop.deadline_s):
-                if action.grace_s > 0 and not stop.has_run_hook:
-                    stop.has_run_hook = True
-                    await self._run_pre_stop(action)
+                if action.grace_s > 0 and stop.hook is None:
+                    stop.hook = self._tasks.run("preStop", self._run_pre_stop(action), action.name)
+                    await asyncio.wait([stop.hook])
                 await stop.may_signal.wait()
         remaining_s = stop.deadline_s - asyncio.get_running_loop().time()
         await self._stop_container(action.container_id, max(stop.min_grace_s, remaining_s))
+        if stop.hook is not None:
+            stop.hook.cancel()
         del self._stops[action.container_id]
         self._on_done()
