@@ -82,7 +82,8 @@ def test_a_pod_can_be_deleted_while_its_volume_hangs(
             await asyncio.Event().wait()
 
         monkeypatch.setattr(EmptyDir, "set_up", hang)
-        rig.create("a", "sleep", "1000", volumes=[{"name": "v", "emptyDir": {}}])
+        mounts = {"volumeMounts": [{"name": "v", "mountPath": "/mnt"}]}
+        rig.create("a", "sleep", "1000", container=mounts, volumes=[{"name": "v", "emptyDir": {}}])
         await begun.wait()
         rig.delete("a")
         await rig.until(lambda: rig.pod("a") is None)
