@@ -170,6 +170,7 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         suite("node", inputs.node_tests, "--node-tests", "148"),
         # Many of these tests skip themselves, depending on the host.
         suite("e2e", inputs.e2e, "--e2e", r"\d{3,}"),
+        suite("e2e-network", inputs.e2e, "--e2e", "6"),
         Stage("go-tests", go_tests, "" if go_tests else "needs --go-test"),
         Stage("histories", [histories], "" if inputs.histories else "needs --histories"),
     ]

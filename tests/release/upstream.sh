@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # upstream.sh SUITE EXECUTABLE IMAGE_DIRECTORY REGISTRIES [GINKGO_OPTION...]: run one of Kubernetes'
-# suites on a temporary cluster. SUITE is conformance, node or e2e. If IMAGE_DIRECTORY is "", the
-# nodes pull the test images. REGISTRIES is a file for `raykube up --registries`, or "". With ginkgo
-# on the PATH, the tests that are not marked as serial run in parallel.
+# suites on a temporary cluster. SUITE is conformance, node, e2e or e2e-network. If IMAGE_DIRECTORY
+# is "", the nodes pull the test images. REGISTRIES is a file for `raykube up --registries`, or "".
+# With ginkgo on the PATH, the tests that are not marked as serial run in parallel.
 set -euo pipefail
 suite=$1 executable=$2 images=$3 registries=$4
 shift 4
@@ -23,14 +23,24 @@ node)
   arguments+=(--node-name node-0 --bearer-token "$(kubectl create token tests --duration 8h)")
   options+=('--label-filter=!Serial')
   ;;
-e2e)
+e2e | e2e-network)
+  # These tests need nodes with separate networks. The others run in the default configuration.
+  separate='internalTrafficPolicy=Local.*hostNetwork|endpoints using hostNetwork|CLOSE_WAIT'
+  separate+='|when ExternalTrafficPolicy changes|externalTrafficPolicy=Local for type=NodePort'
+  if [ "$suite" = e2e ]; then
+    options+=("--skip=$separate")
+  else
+    options+=("--focus=$separate")
+    up+=(--node-network own)
+  fi
+  arguments+=(--num-nodes 3)  # Otherwise the tests that need several nodes skip themselves.
   "${up[@]}" --nodes 3 --node-label=topology.kubernetes.io/zone={a@node-0,b@node-1,c@node-2}
   # This is kind's filter, without the conformance tests and those that need SSH or a cloud.
   options+=('--label-filter=Feature: isEmpty && !Slow && !Disruptive && !Flaky && !Conformance')
   options+=('--skip=Provider:|SSH|crictl')
   ;;
 *)
-  echo "unknown suite $suite: choose conformance, node or e2e" >&2
+  echo "unknown suite $suite: choose conformance, node, e2e or e2e-network" >&2
   exit 2
   ;;
 esac
