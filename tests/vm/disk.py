@@ -14,7 +14,7 @@ PACKAGES = """
     systemd-sysv dbus dbus-user-session libpam-systemd udev kmod user-mode-linux
     procps iproute2 e2fsprogs curl sudo uidmap python3-venv
     containerd runc docker.io containernetworking-plugins docker-registry busybox-static
-    nfs-kernel-server nfs-common
+    nfs-kernel-server nfs-common nftables proot slirp4netns haproxy
 """
 HERE = Path(__file__).parent
 KERNEL = "linux.uml"
@@ -25,7 +25,7 @@ _HOOKS = [
     'chroot "$1" systemctl enable vm-command.service',
     # Tests start these themselves.
     'chroot "$1" systemctl disable docker.socket docker containerd docker-registry',
-    'chroot "$1" systemctl disable nfs-server nfs-blkmap rpcbind.socket rpcbind',
+    'chroot "$1" systemctl disable nfs-server nfs-blkmap rpcbind.socket rpcbind haproxy',
     'chroot "$1" useradd --create-home --shell /bin/bash user',
     'ln -s /usr/lib/uml/modules "$1"/lib/modules',
     # The kernel has no nftables NAT.
