@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import NamedTuple
 
 from actors.tasks import Tasks, alongside
 from cluster.client.errors import ClientError
@@ -27,22 +28,44 @@ _UPGRADE = {
 }
 
 
-@contextlib.asynccontextmanager
-async def serve(
+class Target(NamedTuple):
+    pod: str
+    namespace: str
+    port: int
+
+
+def serve(
     client: Client, pod: str, namespace: str, port: int, local_port: int
+) -> contextlib.AbstractAsyncContextManager[tuple[str, int]]:
+    async def choose() -> Target:
+        return Target(pod, namespace, port)
+
+    return serve_any(client, choose, local_port)
+
+
+@contextlib.asynccontextmanager
+async def serve_any(
+    client: Client, choose: Callable[[], Awaitable[Target]], local_port: int
 ) -> AsyncIterator[tuple[str, int]]:
-    """Listen during the block, and yield the address. A failed connection is logged and closed."""
-    target, tasks = path(resource_of("pods"), namespace, pod, "portforward"), Tasks()
+    """Listen during the block, and yield the address. A failed connection is logged and closed.
+
+    `choose` returns the target of each connection, or raises LookupError.
+    """
+    tasks = Tasks()
 
     async def forward(local: Link) -> None:
+        subject = "a connection"
         try:
+            pod, namespace, port = await choose()
+            subject = f"port {port} of pod {pod}"
+            target = path(resource_of("pods"), namespace, pod, "portforward")
             error = await _forward(client, target, port, local)
-        except (ApiError, ClientError, SpdyError) as failure:
+        except (ApiError, ClientError, SpdyError, LookupError) as failure:
             error = str(failure)
         finally:
             local.close()
         if error:
-            log.warning("failed to forward port %d of pod %s: %s", port, pod, error)
+            log.warning("failed to forward %s: %s", subject, error)
 
     class Accepted(Link):
         def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -9,14 +9,20 @@ from pathlib import Path
 
 from actors import ports
 from cluster.client import Client
+from cluster.handle import service_relay
 from cluster.kubelet.host.node_object import tunnel_host
 from cluster.machinery import endpoints, meta
 from cluster.machinery.meta import Object
+from cluster.machinery.node_matching import ADDED
 from cluster.rootless import access
 from cluster.translation import peers
 
 Address = tuple[str, int]
 _REAL_NODES = "!raykube.dev/fleet"
+
+
+class NoRoute(LookupError):
+    """Neither a node on this host nor an exposed port leads to a Service."""
 
 
 async def resolve(
@@ -27,21 +33,33 @@ async def resolve(
     namespace = domain[0] if domain else namespace or "default"
     service = await client.get("services", name, namespace)
     nodes = (await client.list("nodes", label_selector=_REAL_NODES))["items"]
-    slices = []
-    if service["spec"].get("clusterIP") == "None":
-        selector = f"kubernetes.io/service-name={name}"
-        slices = (await client.list("endpointslices", namespace, label_selector=selector))["items"]
-    address = await asyncio.to_thread(  # `access.forward` blocks.
-        choose,
-        service,
-        port,
-        nodes,
-        slices,
-        ports.is_local,
-        api_is_on_loopback=client.config.servers[0].partition("//")[2].startswith("127."),
-        forward=partial(access.forward, str(directory)),
-    )
+    is_headless = service["spec"].get("clusterIP") == "None"
+    slices = await service_relay.slices_of(client, service) if is_headless else []
+    can_relay = protocol(service, port) == "TCP" and service["spec"].get("selector")
+    # The autoscaler removes an idle node even while a Ray task on its host uses the Service.
+    temporary = [node for node in nodes if can_relay and _is_temporary(node)]
+    is_here = any(ports.is_local(address) for node in temporary for address in _addresses(node))
+    try:
+        address = await asyncio.to_thread(  # `access.forward` blocks.
+            choose,
+            service,
+            port,
+            [node for node in nodes if node not in temporary],
+            slices,
+            ports.is_local,
+            api_is_on_loopback=client.config.servers[0].partition("//")[2].startswith("127."),
+            forward=(lambda *_: None) if is_here else partial(access.forward, str(directory)),
+        )
+    except NoRoute:
+        if not can_relay:
+            raise
+        relayed = client.config, service, _port(service, port)
+        return await asyncio.to_thread(service_relay.open_relay, *relayed)
     return peers.local_address(nodes, protocol(service, port), address)
+
+
+def _is_temporary(node: Object) -> bool:
+    return ADDED in (node["metadata"].get("labels") or {})
 
 
 def choose(
@@ -79,9 +97,9 @@ def choose(
     ]
     if chosen.get("nodePort") and ready:
         return ready[0], chosen["nodePort"]
-    raise LookupError(
+    raise NoRoute(
         f"Service {name} is not reachable from this host, which has no node of the cluster: give "
-        "the Service the type LoadBalancer or NodePort, or start the cluster with `--nodes auto`"
+        "the Service the type LoadBalancer or NodePort"
     )
 
 

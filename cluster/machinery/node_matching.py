@@ -7,6 +7,10 @@ from collections.abc import Sequence
 from cluster.machinery import node_selector
 from cluster.machinery.meta import Object
 
+ADDED = "raykube.dev/added"
+"""The label of the nodes that raykube's autoscaler has added."""
+HELD_FOR = "raykube.dev/held-for"
+"""Annotates a node with the pods and volumes that keep the autoscaler from removing it."""
 TO_BE_DELETED = "ToBeDeletedByClusterAutoscaler"
 """The taint that the cluster autoscaler gives to a node before it deletes it."""
 

@@ -22,6 +22,13 @@ from cluster.handle import pod as pod_module
 pytestmark = pytest.mark.needs("containers", "kubectl")
 BOUND = {"spec": {"nodeName": "node-1"}}
 DATA = bytes(range(256)) * 8192
+SLICE = {
+    "apiVersion": "discovery.k8s.io/v1",
+    "kind": "EndpointSlice",
+    "metadata": {"name": "relayed", "labels": {"kubernetes.io/service-name": "relayed"}},
+    "addressType": "IPv4",
+    "ports": [{"port": 8000}],
+}
 REVERSER = """
 import os, socket
 server = socket.create_server((os.environ["POD_IP"], 8000))
@@ -173,3 +180,31 @@ def test_coroutines_run_concurrently_and_cancellation_removes_the_pod(
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(work())
     assert not asyncio.run(kube.aio.list("pods", selector="async"))
+
+
+def test_a_host_without_a_node_reaches_a_service_across_the_replacement_of_its_pod(
+    kube: raykube.Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("actors.ports.is_local", lambda _address: False)
+    monkeypatch.setattr("cluster.rootless.access.forward", lambda *_: None)
+    spec = {"selector": {"app": "relayed"}, "ports": [{"port": 80, "targetPort": 8000}]}
+    kube.apply(
+        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "relayed"}, "spec": spec}
+    )
+    address = kube.service_address("relayed")
+    assert address == kube.service_address("relayed") == ("127.0.0.1", address[1])
+
+    def reverse() -> bytes:
+        with socket.create_connection(address) as client:
+            client.sendall(b"abc")
+            client.shutdown(socket.SHUT_WR)
+            return client.recv(3)
+
+    env = [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]
+    options = {"container": {"env": env}, **BOUND}
+    for _ in range(2):
+        with kube.run("any", [sys.executable, "-c", REVERSER], **options) as pod:
+            assert next(pod.follow_logs()) == "listening"
+            endpoint = {"addresses": ["10.0.0.1"], "targetRef": {"kind": "Pod", "name": pod.name}}
+            kube.apply(SLICE | {"endpoints": [endpoint]})  # This cluster has no controllers.
+            assert reverse() == b"cba"
