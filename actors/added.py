@@ -1,6 +1,4 @@
-"""Saves the specs of actors added to a running cluster, so that they survive a supervisor
-restart.
-"""
+"""Saves the specs of planned and of added actors, so that they survive a supervisor restart."""
 
 from __future__ import annotations
 
@@ -12,7 +10,9 @@ from typing import Any
 from actors import state_files
 from actors.component import ActorSpec, ComponentSpec
 
-FILE_NAME = "added.json"
+FILE_NAME, PLAN = "added.json", "plan.json"
+REMOVED = "removed"
+"""The kind of a saved spec that keeps a planned actor of the same name from starting."""
 
 
 def to_dict(spec: ActorSpec) -> dict[str, Any]:
@@ -58,3 +58,15 @@ def drop(folder: str, name: str) -> None:
 def write(folder: str, specs: Iterable[ActorSpec]) -> None:
     """Replace all saved specs atomically."""
     state_files.write_record(Path(folder) / FILE_NAME, [to_dict(spec) for spec in specs])
+
+
+def write_plan(folder: str, specs: Iterable[ActorSpec]) -> None:
+    state_files.write_record(Path(folder, PLAN), {"actors": [to_dict(spec) for spec in specs]})
+
+
+def read_plan(folder: str) -> tuple[ActorSpec, ...]:
+    path, remedy = Path(folder, PLAN), "`raykube stop` and `raykube start` rewrite it"
+    specs = state_files.read_record(path, lambda plan: [*map(from_dict, plan["actors"])], remedy)
+    if specs is None:
+        raise FileNotFoundError(f"{path} is missing: {remedy}")
+    return tuple(specs)

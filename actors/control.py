@@ -3,7 +3,8 @@
 The socket lets commands such as `kill` and `down` work without a Ray driver, which takes 1.4 s to
 start and requires a local raylet. Only the owner of the cluster's directory can connect.
 
-The verbs are `picture`, `status`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
+The verbs are `picture`, `status`, `kill {name, hold_s}`, `release {name}`,
+`restart {name, hold_s}`,
 `configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
 `replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on the actor's
 host), `spec {name}`, `update {actor}` (for its next start) and `stop`.

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from subprocess import PIPE, STDOUT
+from typing import Any
 
 from actors.component import ActorSpec
 from actors.seams import Clock
@@ -20,6 +21,7 @@ PAUSE_S = 60.0
 """The minimum time between two runs of the same command, even if the first did not help."""
 FORGOTTEN_S = 60.0
 """An actor that has not failed for this long is assumed to have recovered."""
+_OUTPUT_BYTES = 1 << 16
 
 
 @dataclass(frozen=True)
@@ -48,6 +50,17 @@ class Repair:
         )
 
 
+@dataclass(frozen=True)
+class Review:
+    """The result of a periodic check of the whole cluster."""
+
+    facts: Mapping[str, Any] = field(default_factory=dict)
+    reason: str = ""
+    """The reason that selects a `Repair`, or "" if there is no problem."""
+    subject: str = ""
+    """Replaces `{name}` in the repair's command."""
+
+
 class Repairs:
     """Starts repair commands when they are due. The same command never runs twice concurrently."""
 
@@ -66,10 +79,11 @@ class Repairs:
 
     def _due(self, repair: Repair, command: tuple[str, ...]) -> None:
         now_s = self._clock.now()
-        since_s, last_s = self._failing.get(command, (now_s, now_s))
-        since_s = since_s if now_s - last_s < FORGOTTEN_S else now_s
+        self._failing = {c: t for c, t in self._failing.items() if now_s - t[1] < FORGOTTEN_S}
+        self._next_s = {c: at_s for c, at_s in self._next_s.items() if at_s > now_s}
+        since_s, _ = self._failing.get(command, (now_s, now_s))
         self._failing[command] = since_s, now_s
-        if now_s - since_s >= repair.after_s and now_s >= self._next_s.get(command, now_s):
+        if now_s - since_s >= repair.after_s and command not in self._next_s:
             self._next_s[command] = float("inf")
             self._tasks.run("repair", self._run(command, repair.environment), command[-1])
 
@@ -84,11 +98,10 @@ class Repairs:
             env={**os.environ, **environment},
         )
         try:
-            output, _ = await program.communicate()
-            said = output.decode(errors="replace").strip()
-            log.warning(
-                "repair exited with code %s: %s\n%s", program.returncode, " ".join(command), said
-            )
+            assert program.stdout is not None
+            while output := await program.stdout.read(_OUTPUT_BYTES):
+                log.warning("repair: %s", output.decode(errors="replace").strip())
+            log.warning("repair exited with code %s: %s", await program.wait(), " ".join(command))
         finally:
             if program.returncode is None:
                 program.kill()

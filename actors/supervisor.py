@@ -167,12 +167,13 @@ class Supervisor:
         charge.state.hold(self._clock.now())
         charge.wake.set()
 
-    async def restart(self, name: str) -> None:
-        """Stop an actor gracefully, so that the supervisor starts it again."""
+    async def restart(self, name: str, *, hold_s: float = 0.0) -> None:
+        """Stop an actor gracefully, so that the supervisor starts it again after `hold_s`."""
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
         charge.is_restarting = True
+        charge.state.hold(self._clock.now() + hold_s)
         await charge.handle.stop()
 
     def record_earlier_exit(self, name: str, cause: str) -> None:

@@ -16,6 +16,8 @@ from actors.hosts.ray_connection import (
     machines,
     namespace,
     own_machine,
+    reclaimed_hosts,
+    schedulable_machines,
 )
 from actors.hosts.ray_launch import (
     ask_supervisor,
@@ -53,6 +55,8 @@ __all__ = [
     "machines",
     "namespace",
     "own_machine",
+    "reclaimed_hosts",
     "relieve",
+    "schedulable_machines",
     "supervisor_place",
 ]

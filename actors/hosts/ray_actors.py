@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from operator import itemgetter
 from typing import Any
 
@@ -19,11 +19,11 @@ from actors.hosts import ray_cluster, ray_process, ray_version
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.local_probes import ProbeClient
 from actors.hosts.ray_calls import call_actor
-from actors.hosts.ray_connection import machines
+from actors.hosts.ray_connection import machines, schedulable_machines
 from actors.hosts.ray_process import Place
 from actors.hosts.ray_shell import ActorShell
 from actors.injection import Evidence, Injection, inject
-from actors.placement import Machine, find
+from actors.placement import Machine, find, same
 from actors.tasks import Tasks
 
 log = logging.getLogger(__name__)
@@ -33,12 +33,15 @@ _LOOK_S = 2.0
 """How often to check that the host of a starting actor is still in the Ray cluster."""
 _PERHAPS_STARVED = 0.75
 """The share of a remote actor's silence that is assumed to be a wait for a CPU."""
+Files = tuple[tuple[str, bytes], ...]
 
 
 class RayActor:
     """The supervisor's handle to one `ActorShell`. It converts Ray's errors to ActorError."""
 
-    def __init__(self, handle: Any, place: Place) -> None:
+    def __init__(self, handle: Any, place: Place, shared_files: Callable[[], Files]) -> None:
+        self._shared_files = shared_files
+        self._sent_files: Files = ()
         self._handle = handle
         self._place = place
         self._is_stopping = False
@@ -48,6 +51,7 @@ class RayActor:
         self._probes = ProbeClient(self.pid) if place.is_here else None
 
     async def start(self) -> Mapping[str, Any]:
+        await self._send_files()
         facts: Mapping[str, Any] = await call_actor(self._handle.start)
         return facts
 
@@ -63,10 +67,21 @@ class RayActor:
         return "stopped"
 
     async def health(self) -> Health:
+        await self._send_files()
         if self._probes is not None and (found := await self._probes.health()) is not None:
             return found
         health: Health = await call_actor(self._handle.health)
         return health
+
+    async def _send_files(self) -> None:
+        """Update the shared files on the actor's host. Ray runs no task on a draining host."""
+        files = self._shared_files()
+        # An actor of an older release lacks the method.
+        if files != self._sent_files and hasattr(self._handle, "write_files"):
+            self._pause_probes()
+            with contextlib.suppress(ActorError):  # The next probe tries again.
+                await call_actor(self._handle.write_files, files)
+                self._sent_files = files
 
     def _pause_probes(self) -> None:
         if self._probes is not None:
@@ -122,6 +137,9 @@ class RayActor:
         """
         with contextlib.suppress(RayError, HostUnavailable, TimeoutError):
             async with asyncio.timeout(_KILL_TIMEOUT_S):
+                usable = await asyncio.to_thread(schedulable_machines)
+                if find(Machine.pinned(self._place.pin), usable) is None:
+                    return
                 there = await asyncio.to_thread(ray_cluster.on, self._place.pin)
                 end = ray.remote(ray_process.end_here).options(num_cpus=0, max_retries=0, **there)
                 await end.remote(self._place)
@@ -130,8 +148,9 @@ class RayActor:
 class RayHost:
     """Spawns detached named actors in one Ray namespace."""
 
-    def __init__(self, namespace: str) -> None:
-        self._namespace = namespace
+    def __init__(self, namespace: str, shared_files: Callable[[], Files] = tuple) -> None:
+        """`shared_files` returns the files that must be current on the host of every actor."""
+        self._namespace, self._shared_files = namespace, shared_files
         self._shell = ray.remote(ActorShell)
         self._tasks = Tasks()
 
@@ -141,7 +160,7 @@ class RayHost:
         Raises MachineAway if its host is missing, because Ray would otherwise wait for the host
         silently.
         """
-        await _look_for(spec.host)
+        other_nodes = await _look_for(spec.host)
         there = await asyncio.to_thread(ray_cluster.on, spec.host)
         handle = self._shell.options(
             name=spec.name,
@@ -159,12 +178,17 @@ class RayHost:
         try:
             while not (await asyncio.wait({placing}, timeout=_LOOK_S))[0]:
                 await _look_for(spec.host)
-            return RayActor(handle, await placing)
-        except MachineAway:
+            actor = RayActor(handle, await placing, self._shared_files)
+        except (MachineAway, asyncio.CancelledError):
+            # An actor that waits for its host would keep its name from being used on another.
             ray.kill(handle, no_restart=True)
             raise
         finally:
             placing.cancel()
+        if placing.result().node_id in other_nodes:
+            await actor.stop()
+            raise ActorError("it was still running on its former host")
+        return actor
 
 
 def killed_for_memory() -> list[str]:
@@ -177,9 +201,15 @@ def killed_for_memory() -> list[str]:
     return [name for name, cause in causes.items() if cause.HasField("oom_context")]
 
 
-async def _look_for(pin: str) -> None:
-    """Raise HostUnavailable if Ray's head is down, or MachineAway if the host is missing."""
+async def _look_for(pin: str) -> set[str]:
+    """Check that a host is in the Ray cluster, and return the node IDs of all other hosts.
+
+    Raises HostUnavailable if Ray's head is down, or MachineAway if the host is missing.
+    """
     if not await ray_cluster.has_head():
         raise HostUnavailable("Ray's head does not respond")
-    if pin and find(Machine.pinned(pin), await asyncio.to_thread(machines)) is None:
+    live = await asyncio.to_thread(machines) if pin else []
+    others = {host.node_id for host in live if not same(Machine.pinned(pin), host)}
+    if pin and len(others) == len(live):
         raise MachineAway(f"{pin.partition('=')[2]} is not in the Ray cluster")
+    return others

@@ -8,7 +8,8 @@ import math
 import signal
 import threading
 import warnings
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 import ray
 from ray.exceptions import RayError
@@ -65,17 +66,30 @@ def disconnect() -> None:
 
 def machines() -> list[Machine]:
     """Return the live hosts of the connected Ray cluster."""
-    return [
-        Machine(
-            node["NodeManagerAddress"],
-            node["Labels"].get("host", ""),
-            node["Labels"]["ray.io/node-id"],
-            dict(node["Resources"]),
-            dict(node["Labels"]),
-        )
-        for node in ray.nodes()
-        if node["Alive"]
-    ]
+    return [_machine(node) for node in ray.nodes() if node["Alive"]]
+
+
+def _machine(node: Mapping[str, Any]) -> Machine:
+    labels = dict(node["Labels"])
+    address, resources = node["NodeManagerAddress"], dict(node["Resources"])
+    return Machine(address, labels.get("host", ""), node["NodeID"], resources, labels)
+
+
+def schedulable_machines() -> list[Machine]:
+    """Return the live hosts on which Ray starts tasks and actors."""
+    draining = drain_deadlines()
+    return [host for host in machines() if host.node_id not in draining]
+
+
+def reclaimed_hosts() -> set[str]:
+    """Return the pins of the hosts that have left for good: drained hosts and spot hosts."""
+    from ray.core.generated import common_pb2
+
+    causes = vars(common_pb2)["NodeDeathInfo"]
+    drained = causes.AUTOSCALER_DRAIN_PREEMPTED, causes.AUTOSCALER_DRAIN_IDLE
+    hosts = [(_machine(node), node) for node in ray.nodes()]
+    reclaimed = {host.pin for host, node in hosts if host.is_spot or node["DeathReason"] in drained}
+    return reclaimed - {host.pin for host, node in hosts if node["Alive"]}
 
 
 def drain_deadlines() -> dict[str, float]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from actors import certificates, collector
 from actors.component import ActorSpec, Health
-from actors.group import ComponentGroup, seams_for
+from actors.group import ComponentGroup, seams_for, write_files
 from actors.hosts import priority, ray_lean, ray_process
 from actors.hosts.child import ChildGroup
 from actors.hosts.helper_programs import prepare_process
@@ -86,6 +87,9 @@ class ActorShell:
         health = await self._group.health() if self._group else Health(False, "starting")
         facts = {**self._usage.sample(), "faults": inject.active(), **health.facts}
         return replace(health, facts=facts | ray_process.session_facts())
+
+    async def write_files(self, files: Sequence[tuple[str, bytes]]) -> None:
+        write_files(files)
 
     async def stop(self) -> None:
         if self._group:

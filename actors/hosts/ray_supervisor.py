@@ -7,6 +7,7 @@ import contextlib
 import logging
 import os
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -29,7 +30,7 @@ from actors.injection import Injection
 from actors.log_file import log_to_file
 from actors.placement import Machine
 from actors.process_metrics import Usage
-from actors.repairs import Repair, Repairs
+from actors.repairs import Repair, Repairs, Review
 from actors.seams import system_seams
 from actors.supervisor import Supervisor, with_settings
 from actors.tasks import Tasks
@@ -40,6 +41,7 @@ SUPERVISOR = "supervisor"
 _CHANGES = ("configure", "add", "update", "replace", "remove")
 """The requests that change a cluster's set of actors or their settings."""
 _FENCED_S = 20.0
+_REVIEW_S = 2.0
 _SUPERVISOR_DELAY_S = 0.2
 """How long a Ray call to the supervisor of a private head can wait. Commands use its socket."""
 
@@ -50,12 +52,15 @@ class Plan:
 
     name: str
     folder: str
-    actors: tuple[ActorSpec, ...]
+    actors: tuple[ActorSpec, ...] | None
+    """None if they are in `added.PLAN`. Ray cannot restart an actor with large arguments."""
     repairs: tuple[Repair, ...] = ()
     term: Term | None = None
     """None with a private Ray head, where no other supervisor can exist."""
     exchange_term: str = ""
     """A `module:function` that takes the directory and the term: see `Fence`."""
+    review: str = ""
+    """A `module:function` that takes the directory and the actors' states, and returns a Review."""
 
 
 class SupervisorShell:
@@ -77,13 +82,16 @@ class SupervisorShell:
         clock = system_seams().clock
         self._repairs = Repairs(plan.repairs, clock)
         self._tasks = Tasks()
+        self._review, self._is_stopping = Review(), False
         self._fence: Fence | None = None
         if plan.term is not None:
             exchange = partial(component.call, plan.exchange_term, plan.folder, plan.term)
             self._fence = Fence(plan.term, clock, ray_takeover.is_own_host_alive, exchange)
+        self._addresses = discovery.addresses_for_hosts(plan.folder)
+        self._planned = added.read_plan(plan.folder) if plan.actors is None else plan.actors
         self._supervisor = Supervisor(
-            RayHost(namespace(plan.name)),
-            _overridden(plan),
+            RayHost(namespace(plan.name), lambda: self._addresses),
+            _overridden(plan.folder, self._planned),
             clock,
             publish=self._publish,
             report=self._repair,
@@ -105,9 +113,19 @@ class SupervisorShell:
         await self._supervisor.start()
         if self._plan.term is not None:  # A private head has no memory monitor.
             self._tasks.run("earlier exits", self._record_memory_kills())
+        if self._plan.review:
+            self._tasks.keep("placement", self._review_placement)
         if self._plan.term is None:
             idle = partial(ray_process.when_idle, partial(time.sleep, _SUPERVISOR_DELAY_S))
             asyncio.get_running_loop().call_later(2.0, idle)  # Do not delay the call of `ready`.
+
+    async def _review_placement(self) -> None:
+        review = partial(component.call, self._plan.review, self._plan.folder)
+        while True:
+            await asyncio.sleep(_REVIEW_S)
+            if self._may_act:
+                self._review = await asyncio.to_thread(review, self._supervisor.picture())
+                self._repair(ActorSpec(self._review.subject, SUPERVISOR, ()), self._review.reason)
 
     async def _record_memory_kills(self) -> None:
         """Ask Ray which actors it has killed, because its monitor kills the supervisor first."""
@@ -128,7 +146,7 @@ class SupervisorShell:
         await self._serve({"verb": "stop"})
 
     def _repair(self, spec: ActorSpec, reason: str) -> None:
-        if self._may_act:
+        if self._may_act and not self._is_stopping:
             self._repairs.report(spec, reason)
 
     def _status(self) -> dict[str, Any]:
@@ -139,7 +157,7 @@ class SupervisorShell:
             "host": term.host, "addresses": term.host.split("=")[1:],
             "detail": "" if self._may_act else "waiting for Ray's head to confirm this host",
             "facts": {"term": term.number, "disk_full": files.is_disk_full(self._plan.folder),
-                      **self._usage.sample()},
+                      "placement": dict(self._review.facts), **self._usage.sample()},
         }  # fmt: skip
         return {SUPERVISOR: own, **self._supervisor.picture()}
 
@@ -191,7 +209,8 @@ class SupervisorShell:
             case "release":
                 return await self._supervisor.release(str(request["name"]))
             case "restart":
-                return await self._supervisor.restart(str(request["name"]))
+                hold_s = float(request.get("hold_s", 0.0))
+                return await self._supervisor.restart(str(request["name"]), hold_s=hold_s)
             case "inject":
                 injection = Injection(
                     str(request["fault"]), dict(request["settings"]), float(request["for_s"]),
@@ -206,6 +225,7 @@ class SupervisorShell:
             case "spec":
                 return added.to_dict(self._supervisor.spec(str(request["name"])))
             case "stop":
+                self._is_stopping = True
                 await self._repairs.stop()
                 await self._supervisor.stop()
                 asyncio.get_running_loop().call_later(0.1, _end_this_actor)
@@ -228,22 +248,30 @@ class SupervisorShell:
                 spec, settings = added.from_dict(request["actor"]), dict(request["settings"])
                 added.keep(self._plan.folder, spec)
                 overrides.add(self._plan.folder, spec.name, settings)
+                settings = overrides.read(self._plan.folder)[spec.name]
                 await self._supervisor.replace(with_settings(spec, settings))
+                self._addresses = discovery.addresses_for_hosts(self._plan.folder)
             case "remove":
-                await self._supervisor.remove(str(request["name"]))
-                added.drop(self._plan.folder, str(request["name"]))
+                name = str(request["name"])
+                await self._supervisor.remove(name)
+                if any(spec.name == name for spec in self._planned):
+                    added.keep(self._plan.folder, ActorSpec(name, added.REMOVED, ()))
+                else:
+                    added.drop(self._plan.folder, name)
             case "update":
                 spec = added.from_dict(request["actor"])
-                self._supervisor.update(spec)
+                settings = overrides.read(self._plan.folder).get(spec.name, {})
+                self._supervisor.update(with_settings(spec, settings))
                 added.keep(self._plan.folder, spec)
 
 
-def _overridden(plan: Plan) -> tuple[ActorSpec, ...]:
+def _overridden(folder: str, planned: Sequence[ActorSpec]) -> tuple[ActorSpec, ...]:
     """Return the specs of the planned actors and of those added later, with their current
     settings.
     """
-    changed = overrides.read(plan.folder)
-    actors = (*plan.actors, *added.read(plan.folder))
+    changed = overrides.read(folder)
+    latest = {spec.name: spec for spec in (*planned, *added.read(folder))}
+    actors = [spec for spec in latest.values() if spec.kind != added.REMOVED]
     return tuple(with_settings(spec, changed.get(spec.name, {})) for spec in actors)
 
 

@@ -32,7 +32,8 @@ SECTIONS = {
 UP_SECTIONS = {
     "Common options": "name nodes members config publish mount local-registry kubeconfig wait "
     "retain quiet help",
-    "Ray cluster": "ray-address max-nodes share-resources allow-ray-access host-grace-period",
+    "Ray cluster": "ray-address max-nodes share-resources allow-ray-access host-grace-period "
+    "control-plane-selector ray-autoscaling min-hosts resume",
     "Nodes": "node-label node-taint kubelet-config simulated-nodes fleets",
     "Containers and images": "runtime runtime-endpoint oci-runtime registries host-files",
     "Networking": "ingress pod-network node-network cluster-cidr service-cluster-ip-range "

@@ -113,6 +113,18 @@ def cli() -> None:
 @click.option("--max-nodes", type=click.IntRange(0, 200), default=0,
               help="On a Ray cluster, add nodes for unschedulable pods, up to this "
               "number.")  # fmt: skip
+@click.option("--control-plane-selector", default="", metavar="SELECTOR",
+              help="Run the control plane on the Ray hosts whose labels match, as in "
+              "pool=system.")  # fmt: skip
+@click.option("--ray-autoscaling/--no-ray-autoscaling", default=None,
+              help="Leave idle hosts empty, so that Ray's autoscaler can stop them. Default: on if "
+              "Ray has such an autoscaler.")  # fmt: skip
+@click.option("--min-hosts", type=click.IntRange(1), default=1, show_default=True,
+              help="How many hosts the Ray cluster always has, including its head. With "
+              "autoscaling, the control plane uses at most this many.")  # fmt: skip
+@click.option("--resume", is_flag=True,
+              help="Wait for --min-hosts, and then resume the cluster from any host or from "
+              "--backup-dir, or else create it. A running cluster is left as it is.")  # fmt: skip
 @click.option("--share-resources/--no-share-resources", default=None,
               help="Reserve the requests of pods in Ray, so that pods and Ray tasks never get the "
               "same CPU, memory or GPU. Default: on with --ray-address.")  # fmt: skip
@@ -385,7 +397,7 @@ def replace_host(name: str, machine: str, wait: float) -> None:
     Store members copy their data from the other members. Nodes are not replaced, but their pods
     are.
     """
-    from cluster.lifecycle.hosts.replace_machine import replace_host
+    from cluster.lifecycle.hosts.moves import replace_host
 
     replace_host(name, machine, wait, Progress())
 

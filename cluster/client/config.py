@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from actors import discovery
 from actors.tls import client_context, public_context
 from cluster.machinery import config_files
 
@@ -39,6 +40,8 @@ class ClientConfig:
     token: str = ""
     is_insecure: bool = False
     """Whether a kubeconfig without a CA has `insecure-skip-tls-verify: true`."""
+    addresses_file: str = ""
+    """The file that supersedes `servers` if a server moves: see `actors.discovery`."""
 
     @classmethod
     def from_dict(cls, config: Mapping[str, Any]) -> ClientConfig:
@@ -46,7 +49,8 @@ class ClientConfig:
         `servers`.
         """
         texts: dict[str, Any] = {
-            name: config.get(name) or "" for name in ("ca", "cert", "key", "token")
+            name: config.get(name) or ""
+            for name in ("ca", "cert", "key", "token", "addresses_file")
         }
         return cls(tuple(config["servers"]), **texts)
 
@@ -63,6 +67,9 @@ class ClientConfig:
         return replace(
             _user(user, folder), servers=(cluster["server"],), ca=authority, is_insecure=is_insecure
         )
+
+    def current_servers(self) -> tuple[str, ...]:
+        return tuple(discovery.addresses(self.addresses_file, "api-server")) or self.servers
 
     def tls(self) -> ssl.SSLContext | None:
         """Return an SSL context for the servers, or None if all of them use plain HTTP."""

@@ -68,7 +68,12 @@ class Client:
         self._tls = config.tls()
         self.metrics = metrics or RequestMetrics()
         self._transport = Transport(
-            config.servers, seams, self._tls, requests_at_once, self.metrics
+            config.current_servers(),
+            seams,
+            self._tls,
+            requests_at_once,
+            self.metrics,
+            locate=config.current_servers if config.addresses_file else None,
         )
 
     def during(self, term: Term) -> Client:

@@ -6,9 +6,11 @@ import asyncio
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 
 from actors.seams import Seams
+from actors.seams.clock import TimerHandle
 from actors.tasks import Tasks
 from cluster.client.errors import ClientError, Closed, UnknownOutcome, Unreachable
 from cluster.client.pool import CONNECT_S, Pool, Server
@@ -27,6 +29,8 @@ ONLY_SERVER_CONNECT_S = 10.0
 """Connection timeout when there is only one server. TLS is slow on a busy host."""
 PROBE = "/livez"
 PROBE_S = 2.0
+RELOCATE_S = 5.0
+"""How often to check whether a server has moved. A watch on a lost host reports no error."""
 NOT_CARRIED_OUT = 408
 """The server closed the connection without processing the request (RFC 9110, 15.5.9)."""
 
@@ -113,7 +117,7 @@ class _Endpoint:
     def __init__(
         self, url: str, seams: Seams, tls: ssl.SSLContext | None, at_once: int, connect_s: float
     ) -> None:
-        server = Server.parse(url)
+        self.url, server = url, Server.parse(url)
         self.requests = Pool(server, seams, tls, at_once, connect_s, opened_at_once=2)
         self.streams = Pool(server, seams, tls, 512, connect_s, spare=self.requests)
         self.probing: asyncio.Task[None] | None = None
@@ -135,13 +139,21 @@ class Transport:
         tls: ssl.SSLContext | None,
         at_once: int = 32,
         metrics: RequestMetrics | None = None,
+        *,
+        locate: Callable[[], Sequence[str]] | None = None,
     ) -> None:
+        """`locate` returns the current URLs, if servers can move."""
         if not urls:
             raise ValueError("no server given")
         self._metrics = metrics or RequestMetrics()
         self._seams = seams
         connect_s = CONNECT_S if len(urls) > 1 else ONLY_SERVER_CONNECT_S
-        self._endpoints = [_Endpoint(url, seams, tls, at_once, connect_s) for url in urls]
+        self._new_endpoint = partial(
+            _Endpoint, seams=seams, tls=tls, at_once=at_once, connect_s=connect_s
+        )
+        self._endpoints = [self._new_endpoint(url) for url in urls]
+        self._locate = locate
+        self._relocation: TimerHandle | None = None
         self._current = seams.randomness.randrange(len(urls))
         self._closed = False
         self._tasks = Tasks(seams.clock)
@@ -181,8 +193,26 @@ class Transport:
 
     async def close(self) -> None:
         self._closed = True
+        if self._relocation is not None:
+            self._relocation.cancel()
         for endpoint in self._endpoints:
             endpoint.close()
+
+    def _relocate(self) -> None:
+        """Switch to the servers' current URLs, and schedule the next check."""
+        if self._locate is None or self._closed:
+            return
+        if self._relocation is not None:
+            self._relocation.cancel()
+        self._relocation = self._seams.clock.call_later(RELOCATE_S, self._relocate)
+        former = {endpoint.url: endpoint for endpoint in self._endpoints}
+        self._endpoints = [
+            former.pop(url) if url in former else self._new_endpoint(url) for url in self._locate()
+        ]
+        self._current %= len(self._endpoints)
+        for endpoint in former.values():
+            endpoint.requests.retire()
+            endpoint.streams.drop()
 
     async def _with_failover(
         self,
@@ -196,6 +226,8 @@ class Transport:
         """
         failure: Exception = Closed("the client is closed")
         refusal: T | None = None
+        if self._relocation is None:
+            self._relocate()
         attempts = max(2, len(self._endpoints))
         for number in range(attempts):
             if self._closed:
@@ -222,6 +254,7 @@ class Transport:
                 # unresponsive server.
                 if not answered and self._current == position:
                     self._current = (position + 1) % len(self._endpoints)
+                    self._relocate()
         if refusal is not None:
             return refusal
         raise failure

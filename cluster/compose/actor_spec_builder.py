@@ -6,6 +6,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from actors import discovery
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import user_settings
 from cluster.compose.cluster_spec import ClusterSpec
@@ -62,7 +63,15 @@ class ActorSpecBuilder:
     ) -> tuple[dict[str, Any], Files]:
         """Return an API client config that authenticates as `user`, and its certificate files."""
         tls, files = self.identity(f"{actor}-client", self.authority.issue(user, groups))
-        return {"servers": self.layout.api_urls, **tls}, files
+        return self.servers | tls, files
+
+    @property
+    def servers(self) -> dict[str, Any]:
+        """The part of an API client's config that locates the servers."""
+        servers: dict[str, Any] = {"servers": self.layout.api_urls}
+        if self.cluster.home:
+            servers["addresses_file"] = self.cluster.path(discovery.ADDRESSES_COPY)
+        return servers
 
     def spec(
         self,

@@ -166,6 +166,16 @@ class Series(NamedTuple):
         return sorted(datetime.fromisoformat(each[1]).timestamp() for each in found)
 
 
+def newest(directory: str, cluster: str) -> str | None:
+    """Return the path of a cluster's latest scheduled backup, whichever host has saved it."""
+    pattern = re.compile(rf"{re.escape(cluster)}-\d{{8}}T\d{{6}}Z(-[\d.]+)?\.db")
+    try:
+        name = max(filter(pattern.fullmatch, os.listdir(directory)), default=None)
+    except FileNotFoundError:
+        return None
+    return name and os.path.join(directory, name)
+
+
 def wait_s(times: Iterable[float], every_s: float, now_s: float) -> float:
     """Return the time until the next backup. Backups dated in the future do not delay it."""
     past = [each for each in times if each <= now_s]

@@ -62,7 +62,13 @@ class ClusterSpec:
     `NAME@ADDRESS:USUAL_PORT`. Clusters that predate port allocation use the default ports.
     """
     moved: dict[str, str] = field(default_factory=dict)
-    """The host selectors of the members and API servers that are not on their default hosts."""
+    """The host selectors of actors by name. Other actors are spread over the first hosts."""
+    control_plane_selector: str = ""
+    """A label selector for the Ray hosts that run the control plane."""
+    ray_autoscaling: bool | None = None
+    """Whether Ray's autoscaler stops idle hosts. None until a start or upgrade finds out."""
+    min_hosts: int = 1
+    """How many hosts, including Ray's head, the control plane may keep from being stopped."""
     schedulers: int = 2
     controller_managers: int = 2
     """Number of replicas in each group."""
@@ -185,6 +191,11 @@ class ClusterSpec:
     def grows(self) -> bool:
         """Whether hosts may be added to the cluster at runtime."""
         return self.each_machine or self.max_nodes > 0
+
+    @property
+    def is_elastic(self) -> bool:
+        """Whether any host may have a node, but only for as long as it needs one."""
+        return self.each_machine and bool(self.ray_autoscaling)
 
     @property
     def groups(self) -> int:

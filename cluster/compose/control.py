@@ -16,7 +16,7 @@ from cluster.compose.layout import (
     SCHEDULER_PORT,
     Instance,
     own_port,
-    scrape_targets,
+    published_addresses,
 )
 from cluster.metrics import HOST as METRICS_HOST
 
@@ -86,13 +86,10 @@ def _metrics(builder: ActorSpecBuilder, manager: Instance) -> tuple[ComponentSpe
     config = {
         "name": "metrics-server",
         "address": f"{manager.address}:{own_port([manager], manager, METRICS_PORT)}",
-        "client": {"servers": builder.layout.api_urls, **tls},
+        "client": builder.servers | tls,
         "tls": tls,
         "request_header": front["request_header"],
-        "scrape_targets": {
-            component: [f"{for_pods}:{port}" for for_pods, _, port in targets]
-            for component, targets in scrape_targets(builder.cluster, builder.layout).items()
-        },
+        "scrape_targets": published_addresses(builder.cluster, builder.layout),
     }
     component = ComponentSpec("cluster.metrics.server:MetricsServer", config)
     return component, files + front_files[:1]

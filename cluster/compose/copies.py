@@ -18,7 +18,7 @@ from actors.fencing import Term
 from actors.replica import Replica, Version
 from cluster.compose.actor_spec_builder import HOME
 
-SPEC, PLAN, MACHINES = "cluster.json", "plan.json", "machines.json"
+SPEC, PLAN, MACHINES = "cluster.json", added.PLAN, "machines.json"
 OPERATIONS, CODE = "operations.json", "code-digest"
 _KEYS = (
     "ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "service-account.key",
@@ -28,7 +28,7 @@ FILES = (
     *(f"pki/{name}" for name in _KEYS),
     PLAN, MACHINES, added.FILE_NAME, overrides.FILE_NAME, "actors", "store-members", "ray-address",
     "aux-store-members", "ray-head", "kubeconfig", "kubeconfig-path", "etcd.env", replica.TERM,
-    OPERATIONS, CODE, SPEC,
+    discovery.ADDRESSES, OPERATIONS, CODE, SPEC,
 )  # fmt: skip
 """SPEC is written last, because it makes a directory valid."""
 LOCK = "replica.lock"

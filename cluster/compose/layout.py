@@ -72,6 +72,12 @@ class Layout:
     localhost_port: int = 0
     """The port of 127.0.0.1 on which the API servers also listen, or 0."""
 
+    @property
+    def control_plane(self) -> tuple[Instance, ...]:
+        """All instances other than nodes."""
+        others = *self.api_servers, *self.controller_managers, *self.schedulers, *self.fleets
+        return *self.members, *self.aux_members, *others
+
     def members_of(self, group: StoreGroup) -> tuple[Instance, ...]:
         return self.aux_members if group is AUX else self.members
 
@@ -135,7 +141,7 @@ def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
             for index, machine in enumerate(_machines(cluster, kind, count, machines))
         )
 
-    hosts = spread(cluster.nodes + len(cluster.removed_nodes), machines)
+    hosts = _node_hosts(cluster, machines)
     nodes = tuple(
         Instance(
             f"node-{index}",
@@ -171,25 +177,36 @@ def endpoint_address(network: int) -> str:
 def _machines(
     cluster: ClusterSpec, kind: str, count: int, machines: Sequence[Machine]
 ) -> list[Machine]:
-    """Choose a host for each of `count` actors of one kind.
+    """Return the host of each of `count` actors of one kind.
 
-    Store members stay with their hosts. Other actors avoid hosts that are unavailable.
+    An actor without a recorded host avoids the hosts that are down, unless it is a store member.
     """
-    machines = hosts_for(cluster, kind, machines)
-    pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
-    defaults = zip(pins, spread(count, machines), strict=True)
-    found = [_moved(pin, machines) if pin else machine for pin, machine in defaults]
-    if kind in KINDS:
-        return found
-    present = [machine for machine in machines if not machine.away] or machines
-    return [m if m in present else present[i % len(present)] for i, m in enumerate(found)]
+    candidates = _hosts_for(cluster, kind, machines)
+    hosts = spread(count, candidates)
+    if kind not in KINDS:
+        present = [machine for machine in candidates if not machine.away] or candidates
+        hosts = [m if m in present else present[i % len(present)] for i, m in enumerate(hosts)]
+    return _with_recorded(cluster, kind, hosts, machines)
 
 
-def hosts_for(cluster: ClusterSpec, kind: str, machines: Sequence[Machine]) -> Sequence[Machine]:
+def _node_hosts(cluster: ClusterSpec, machines: Sequence[Machine]) -> list[Machine]:
+    defaults = spread(cluster.nodes + len(cluster.removed_nodes), machines)
+    return _with_recorded(cluster, "node", defaults, machines)
+
+
+def _with_recorded(
+    cluster: ClusterSpec, kind: str, defaults: Sequence[Machine], machines: Sequence[Machine]
+) -> list[Machine]:
+    pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(len(defaults))]
+    pairs = zip(pins, defaults, strict=True)
+    return [_moved(pin, machines) if pin else default for pin, default in pairs]
+
+
+def _hosts_for(cluster: ClusterSpec, kind: str, machines: Sequence[Machine]) -> Sequence[Machine]:
     """Return the hosts that can run actors of a kind."""
     if cluster.node_namespaces and kind in ("api-server", "controller-manager"):
         # These components reach kubelets and pods through a node on their own host.
-        hosts = spread(cluster.nodes + len(cluster.removed_nodes), machines)
+        hosts = _node_hosts(cluster, machines)
         with_nodes = [hosts[index] for index in cluster.node_indices]
         if not all(machine.away for machine in with_nodes):
             return [machine for machine in machines if machine in with_nodes]
@@ -269,6 +286,14 @@ def scrape_targets(cluster: ClusterSpec, placed: Layout) -> dict[str, list[tuple
             ("scheduler", placed.schedulers, SCHEDULER_PORT),
             ("controller-manager", placed.controller_managers, MANAGER_PORT),
         )
+    }
+
+
+def published_addresses(cluster: ClusterSpec, placed: Layout) -> dict[str, list[str]]:
+    """Return the `host:port` at which pods scrape each scheduler and controller manager."""
+    return {
+        component: [f"{for_pods}:{port}" for for_pods, _, port in targets]
+        for component, targets in scrape_targets(cluster, placed).items()
     }
 
 

@@ -236,17 +236,23 @@ class Hosts:
         """Set the link between a host and the switch to `up` or `down`."""
         _ip("-n", self._switch, "link", "set", f"v{number}", state)
 
-    def power_on(self, number: int) -> None:
+    def power_on(self, number: int, *, ray: bool = True) -> None:
         """Boot a host and start Ray on it. Its disk keeps its contents, except in a batch job."""
         if self.profile.is_batch_job and self._own_disk(number).exists():
-            shutil.rmtree(self._own_disk(number))
+            self.discard(number)
+        self._boot(number)
+        self.link(number, "up")
+        if self._has_ray and ray:
+            self.start_ray(number)
+
+    def discard(self, number: int, *, keep_address: bool = False) -> None:
+        """Terminate a host as a cloud would. It next boots with an empty disk and a new address."""
+        self.power_off(number)
+        shutil.rmtree(self._own_disk(number))
+        if not keep_address:
             following = int(self.address(number).rpartition(".")[2]) + self._count
             self._addresses[number] = address(following if following <= _LAST_ADDRESS else number)
             self._assign_address(number)
-        self._boot(number)
-        self.link(number, "up")
-        if self._has_ray:
-            self.start_ray(number)
 
     def _own_disk(self, number: int) -> Path:
         return Path(self._folder, "disks", str(number))
@@ -319,7 +325,7 @@ class Hosts:
         subprocess.run(inside, env=self.environment, capture_output=True, check=True)
         self.start_ray(number)
 
-    def start_ray(self, number: int) -> None:
+    def start_ray(self, number: int, *more_options: str, **variables: str) -> None:
         """Run `ray start` as a user would. Raises RuntimeError with Ray's output."""
         own = self.address(number)
         place = ["--head", f"--port={PORT}"] if number == 1 else [f"--address={self.ray_address}"]
@@ -340,7 +346,7 @@ class Hosts:
             objects, node = host_boot.RAYLET_PORTS
             options += [f"--object-manager-port={objects}", f"--node-manager-port={node}"]
         wiring = json.dumps([self._switch, f"v{number}", self.disk]) if self.profile.is_root else ""
-        environment = self.environment | {emulated_host.VARIABLE: wiring}
+        environment = self.environment | {emulated_host.VARIABLE: wiring} | variables
         if number == 1 and not self.profile.has_own_system and number not in self._pythons:
             environment.setdefault("RAY_START_HOOK", ray_cloud_probe.HOOK)
         if number == 1 and self._dashboard:
@@ -348,7 +354,7 @@ class Hosts:
             environment = {"RAY_TMPDIR": tempfile.gettempdir(), **environment, "TMPDIR": self.disk}
         log = Path(self._folder) / f"h{number}.log"
         python = self._pythons.get(number, sys.executable)
-        starting = [python, "-P", "-m", "ray.scripts.scripts", "start", *options]
+        starting = [python, "-P", "-m", "ray.scripts.scripts", "start", *options, *more_options]
         with log.open("wb") as output:
             done = subprocess.run(
                 [*self.inside(number), *starting],

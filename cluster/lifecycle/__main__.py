@@ -22,11 +22,10 @@ from cluster.lifecycle import (
 )
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
-from cluster.lifecycle.hosts import host_selection, reexec, replace_machine
+from cluster.lifecycle.hosts import host_selection, moves, reexec
 from cluster.lifecycle.hosts.host_selection import HostRequirement
 from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.requests import PROGRAM, Request
-from cluster.lifecycle.store import store_replace
 
 WAIT_S = 300.0
 _HOSTS: dict[type, HostRequirement | None] = {
@@ -54,11 +53,13 @@ def perform(name: str, request: Request, ray_address: str, progress: Progress) -
         case requests.RenewCertificates(within_s):
             certificate_renewal.renew(name, within_s, progress)
         case requests.ReplaceMember(member, if_foreign):
-            store_replace.replace_member(
+            moves.replace_member(
                 name, member, WAIT_S, progress, if_foreign=if_foreign, is_automatic=True
             )
         case requests.ReplaceHost(host):
-            replace_machine.replace_host(name, host, WAIT_S, progress)
+            moves.replace_host(name, host, WAIT_S, progress)
+        case requests.ReconcilePlacement():
+            moves.reconcile(name, WAIT_S, progress)
         case requests.TakeOver():
             supervisors.take_over(name, progress)
         case _:

@@ -35,6 +35,7 @@ class Operation(StrEnum):
     REPLACE_MEMBER = "member replacement"
     RECOVER = "store recovery"
     REPLACE_HOST = "host replacement"
+    MOVE = "move"
     REPLACE_SUPERVISOR = "supervisor replacement"
 
 
@@ -42,13 +43,15 @@ class Operation(StrEnum):
 class Intent:
     operation: str
     command: str
-    """The arguments of `raykube` that finish the operation."""
+    """The arguments of `raykube` that finish the operation, or "" if the supervisor does so."""
     details: Mapping[str, Any] = field(default_factory=dict)
     """The decisions that a repeated run must not make again."""
     subject: str = ""
 
     def hint(self, cluster: str) -> str:
-        options = " with its other options" * (self.operation == Operation.CREATE)
+        if not self.command:
+            return f"the supervisor finishes it; see `raykube logs supervisor --name {cluster}`"
+        options = " with its other options" if self.operation == Operation.CREATE else ""
         return f"`raykube {self.command} --name {cluster}`{options} finishes it"
 
     def refusal(self, cluster: str) -> UnfinishedOperation:
@@ -68,6 +71,10 @@ def _parse(rows: list[dict[str, Any]]) -> list[Intent]:
 def find(directory: str, operation: Operation, subject: str = "") -> Intent | None:
     by_key = {(each.operation, each.subject): each for each in unfinished(directory)}
     return by_key.get((operation, subject))
+
+
+def subjects(directory: str, operation: Operation) -> list[str]:
+    return [each.subject for each in unfinished(directory) if each.operation == operation]
 
 
 def incomplete_data(directory: str) -> Intent | None:
@@ -130,6 +137,10 @@ def exclusive(directory: str, progress: Progress, scope: str = "plan") -> Iterat
             progress.say("Waiting for another operation on the cluster: see `raykube status`.")
             fcntl.flock(lock, fcntl.LOCK_EX)
         yield
+
+
+def is_plan_locked(directory: str) -> bool:
+    return is_active(directory, "plan")
 
 
 def is_own_file(path: Path) -> bool:

@@ -6,13 +6,13 @@ from cluster.compose import ClusterSpec
 from cluster.lifecycle import intents, shutdown, start
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.errors import InvalidRequest, StoreLost
+from cluster.lifecycle.hosts import ray_access
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
 from cluster.lifecycle.store import (
     store_client,
     store_directories,
     store_recovery,
-    store_relocation,
 )
 
 
@@ -49,7 +49,7 @@ def _check_needed(cluster: ClusterSpec) -> None:
     )
     if serving.issuperset(groups):
         raise unnecessary
-    with store_relocation.reaching(cluster) as directories:
+    with ray_access.reaching(cluster) as directories:
         cluster = store_directories.adopt_ids(cluster, directories)
         lost = store_recovery.lost_stores(cluster, directories)
     if not lost:

@@ -11,11 +11,15 @@ from actors import certificates
 from actors.errors import MachineAway
 from actors.repairs import Repair
 from cluster.compose import ClusterSpec
+from cluster.compose.control_plane_hosts import MOVABLE
 from cluster.compose.store_access import KINDS
 from cluster.lifecycle import requests
 from raftstore.failures import Reason
 
-WITHOUT_NODES = (*KINDS, "api-server", "controller-manager", "scheduler", "fleet")
+MUST_MOVE, BETTER_HOST = "MustMove", "BetterHost"
+"""The reasons of `placement_review`."""
+SETTLING_S = 10.0
+"""The delay of a move that is not urgent, because hosts often join at almost the same time."""
 REPLAYING_S = 10.0
 """How long restarts may try to apply an entry before the member is replaced."""
 
@@ -41,9 +45,11 @@ def of_supervisor(cluster: ClusterSpec) -> Iterator[Repair]:
     if cluster.members > 1:
         yield repair(KINDS, Reason.DATA_DAMAGED, requests.ReplaceMember("{name}"))
         yield repair(KINDS, Reason.ENTRY_NOT_APPLIED, requests.ReplaceMember("{name}"), REPLAYING_S)
+    yield repair((), MUST_MOVE, requests.ReconcilePlacement("{name}"))
+    yield repair((), BETTER_HOST, requests.ReconcilePlacement("{name}"), SETTLING_S)
     if grace_s := cluster.machine_grace_period_s:
         replace_host = requests.ReplaceHost("{machine}")
-        yield repair(WITHOUT_NODES, MachineAway.failure_reason, replace_host, grace_s)
+        yield repair(MOVABLE, MachineAway.failure_reason, replace_host, grace_s)
 
 
 def has_damaged_data(member: Mapping[str, Any]) -> bool:

@@ -53,6 +53,12 @@ class ReplaceHost:
 
 
 @dataclass(frozen=True)
+class ReconcilePlacement:
+    first_move: str
+    """The occasion, for the log. The operation plans all its moves itself."""
+
+
+@dataclass(frozen=True)
 class TakeOver:
     pass
 
@@ -66,6 +72,7 @@ Request = (
     | RenewCertificates
     | ReplaceMember
     | ReplaceHost
+    | ReconcilePlacement
     | TakeOver
 )
 

@@ -103,7 +103,7 @@ def _end(
     if (head := ray_head.find(cluster.folder)) is not None:
         ray_head.end(head)
     elif address := startup.ray_address_of(cluster):
-        work = partial(_end_elsewhere, cluster, address, known, elsewhere, force)
+        work = partial(_end_elsewhere, cluster, address, known, elsewhere, progress, force=force)
         try:
             missing = timeouts.within(FORCED_ELSEWHERE_S if force else ELSEWHERE_S, "Ray", work)
         except HostUnavailable:
@@ -160,7 +160,13 @@ def _release_reservations(cluster: ClusterSpec) -> None:
 
 
 def _end_elsewhere(
-    cluster: ClusterSpec, address: str, known: Sequence[HostRecord], end_pods: EndPods, force: bool
+    cluster: ClusterSpec,
+    address: str,
+    known: Sequence[HostRecord],
+    end_pods: EndPods,
+    progress: Progress,
+    *,
+    force: bool,
 ) -> list[HostRecord]:
     """Stop the cluster on the other hosts, and return the hosts that were unreachable."""
     from actors.hosts import ray as ray_host
@@ -181,16 +187,35 @@ def _end_elsewhere(
     try:
         ray_host.end_namespace(cluster.name)
         live = ray_host.machines()
+        terminated = _terminated(cluster, others, live)
+        if skipped := {each.machine.address for each in others if each.machine.pin in terminated}:
+            progress.warn(
+                f"skipping {', '.join(sorted(skipped))}, which Ray has released or drained"
+            )
+        others = [each for each in others if each.machine.pin not in terminated]
+        live = [host for host in live if host.pin not in terminated]
         if not force and any(placement.find(each.machine, live) is None for each in others):
             # Keep the files, so that a retry works on every host.
             end_pods = host_cleanup.halt_pods
         if others and end_pods is host_cleanup.remove_cluster:
             _record_removal(cluster)
         for each in came:
-            _end_on(cluster, each, live, host_cleanup.remove_cluster, force)
+            _end_on(cluster, each, live, host_cleanup.remove_nodes, force)
         return [each for each in others if not _end_on(cluster, each, live, end_pods, force)]
     finally:
         ray_host.disconnect()
+
+
+def _terminated(
+    cluster: ClusterSpec, records: Sequence[HostRecord], live: Sequence[Machine]
+) -> set[str]:
+    """Return the pins of the hosts that are being terminated or have been."""
+    from actors.hosts import ray as ray_host
+
+    deadlines = ray_host.drain_deadlines()
+    draining = {host.pin for host in live if host.node_id in deadlines}
+    absent = {each.machine.pin for each in records if placement.find(each.machine, live) is None}
+    return draining | (absent if cluster.ray_autoscaling else absent & ray_host.reclaimed_hosts())
 
 
 def _end_on(

@@ -7,7 +7,7 @@ import contextlib
 import logging
 from pathlib import Path
 
-from actors import discovery, files, replica
+from actors import discovery, files, ports, replica
 from actors.component import ActorSpec, Config, Health
 from actors.errors import ActorError
 from actors.placement import Machine, find
@@ -79,7 +79,7 @@ class Standby:
             except (ActorError, TimeoutError):
                 self._problem = "the supervisor does not respond"
                 if await self._is_supervisor_lost():
-                    self._takeover.report(ActorSpec("standby", "standby", ()), _LOST)
+                    self._take_over()
             except OSError as error:
                 self._problem = f"failed to write the replica: {error}"
             await self._clock.sleep(POLL_S)
@@ -101,6 +101,13 @@ class Standby:
             log.info("replica updated, term %d", known.term.number)
         copies.demote(self._folder, known.term, known.cluster)
         discovery.publish(directory, picture)
+        # A supervisor on a draining host names its successor once it changes no more files.
+        successor = picture["supervisor"]["facts"].get("placement", {}).get("successor")
+        if successor and ports.is_this_host(successor):
+            self._take_over()
+
+    def _take_over(self) -> None:
+        self._takeover.report(ActorSpec("standby", "standby", ()), _LOST)
 
     async def _is_supervisor_lost(self) -> bool:
         from actors.hosts import ray as ray_host

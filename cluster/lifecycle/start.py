@@ -207,6 +207,7 @@ def _launch(
         progress.warn(loss)
     relocate_pod_records(cluster)
     is_inside = namespaces.INSIDE in os.environ
+    cluster = added_actors.without_removed_nodes(cluster)
     cluster = clusters.save(replace(added_actors.with_fleets(cluster), in_namespaces=is_inside))
     ray_address = ray_address or startup.ray_address_of(cluster)
     return startup.start(cluster, ray_address, None, deadline, progress, fallbacks=fallbacks)

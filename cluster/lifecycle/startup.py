@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from actors import control, state_files
+from actors import added, control, state_files
 from actors.errors import ActorError
 from actors.group import KEPT
 from actors.hosts import ray_head, ray_lean
@@ -31,8 +31,14 @@ from cluster.lifecycle.directory import (
     key_files,
     state,
 )
-from cluster.lifecycle.errors import AlreadyExists, NotReady
-from cluster.lifecycle.hosts import localhost_port, pod_networks, shared_home, shared_hosts
+from cluster.lifecycle.errors import AlreadyExists, LifecycleError, NotReady
+from cluster.lifecycle.hosts import (
+    initial_placement,
+    localhost_port,
+    pod_networks,
+    shared_home,
+    shared_hosts,
+)
 from cluster.lifecycle.intents import Operation
 from cluster.lifecycle.progress import Progress
 from cluster.rootless import namespaces
@@ -95,8 +101,10 @@ def _launch(
     """Launch the cluster on the Ray cluster that this process is connected to."""
     from actors.hosts import ray as ray_host
 
-    live = ray_host.machines()
-    own = ray_host.own_machine(live)  # The host of the cluster directory.
+    own = ray_host.own_machine(ray_host.machines())  # The host of the cluster directory.
+    live = [own] if address == cluster.ray_address else ray_host.schedulable_machines()
+    if own not in live:
+        raise LifecycleError("Ray is draining this host", hint="run the command on another host")
     if _has_started(cluster):
         supervisors.end_own(cluster, own)
     if ray_host.is_running(cluster.name):
@@ -104,14 +112,19 @@ def _launch(
             f"the Ray cluster at {address} already runs a raykube cluster named {cluster.name}",
             hint="choose another --name",
         )
-    cluster, used = shared_home.hosts_for_start(cluster, live, progress)
-    there = [machine for machine in used if not machine.away]
     is_new = not _has_started(cluster)
-    hosts = pod_networks.probe(cluster, there, is_private=address == cluster.ray_address)
+    cluster = initial_placement.for_ray_cluster(cluster, live, is_new=is_new)
+    cluster, used = shared_home.hosts_for_start(cluster, live, progress)
+    if is_new:
+        used = control_plane_hosts.first_hosts(cluster, used, own)
+    there = [machine for machine in used if not machine.away]
+    hosts = pod_networks.probe(cluster, there or [own], is_private=address == cluster.ray_address)
     cluster = pod_networks.settled(cluster, hosts, fallbacks, is_new=is_new)
     if is_new:
         cluster = control_plane_hosts.assign(shared_hosts.new(cluster, used, own), used)
-    cluster = shared_hosts.with_ports(cluster, used, is_new=is_new)
+    else:
+        cluster = initial_placement.for_restart(cluster, used, live)
+    cluster = shared_hosts.with_ports(cluster, used, is_new=is_new, later=live)
     if not ray_host.has_actors(cluster.name, "api-server-"):  # Adopted servers keep their ports.
         cluster = localhost_port.assign(cluster, used, progress)
     cluster = clusters.save(located(cluster, own, address))
@@ -119,14 +132,14 @@ def _launch(
     if is_new:
         cluster = _found_stores(cluster, used, keys, restore, progress)
     else:
-        cluster = _open_stores(cluster, used, progress)
+        cluster = _open_stores(cluster, used, live, progress)
     plan = compose.plan(cluster, used, keys)
     if cluster.home:
         servers = [each.machine for each in (*plan.layout.api_servers, *plan.layout.schedulers)]
         component_settings.check_hosts(cluster, [host for host in there if host in servers])
     save(cluster, plan, address)
     added_actors.renew(cluster, plan)
-    host_records.remember(cluster.folder, plan, used, own)
+    host_records.remember(cluster.folder, plan, used, own, live)
     if not ray_host.has_actors(cluster.name, "store-"):  # Otherwise running actors are adopted.
         installation.record(cluster)
         intents.discard(cluster.folder, Operation.UPGRADE, Operation.RENEW)
@@ -161,7 +174,10 @@ def _found_stores(
 
 
 def _open_stores(
-    cluster: compose.ClusterSpec, used: Sequence[Machine], progress: Progress
+    cluster: compose.ClusterSpec,
+    used: Sequence[Machine],
+    live: Sequence[Machine],
+    progress: Progress,
 ) -> compose.ClusterSpec:
     """Check that the stores have their data, or rebuild them if this start is a recovery."""
     from cluster.lifecycle.store import store_directories
@@ -172,7 +188,7 @@ def _open_stores(
 
         cluster = store_directories.adopt_ids(cluster, directories)
         with progress.step("Rebuilding the store"):
-            return store_recovery.rebuild(cluster, used, progress)
+            return store_recovery.rebuild(cluster, used, progress, live=live)
     host_records.check(compose.layout(cluster, used))
     cluster = store_directories.adopt_ids(cluster, directories)
     store_directories.check_quorum(cluster, directories)
@@ -220,7 +236,7 @@ def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> 
         renewed.unlink()  # The plan has newer certificates.
     key_files.write(cluster, plan.keys)
     client_files.save(cluster, plan)
-    state_files.write_durable(Path(cluster.path("ray-address")), ray_address.encode())
+    state.record_ray_address(cluster.folder, ray_address)
     names = "\n".join(actor.name for actor in plan.actors)
     state_files.write_durable(Path(cluster.path("actors")), names.encode())
 
@@ -240,7 +256,11 @@ def actor_names(cluster: compose.ClusterSpec) -> list[str]:
 
 def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
     """Wait until all components are ready. Raises LifecycleError naming those that are not."""
-    expected = actor_names(cluster) + supervisors.standby_names(cluster)
+    # The supervisor finishes an interrupted move only after the caller has unlocked the plan.
+    skipped = intents.subjects(cluster.folder, Operation.MOVE)
+    skipped += [spec.name for spec in added.read(cluster.folder) if spec.kind == added.REMOVED]
+    names = actor_names(cluster) + supervisors.standby_names(cluster)
+    expected = [name for name in names if name not in skipped]
     with progress.step(f"Waiting until {len(expected)} components are ready"):
         while missing := unready(states := components(cluster.folder), expected):
             _check_stores(cluster, states)

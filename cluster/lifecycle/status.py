@@ -106,17 +106,33 @@ def problems(
             yield text, hint
 
 
-def fatal_hosts(picture: Mapping[str, Any]) -> Iterator[str]:
-    """Name each host whose loss would stop a cluster that spans several hosts."""
+def fatal_hosts(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
+    """Name each host whose loss would stop a cluster that spans several hosts, or may do so."""
     hosts = {name: entry.get("host", "").partition("=")[2] for name, entry in picture.items()}
-    if len({*hosts.values()} - {""}) < 2:
+    if len({*hosts.values()} - {""}) < 2 and not cluster.grows:
         return
-    members = {name: host for name, host in hosts.items() if picture[name]["kind"] == "store"}
-    for host, names in control_plane_hosts.fatal_hosts(members).items():
+    members = {
+        name: host for name, host in sorted(hosts.items()) if picture[name]["kind"] == "store"
+    }
+    fatal = control_plane_hosts.fatal_hosts(members)
+    for host, names in fatal.items():
         yield (
             f"The store would not survive the loss of {host}, which has {', '.join(names)}. "
-            "Keep backups elsewhere (--backup-dir), or create the cluster on three durable hosts."
+            f"Keep backups elsewhere (--backup-dir), or {_how_to_spread(cluster)}."
         )
+    head = state.head_address(cluster).rpartition(":")[0]
+    if head and head not in fatal:
+        yield f"Without Ray's head on {head}, the cluster stops until `raykube up --resume` runs."
+
+
+def _how_to_spread(cluster: ClusterSpec) -> str:
+    if cluster.members == 1:
+        return "create the cluster with --members 3"
+    if cluster.control_plane_selector:
+        return f"give Ray three hosts that match {cluster.control_plane_selector}"
+    if cluster.ray_autoscaling and cluster.min_hosts < 3:
+        return "use --min-hosts 3 with two permanent workers"
+    return "give Ray three hosts that are not spot hosts"
 
 
 def reminders(cluster: ClusterSpec, *, is_running: bool) -> Iterator[tuple[str, str]]:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from actors import added, control, fencing, replica, state_files
+from actors import added, control, fencing, replica
 from actors.component import ActorSpec
 from actors.errors import ActorError, HostUnavailable
 from actors.placement import Machine, find
@@ -29,6 +28,7 @@ if TYPE_CHECKING:
 MUTEX = "start of a supervisor"
 ASK_S = 30.0
 TAKEOVER_S = 300.0
+_REVIEW = "cluster.lifecycle.hosts.placement_review:review"
 _TERMS = "cluster.compose.term_record:exchange"
 
 
@@ -42,7 +42,7 @@ def reporting_errors(name: str) -> Iterator[None]:
 
 
 def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
-    """Save the actor specs in the cluster directory, so that a standby supervisor can take over."""
+    """Save the actor specs in the cluster directory, and return the supervisor's arguments."""
     planned = {actor.name for actor in plan.actors}  # A saved spec would override the plan.
     others = [
         spec
@@ -50,23 +50,22 @@ def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
         if spec.kind not in per_host.KINDS and spec.name not in planned
     ]
     added.write(cluster.folder, [*others, *per_host.actors(cluster, plan.layout)])
-    if cluster.home:
-        saved = {"actors": [added.to_dict(actor) for actor in plan.actors]}
-        state_files.write_record(Path(cluster.path(copies.PLAN)), saved)
-    return _next_term(cluster, plan.actors)
+    added.write_plan(cluster.folder, plan.actors)
+    return _next_term(cluster)
 
 
-def _next_term(cluster: ClusterSpec, actors: Sequence[ActorSpec]) -> Plan:
+def _next_term(cluster: ClusterSpec) -> Plan:
     from actors.hosts.ray import Plan
 
     term = replica.begin_term(cluster.folder, cluster.home) if cluster.home else None
     return Plan(
         cluster.name,
         cluster.folder,
-        tuple(actors),
+        None,
         tuple(repairs.of_supervisor(cluster)),
         term,
         _TERMS,
+        _REVIEW if term else "",
     )
 
 
@@ -169,9 +168,15 @@ def _take_over(name: str, folder: str) -> fencing.Term:
 
     ray_host.connect(state.recorded_ray_address(copies.best(folder)) or "auto", name)
     with _exclusive(name):
-        live = ray_host.machines()
-        own = ray_host.own_machine(live)
-        found = newest_copy(folder, hosts_of(folder, live), own, complete=True)
+        live = ray_host.schedulable_machines()
+        own = ray_host.own_machine(ray_host.machines())
+        if find(own, live) is None:
+            raise ActorError("Ray is draining this host")
+        # A supervisor on a draining host has just updated this replica, and little time remains.
+        known = Machine.pinned(copies.version(copies.best(folder)).term.host)
+        is_announced = find(known, ray_host.machines()) is not None and find(known, live) is None
+        hosts = [] if is_announced else hosts_of(folder, live)
+        found = newest_copy(folder, hosts, own, complete=True)
         assert found is not None, "this host has a copy"
         holder, version, _ = found
         last = Machine.pinned(version.term.host)
@@ -189,9 +194,6 @@ def _take_over(name: str, folder: str) -> fencing.Term:
         copies.promote(folder, copy, own.pin, own.address)
         cluster = clusters.load(name)
         added_actors.move_controller(cluster)
-        saved = json.loads(copy.contents[copies.PLAN])
-        actors = [added.from_dict(actor) for actor in saved["actors"]]
-        plan = _next_term(cluster, actors)
-        ray_host.launch(plan, own.pin, TAKEOVER_S)
+        ray_host.launch(_next_term(cluster), own.pin, TAKEOVER_S)
         intents.discard(folder, Operation.REPLACE_SUPERVISOR)
     return replica.read_term(folder)[0]

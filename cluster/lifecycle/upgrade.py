@@ -18,6 +18,7 @@ from cluster import compose
 from cluster.lifecycle import installation, intents, rolling_restart, startup, supervisors
 from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (
+    added_actors,
     certificate_files,
     clusters,
     host_records,
@@ -26,6 +27,7 @@ from cluster.lifecycle.directory import (
     state,
 )
 from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.hosts import initial_placement
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
 from cluster.rootless import namespaces, uplink
@@ -126,11 +128,15 @@ def replace_supervisor(
     from actors.hosts import ray as ray_host
     from cluster.lifecycle.store.store_directories import Directories, adopt_ids
 
+    live = ray_host.machines()
+    cluster = initial_placement.for_ray_cluster(cluster, live, is_new=False)
+    cluster = added_actors.without_removed_nodes(cluster)
     cluster = adopt_ids(cluster, Directories.in_ray(cluster, hosts.used))
     cluster = clusters.save(startup.located(cluster, hosts.own, hosts.ray_address))
     plan = compose.plan(cluster, hosts.used, key_files.read(cluster, hosts.used))
     startup.save(cluster, plan, hosts.ray_address)
-    host_records.remember(cluster.folder, plan, hosts.used, hosts.own)
+    host_records.remember(cluster.folder, plan, hosts.used, hosts.own, live)
+    added_actors.follow_addresses(cluster)
     with intents.running(cluster.folder, Intent(Operation.REPLACE_SUPERVISOR, "start")):
         ray_host.relieve(supervisors.prepare(cluster, plan), hosts.own.pin, deadline.left_s())
     return plan

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from actors.seams import Seams
 from cluster.client import Client, ClientError
@@ -115,15 +115,17 @@ class Registration:
     Deleted objects are recreated, but changes by users are preserved.
     """
 
-    def __init__(self, client: Client, seams: Seams, wanted: list[tuple[str, Object]]) -> None:
-        self._client, self._seams, self._wanted = client, seams, wanted
+    def __init__(
+        self, client: Client, seams: Seams, objects: Callable[[], list[tuple[str, Object]]]
+    ) -> None:
+        self._client, self._seams, self._objects = client, seams, objects
         self.replaced = False
         """Whether the APIService points to another server, such as prometheus-adapter."""
 
     async def run(self) -> None:
         """Reconcile the objects until cancelled."""
         while True:
-            kept = [await self._keep(resource, obj) for resource, obj in self._wanted]
+            kept = [await self._keep(resource, obj) for resource, obj in self._objects()]
             await self._seams.clock.sleep(AGAIN_S if all(kept) else RETRY_S)
 
     async def _keep(self, resource: str, obj: Object) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any
 
+from actors import discovery
 from actors.component import Config, Health
 from actors.seams import Seams
 from actors.settings import POSITIVE, read
@@ -65,10 +66,17 @@ class MetricsServer:
         self.address = f"{host}:{self._listener.port}"
         self._scraper.start()
         started = meta.format_micro_time(seams.clock.wall())
-        wanted = registration.objects(host, self._listener.port, started)
-        wanted += registration.scrape_services(settings.scrape_targets or {})
+        own_objects = registration.objects(host, self._listener.port, started)
+
+        def objects() -> list[tuple[str, dict[str, Any]]]:
+            targets = {
+                component: discovery.addresses(own.addresses_file, component) or initial
+                for component, initial in (settings.scrape_targets or {}).items()
+            }
+            return [*own_objects, *registration.scrape_services(targets)]
+
         self._tasks = Tasks(seams.clock)
-        self._registration = registration.Registration(self._client, seams, wanted)
+        self._registration = registration.Registration(self._client, seams, objects)
         self._tasks.keep("registration", self._registration.run)
 
     async def health(self) -> Health:

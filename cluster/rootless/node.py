@@ -99,21 +99,33 @@ class NodeUplink:
         self._tasks, self._is_running = Tasks(), True
 
     async def start(self, seams: Seams, config: Config) -> None:
+        from cluster.client.config import ClientConfig  # Commands import this module too.
+
         settings = read(NodeUplinkSettings, config)
         own = namespaces.read(Path(settings.data_dir))
         assert own is not None
         uplink, for_pods = Uplink(own), ip_network(settings.api_range)
-        servers = enumerate(map(urlsplit, settings.client["servers"]), API_SERVERS_AT)
-        relays = [(str(for_pods[index]), url.hostname, url.port) for index, url in servers]
-        relays += settings.metrics_relays
-        fields = {"client": settings.client, "api_relays": relays, **settings.uplink}
-        await asyncio.to_thread(uplink.request, "configure", **fields)
+        client = ClientConfig.from_dict(settings.client)
+        relayed: tuple[str, ...] = ()
+
+        async def configure() -> None:
+            nonlocal relayed
+            urls = client.current_servers()
+            servers = enumerate(map(urlsplit, urls), API_SERVERS_AT)
+            relays = [(str(for_pods[index]), url.hostname, url.port) for index, url in servers]
+            relays += settings.metrics_relays
+            fields = {"client": settings.client, "api_relays": relays, **settings.uplink}
+            await asyncio.to_thread(uplink.request, "configure", **fields)
+            relayed = urls
 
         async def monitor() -> None:
             while self._is_running:
                 await seams.clock.sleep(_CHECK_S)
                 self._is_running = await asyncio.to_thread(uplink.is_running)
+                if self._is_running and client.current_servers() != relayed:
+                    await configure()
 
+        await configure()
         self._tasks.keep("uplink monitor", monitor)
 
     async def stop(self) -> None:

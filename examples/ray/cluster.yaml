@@ -1,6 +1,6 @@
 # Ray on machines of your own, and raykube on it. Fill in the addresses, then from a clone of raykube:
 #   RAY_UP_enable_autoscaler_v2=0 ray up examples/ray/cluster.yaml   # the newer one counts the head as a worker
-#   ray exec examples/ray/cluster.yaml "raykube up --ray-address auto --nodes auto"
+#   ray exec examples/ray/cluster.yaml "cat raykube-up.log"
 #   ray rsync-down examples/ray/cluster.yaml '~/.kube/config' kubeconfig
 cluster_name: raykube
 provider:
@@ -21,8 +21,10 @@ setup_commands:
 
 head_start_ray_commands:
   - ray stop
-  # What Ray's head knows is on its disk: the cluster outlives its end.
-  - RAY_gcs_storage=rocksdb RAY_gcs_storage_path=/var/lib/ray-head ray start --head --port=6379 --autoscaling-config=~/ray_bootstrap_config.yaml
+  # With its state on disk, Ray's head can restart without restarting the workers.
+  - RAY_gcs_storage=rocksdb RAY_gcs_storage_path=$HOME/ray-head ray start --head --port=6379 --autoscaling-config=~/ray_bootstrap_config.yaml
+  # This creates the cluster, or resumes it from the workers if the head is new. It waits for them in the background.
+  - setsid --fork raykube up --ray-address auto --nodes auto --resume --min-hosts 3 --wait 30m >~/raykube-up.log 2>&1 </dev/null
 worker_start_ray_commands:
   - ray stop
   - ray start --address=$RAY_HEAD_IP:6379

@@ -1,7 +1,7 @@
 # Ray by KubeRay, and raykube on it. Fill in the image: see Dockerfile.
 #   kubectl apply -f examples/ray/raycluster.yaml
 #   head=$(kubectl get pod -l ray.io/cluster=raykube,ray.io/node-type=head -o name)
-#   kubectl exec $head -- raykube up --ray-address auto --nodes auto
+#   kubectl exec $head -- sh -c 'cat ~/raykube-up.log'
 #   kubectl exec $head -- raykube kubeconfig > kubeconfig
 #   kubectl port-forward $head 6443 &
 #   kubectl --kubeconfig=kubeconfig --server=https://localhost:6443 get nodes
@@ -19,6 +19,16 @@ spec:
           image: REGISTRY/raykube
           securityContext: {privileged: true, runAsUser: 0}   # optional: see docs/guides/without-root.md
           resources: {requests: {cpu: "2", memory: 4Gi}, limits: {cpu: "2", memory: 4Gi}}
+          env: [{name: RAYKUBE_HOME, value: /var/lib/raykube}]
+          volumeMounts: [{name: raykube, mountPath: /var/lib/raykube}]
+          lifecycle:
+            postStart:   # This creates the cluster, or resumes it from the workers if the head is new.
+              exec:
+                command:
+                - bash
+                - -c
+                - setsid --fork raykube up --ray-address auto --nodes auto --resume --min-hosts 3 --wait 30m >~/raykube-up.log 2>&1 </dev/null
+        volumes: [{name: raykube, emptyDir: {}}]
   workerGroupSpecs:
   - groupName: workers
     replicas: 2
@@ -32,3 +42,8 @@ spec:
           image: REGISTRY/raykube
           securityContext: {privileged: true, runAsUser: 0}
           resources: {requests: {cpu: "2", memory: 4Gi}, limits: {cpu: "2", memory: 4Gi}}
+          env: [{name: RAYKUBE_HOME, value: /var/lib/raykube}]
+          volumeMounts: [{name: raykube, mountPath: /var/lib/raykube}]
+        # A worker's container exits when the head is lost. It restarts with the store in this volume.
+        restartPolicy: Always
+        volumes: [{name: raykube, emptyDir: {}}]

@@ -13,6 +13,8 @@ import jsonschema
 import yaml
 from packaging.requirements import Requirement
 
+from actors.hosts.ray_autoscaling import can_shrink
+
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples" / "ray"
 
@@ -35,3 +37,10 @@ def test_the_image_has_the_ray_that_raykube_needs() -> None:
     [version] = re.findall(r"^FROM rayproject/ray:([\d.]+)-", text, re.MULTILINE)
     assert version in needed.specifier
     assert example("raycluster.yaml")["spec"]["rayVersion"] == version
+
+
+def test_the_launchers_hosts_are_fixed_unless_it_allows_fewer_workers() -> None:
+    from ray.autoscaler._private.util import prepare_config
+
+    assert not can_shrink(prepare_config(example("cluster.yaml")))
+    assert can_shrink(prepare_config(example("cluster.yaml") | {"min_workers": 1}))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from actors.hosts import python_environment
 from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import USAGE, CommandError
@@ -71,3 +73,26 @@ def max_nodes(options: UpOptions) -> int:
     if limit < options.nodes:
         raise CommandError(f"--max-nodes {limit} is less than --nodes {options.nodes}", code=USAGE)
     return limit
+
+
+def placement(options: UpOptions) -> dict[str, Any]:
+    """Return the fields of the spec that choose among Ray's hosts. Raises CommandError."""
+    selector = options.control_plane_selector
+    if not options.ray_address and (selector or options.ray_autoscaling or options.min_hosts > 1):
+        text = "--control-plane-selector, --ray-autoscaling and --min-hosts need --ray-address"
+        raise CommandError(text, code=USAGE)
+    if selector:
+        from cluster.machinery import errors, selectors
+
+        try:
+            selectors.parse_labels(selector)
+        except errors.BadRequest as error:
+            hint = "write it as for kubectl: 'pool=system' or 'pool in (a,b)'"
+            raise CommandError(
+                f"--control-plane-selector: {error}", hint=hint, code=USAGE
+            ) from None
+    return {
+        "control_plane_selector": selector,
+        "ray_autoscaling": options.ray_autoscaling if options.ray_address else False,
+        "min_hosts": options.min_hosts,
+    }

@@ -40,6 +40,12 @@ _FIELDS = {
 
 def run(options: UpOptions) -> None:
     progress = Progress(quiet=options.quiet)
+    if options.resume:
+        from cluster.cli.creation import resuming
+
+        if (remaining := resuming.prepare(options, progress)) is None:
+            return
+        options = remaining
     launch = _create if create.is_name_free(options.name) else _start_again
     starting.report(lambda: launch(options, progress), progress)
 
@@ -174,6 +180,7 @@ def _settings(options: UpOptions) -> dict[str, Any]:
         "local_registry": options.local_registry,
         **({"api_port": options.api_port} if options.api_port else {}),
         "max_nodes": most,
+        **cloud.placement(options),
         "share_resources": cloud.shares_resources(options),
         "allow_ray_access": options.allow_ray_access,
         "machine_grace_period_s": options.host_grace_period,

@@ -27,6 +27,10 @@ class UpOptions:
     local_registry: int
     host_grace_period: float
     max_nodes: int
+    control_plane_selector: str
+    ray_autoscaling: bool | None
+    min_hosts: int
+    resume: bool
     share_resources: bool | None
     allow_ray_access: bool
     simulated_nodes: int

@@ -151,10 +151,11 @@ def _check_stopped(cluster: ClusterSpec) -> None:
     """Raise the error with which a start would refuse a single host's damaged directory."""
     if not cluster.store_ids or startup.ray_address_of(cluster):
         return
-    from cluster.lifecycle.store import store_directories, store_relocation
+    from cluster.lifecycle.hosts import ray_access
+    from cluster.lifecycle.store import store_directories
 
     key_files.read(cluster, [])
-    with store_relocation.reaching(cluster) as directories:
+    with ray_access.reaching(cluster) as directories:
         store_directories.check_quorum(cluster, directories, reads_logs=True)
 
 

@@ -1,15 +1,17 @@
-"""Warnings in `raykube status` about lost hosts, memory and an unreachable Ray head."""
+"""Warnings in `raykube status` about hosts, memory and an unreachable Ray head."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Iterator, Mapping
 from typing import Any
 
 from actors.hosts import ray_memory
 from actors.supervision import Phase
-from cluster.compose import ClusterSpec
+from actors.tasks import wait_for
+from cluster.compose import ClusterSpec, per_host
 from cluster.lifecycle import status
 from cluster.lifecycle.directory import state
+from cluster.lifecycle.errors import LifecycleError
 
 
 def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
@@ -22,7 +24,11 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
             "`raykube start` once Ray runs on all hosts again"
         )
     yield from away(picture)
-    yield from status.fatal_hosts(picture)
+    yield from status.fatal_hosts(cluster, picture)
+    facts = picture.get("supervisor", {}).get("facts", {}).get("placement", {})
+    yield from placement(facts)
+    if cluster.ray_autoscaling and facts:
+        yield from held_hosts(cluster, picture, facts["head"], _node_holds(cluster))
     if killed := [name for name in picture if picture[name].get("last_error") == ray_memory.KILLED]:
         yield (
             f"Cause of the last restart of {', '.join(sorted(killed))}: {ray_memory.KILLED}.\n"
@@ -41,3 +47,51 @@ def away(picture: Mapping[str, Any]) -> Iterator[str]:
         yield f"{machine} has left the Ray cluster, with {names}: `ray start` there brings it back"
         if set(missing.values()) - {"node"}:
             yield f"  if it is lost: `raykube replace-host {machine}` moves its components"
+
+
+def placement(facts: Mapping[str, Any]) -> Iterator[str]:
+    for host in facts.get("draining", ()):
+        yield f"Ray is draining {host}."
+    if move := facts.get("next_move"):
+        yield f"Next move: {move}. If it stays pending, see `raykube logs supervisor`."
+    elif names := facts.get("unselected"):
+        yield f"On hosts that do not match --control-plane-selector: {', '.join(names)}."
+
+
+def held_hosts(
+    cluster: ClusterSpec, picture: Mapping[str, Any], head: str, holds: Mapping[str, str]
+) -> Iterator[str]:
+    """Say why Ray's autoscaler cannot stop each worker. `holds` has the reasons by node."""
+    by_host: dict[str, list[str]] = {}
+    for name, entry in sorted(picture.items()):
+        if entry["phase"] != Phase.AWAY and entry["kind"] not in per_host.KINDS:
+            by_host.setdefault(entry["host"].partition("=")[2], []).append(name)
+    by_host.pop(head, None)
+    for host, names in sorted(by_host.items()):
+        if others := [name for name in names if picture[name]["kind"] != "node"]:
+            reason = ", ".join(others)
+        elif not cluster.each_machine and names[0] in cluster.node_names:
+            reason = f"{names[0]}, one of --nodes {cluster.nodes}"
+        elif (hold := holds.get(names[0])) is None:
+            reason = f"{names[0]}, whose use is unknown"
+        else:
+            reason = f"{hold} on {names[0]}" if hold else f"{names[0]}, until its idle timeout"
+        yield f"{host} is held for {reason}."
+
+
+def _node_holds(cluster: ClusterSpec) -> dict[str, str]:
+    # Most clusters do not need these slow imports.
+    from cluster.client import Client
+    from cluster.lifecycle.api_client import with_api
+    from cluster.machinery.node_matching import HELD_FOR
+
+    def list_nodes(api: Client) -> Awaitable[dict[str, Any]]:
+        nodes = api.list("nodes", label_selector="!raykube.dev/fleet", metadata_only=True)
+        return wait_for(nodes, status.STALE_S)
+
+    try:
+        nodes = [node["metadata"] for node in with_api(cluster, list_nodes)["items"]]
+    except (LifecycleError, OSError):
+        return {}
+    held = [node for node in nodes if HELD_FOR in (node.get("annotations") or {})]
+    return {node["name"]: node["annotations"][HELD_FOR] for node in held}

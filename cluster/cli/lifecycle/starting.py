@@ -49,8 +49,10 @@ def report(operation: Callable[[], start.Started | None], progress: Progress) ->
             f"warning: pods have no CPU limits, and only sampled memory limits\n  remedy: {remedy}"
         )
     _report_host(cluster, progress)
-    for risk in status.fatal_hosts(startup.components(cluster.folder)):
+    for risk in status.fatal_hosts(cluster, startup.components(cluster.folder)):
         progress.say(risk)
+    if cluster.is_elastic:
+        progress.say("Ray's autoscaler stops idle hosts, so workers get nodes when pods need them.")
     if not target:
         progress.say(f"Set kubectl's current context to {kubeconfig.context_name(cluster.name)}")
     progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")

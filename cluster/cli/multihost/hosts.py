@@ -68,8 +68,9 @@ def run(**options: Any) -> None:
 
 @hosts.command("off", epilog=EXIT_CODES)
 @HOST
+@click.option("--discard", is_flag=True, help="Also erase its disk and change its address.")
 def off(**options: Any) -> None:
-    """Power off a host: all its processes are killed. Its home directory is kept."""
+    """Power off a host: all its processes are killed. By default, its home directory is kept."""
     _run("off", **options)
 
 

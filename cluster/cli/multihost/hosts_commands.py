@@ -97,9 +97,11 @@ def run(number: int, command: tuple[str, ...]) -> None:
     os.execvpe(words[0], words, environment)
 
 
-def off(number: int) -> None:
+def off(number: int, discard: bool = False) -> None:
     hosts = _running(number)
     hosts.power_off(number)
+    if discard:
+        hosts.discard(number)
     _keep(hosts)
 
 

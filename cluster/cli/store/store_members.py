@@ -14,6 +14,7 @@ from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose.store_access import AUX, MAIN, group_of
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.hosts import moves
 from cluster.lifecycle.store import store_client
 from raftstore.client import StoreClient
 from raftstore.types import Member
@@ -73,7 +74,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool) -> Non
     from cluster.lifecycle.store import store_replace
 
     cluster = clusters.load(name)
-    if store_replace.replace_member(name, member, wait, Progress(), if_foreign=if_foreign):
+    if moves.replace_member(name, member, wait, Progress(), if_foreign=if_foreign):
         click.echo(f"{member} is in sync again and votes")
         for directory in store_replace.set_aside(cluster, member):
             click.echo(f"its old data is kept in {directory} and can be deleted")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from actors import added
+from actors import added, discovery
 from actors.component import ActorSpec
 from actors.placement import Machine
 from cluster import compose
@@ -52,3 +52,23 @@ def with_fleets(cluster: compose.ClusterSpec) -> compose.ClusterSpec:
     """
     fleets = [spec for spec in added.read(cluster.folder) if spec.kind == "fleet"]
     return replace(cluster, fleets=max(cluster.fleets, len(fleets)))
+
+
+def without_removed_nodes(cluster: compose.ClusterSpec) -> compose.ClusterSpec:
+    """Return the spec without those of its first nodes that were removed with their hosts."""
+    removed = {spec.name for spec in added.read(cluster.folder) if spec.kind == added.REMOVED}
+    gaps = [index for index in cluster.node_indices if f"node-{index}" in removed]
+    if not gaps or not cluster.each_machine:
+        return cluster
+    removed_nodes = sorted([*cluster.removed_nodes, *gaps])
+    return replace(cluster, nodes=cluster.nodes - len(gaps), removed_nodes=removed_nodes)
+
+
+def follow_addresses(cluster: compose.ClusterSpec) -> None:
+    """Let the actors that an older release has added find an API server that moves."""
+    specs = [added.to_dict(spec) for spec in added.read(cluster.folder)]
+    configs = [component["config"] for spec in specs for component in spec["components"]]
+    for config in configs if cluster.home else ():
+        for key in {"client", "node_client"} & config.keys():
+            config[key]["addresses_file"] = cluster.path(discovery.ADDRESSES_COPY)
+    added.write(cluster.folder, map(added.from_dict, specs))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from actors import state_files
+from actors import discovery, state_files
 from cluster import compose
+from cluster.compose.layout import published_addresses
 from cluster.compose.store_access import AUX, GROUPS
 from cluster.lifecycle.directory import kubeconfig
 
@@ -17,19 +18,22 @@ def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
     )
     kubeconfig.write(Path(cluster.path("kubeconfig")), config)
     _save_store_client(cluster, plan)
-    if cluster.etcd:
-        _save_etcd_environment(cluster, plan)
+    save_addresses(cluster, plan)
 
 
 def _save_store_client(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """Write the credentials and addresses that `raykube store` and etcdctl use."""
+    """Write the credentials that `raykube store` and etcdctl use."""
     for ending, content in (("crt", plan.store_client.certificate), ("key", plan.store_client.key)):
         state_files.write_durable(Path(cluster.path("pki", f"store-client.{ending}")), content)
-    save_members(cluster, plan)
 
 
-def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """Write the addresses of the store members."""
+def save_addresses(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
+    """Write the addresses that change when a replica moves to another host."""
+    if cluster.home:
+        by_kind = published_addresses(cluster, plan.layout) | {"api-server": plan.layout.api_urls}
+        state_files.write_record(cluster.path(discovery.ADDRESSES), by_kind)
+    if cluster.etcd:
+        _save_etcd_environment(cluster, plan)
     for group in GROUPS:
         peers = plan.layout.addresses_of(group, group.peer_port)
         clients = plan.layout.addresses_of(group, group.client_port)

@@ -22,7 +22,7 @@ class HostRecord:
     """A host of the cluster, as recorded in the cluster directory.
 
     `here` is true for the host where `raykube up` ran, which holds the cluster directory.
-    `came_later` is true for a host that was not in the initial layout but now runs a store member.
+    `came_later` is true for a host that was not in the initial layout but has run a replica since.
     """
 
     machine: Machine
@@ -31,14 +31,21 @@ class HostRecord:
     came_later: bool = False
 
 
-def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) -> None:
+def remember(
+    folder: str, plan: Plan, found: Sequence[Machine], own: Machine, live: Sequence[Machine] = ()
+) -> None:
     """Write the list of the cluster's hosts to the cluster directory.
 
-    Hosts without a node are included, because they also hold the cluster's keys.
+    Hosts without a node are included, because they also hold the cluster's keys. So are the
+    hosts in `live` that replicas have left.
     """
     pins = {machine.pin for machine in found}
-    members = *plan.layout.members, *plan.layout.aux_members
-    later = [*{m.machine.pin: m.machine for m in members if m.machine.pin not in pins}.values()]
+    former = [each.machine for each in recall(folder) if each.came_later]
+    hosts = [own, *filter(None, (find(host, live) for host in former))]
+    hosts += [
+        find(each.machine, [*live, *former]) or each.machine for each in plan.layout.control_plane
+    ]
+    later = [*{host.pin: host for host in hosts if host.pin not in pins}.values()]
     rows = [
         asdict(machine)
         | {

@@ -65,6 +65,10 @@ def head_address(cluster: ClusterSpec) -> str:
     return state_files.read_disposable(cluster.path(_HEAD_FILE), bytes.decode) or ""
 
 
+def record_ray_address(folder: str, address: str) -> None:
+    state_files.write_durable(Path(folder, "ray-address"), address.encode())
+
+
 def recorded_ray_address(folder: str) -> str:
     """Return the Ray address of the cluster's last start, or "" if that is unknown."""
     return state_files.read_disposable(Path(folder, "ray-address"), bytes.decode) or ""

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from actors.placement import Machine
+from actors import replica
 from actors.process_metrics import open_files
 from cluster.compose import HOME, copies
 from cluster.kubelet.runtimes import reap
@@ -103,8 +103,18 @@ def is_foreign(folder: str) -> bool:
     return any(names for _, _, names in os.walk(folder))
 
 
-def remove_from(host: Machine, folder: str, nodes: Sequence[str]) -> None:
-    """Run `remove_cluster` on another host. Raises HostUnavailable or OSError."""
-    from actors.hosts import ray as ray_host
+def check_free(folder: str, cluster_id: str) -> None:
+    """Raise FileExistsError if a cluster would overwrite files that are not its own."""
+    if is_foreign(folder):
+        raise FileExistsError(f"{folder} is not a cluster's directory: move it elsewhere")
+    has_copy = copies.is_primary(folder) or copies.has_replica(folder)
+    if has_copy and replica.read_term(copies.best(folder))[1] != cluster_id:
+        raise FileExistsError(f"{folder} has another cluster of this name: move it elsewhere")
 
-    ray_host.ask(host, f"{__name__}:{remove_cluster.__name__}", folder, nodes)
+
+def remove_nodes(folder: str, nodes: Sequence[str]) -> None:
+    """Remove nodes from this host, and the whole directory unless it has a store member's data."""
+    if any(Path(folder, "store").glob("*")):
+        end_pods(folder, nodes)
+    else:
+        remove_cluster(folder, nodes)

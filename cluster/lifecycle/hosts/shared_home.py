@@ -14,7 +14,7 @@ from pathlib import Path
 
 from actors import control, files, ports
 from actors.placement import Machine, find
-from cluster.compose import ClusterSpec, copies, store_access
+from cluster.compose import ClusterSpec, control_plane_hosts, copies, store_access
 from cluster.lifecycle.directory import host_records
 from cluster.lifecycle.errors import AlreadyExists
 from cluster.lifecycle.hosts import host_cleanup, shared_hosts
@@ -47,7 +47,8 @@ def hosts_for_start(
     for address in ports.addresses(cluster.folder) - {host.address for host in former}:
         ports.release(cluster.folder, address)
     cluster = with_nodes(cluster, [node for record in joined for node in record.nodes])
-    return shared_hosts.with_ports(replace(cluster, moved={}, ports={}), hosts, is_new=True), hosts
+    cluster = control_plane_hosts.assign(replace(cluster, moved={}, ports={}), hosts)
+    return shared_hosts.with_ports(cluster, hosts, is_new=True), hosts
 
 
 def have_changed(former: Sequence[Machine], live: Sequence[Machine]) -> bool:

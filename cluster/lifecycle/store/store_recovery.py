@@ -11,16 +11,14 @@ import asyncio
 import os
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from actors.placement import Machine, find
+from actors.placement import Machine
 from actors.seams.disk import SystemDisk
 from cluster import compose
-from cluster.compose import ClusterSpec
-from cluster.compose.control_plane_hosts import best_host
+from cluster.compose import ClusterSpec, control_plane_hosts
 from cluster.compose.store_access import MAIN, StoreGroup
 from cluster.lifecycle import intents
 from cluster.lifecycle.errors import StoreLost
@@ -62,6 +60,8 @@ def rebuild(
     used: Sequence[Machine],
     progress: Progress,
     locate: Locate = Directories.in_ray,
+    *,
+    live: Sequence[Machine] = (),
 ) -> ClusterSpec:
     """Rebuild the lost stores, and return the saved spec. This is idempotent.
 
@@ -74,12 +74,16 @@ def rebuild(
         progress.say("   a majority of the store has its data, so nothing is rebuilt")
     for group, copies in lost.items():
         backup = _save_survivor(cluster, group, former, copies, progress)
-        cluster = _relocated(cluster, group, former, used)
+        if not all(map(former.is_reachable, former.members_of(group))):
+            cluster = control_plane_hosts.without_absent_hosts(cluster, used, live, [group.kind])
+            cluster = shared_hosts.with_ports(cluster, used, is_new=False, later=live)
         directories = locate(cluster, used)
         peers = compose.layout(cluster, used).addresses_of(group, group.peer_port)
         for member in peers:
             directories.call(member, discard_staged)
-            intents.discard(cluster.folder, Operation.REPLACE_MEMBER, subject=member)
+            intents.discard(
+                cluster.folder, Operation.REPLACE_MEMBER, Operation.MOVE, subject=member
+            )
         store_id = store_backup.distribute(
             backup, directories, peers, suffix=_STAGED, bump_revision=REVISION_BUMP
         )
@@ -118,23 +122,6 @@ def _save_survivor(
 def _empty_export() -> Iterator[Any]:
     head, _ = ReplicatedState().cut()
     yield head
-
-
-def _relocated(
-    cluster: ClusterSpec, group: StoreGroup, directories: Directories, used: Sequence[Machine]
-) -> ClusterSpec:
-    """Return a spec that assigns the members of lost hosts to the remaining hosts."""
-    members = compose.layout(cluster, used).members_of(group)
-    taken = [each.machine for each in members if directories.is_reachable(each.name)]
-    if len(taken) == len(members):
-        return cluster
-    later = [host for host in taken if find(host, used) is None]
-    hosts = [host for host in (*used, *later) if not host.away]
-    for member in members:
-        if not directories.is_reachable(member.name):
-            taken.append(best_host(taken, hosts))
-            cluster = replace(cluster, moved=cluster.moved | {member.name: taken[-1].pin})
-    return shared_hosts.with_ports(cluster, used, is_new=False, later=later)
 
 
 def _install_all(cluster: ClusterSpec, directories: Directories) -> None:

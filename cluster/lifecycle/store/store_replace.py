@@ -9,6 +9,7 @@ and repeated. The store rejects any change that would lose its quorum.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,16 +18,19 @@ from pathlib import Path
 from typing import Any
 
 from actors import added, control
+from actors.component import ActorSpec
 from actors.errors import ActorError
+from actors.supervision import Phase
 from cluster import compose
 from cluster.compose import store_access
 from cluster.compose.store_access import MemberAddresses
 from cluster.lifecycle import intents, startup
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError, NotReady
+from cluster.lifecycle.hosts import ray_access
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
-from cluster.lifecycle.store import store_client, store_relocation
+from cluster.lifecycle.store import store_client
 from raftstore import survivors
 from raftstore.client import StoreClient
 from raftstore.errors import (
@@ -68,18 +72,21 @@ def replace_member(
     group = store_access.group_of(member)
     if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member]), group):
         return False
-    if not store_relocation.is_away(cluster, member):
-        if is_automatic or if_foreign:
-            _check_expendable(cluster, member)
-        # The plan stays unlocked, because a start or an upgrade may be waiting for this member.
+    if is_automatic or if_foreign:
+        _check_expendable(cluster, member)
+    require_majority(cluster, member)
+    intent = Intent(Operation.REPLACE_MEMBER, f"store replace-member {member}", subject=member)
+    # The plan stays unlocked, because a start or an upgrade may be waiting for this member.
+    with (
+        intents.exclusive(cluster.folder, progress, "members"),
+        intents.running(cluster.folder, intent),
+    ):
         return rebuild(cluster, member, wait_s, progress)
-    with intents.exclusive(cluster.folder, progress):
-        return rebuild(clusters.load(name), member, wait_s, progress)
 
 
 def _check_expendable(cluster: compose.ClusterSpec, member: str) -> None:
     """Raise LifecycleError if the member may have data that the running store lacks."""
-    with store_relocation.reaching(cluster) as directories:
+    with ray_access.reaching(cluster) as directories:
         copy = directories.call(member, survivors.inspect_directory)
     reason = store_client.run(cluster, partial(reason_to_keep, copy), store_access.group_of(member))
     if reason:
@@ -96,27 +103,32 @@ async def reason_to_keep(copy: survivors.Copy, client: StoreClient) -> str:
     return survivors.reason_to_keep(copy, format_id(members.cluster_id), max(indexes, default=0))
 
 
-def rebuild(cluster: compose.ClusterSpec, member: str, wait_s: float, progress: Progress) -> bool:
-    """Do the work of `replace_member`. If the member must move, the caller locks the plan."""
+def require_majority(cluster: compose.ClusterSpec, member: str) -> None:
     store_client.run(cluster, _check_majority, store_access.group_of(member))
-    intent = Intent(Operation.REPLACE_MEMBER, f"store replace-member {member}", subject=member)
-    with (
-        intents.exclusive(cluster.folder, progress, "members"),
-        intents.running(cluster.folder, intent),
-    ):
-        replaced = _rebuild(cluster, member, wait_s, progress)
-        store_relocation.move_per_host_actors(clusters.load(cluster.name))
-    return replaced
 
 
-def _rebuild(cluster: compose.ClusterSpec, member: str, wait_s: float, progress: Progress) -> bool:
+def remove_members(cluster: compose.ClusterSpec, names: Sequence[str]) -> None:
+    """Remove members from their common store, unless they are removed already."""
     places = store_access.all_places(cluster.folder)
-    moved = None
-    if store_relocation.is_away(cluster, member):
-        with progress.step(f"Choosing another host for {member}"):
-            moved = store_relocation.move(cluster, member)
-        places = store_access.all_places(cluster.folder)
-        progress.say(f"   its address is now {places[member].peer}")
+
+    async def work(client: StoreClient) -> None:
+        for name in names:
+            if member := await _find(client, name, places[name]):
+                await _remove(client, name, member, SILENT_S)
+
+    store_client.run(cluster, work, store_access.group_of(names[0]))
+
+
+def rebuild(
+    cluster: compose.ClusterSpec,
+    member: str,
+    wait_s: float,
+    progress: Progress,
+    *,
+    moved: ActorSpec | None = None,
+) -> bool:
+    """Rebuild a member, on another host if it has `moved`. The caller locks the members."""
+    places = store_access.all_places(cluster.folder)
 
     def configure(settings: dict[str, Any]) -> None:
         request = {"verb": "configure", "name": member, "settings": settings}
@@ -131,12 +143,15 @@ def _rebuild(cluster: compose.ClusterSpec, member: str, wait_s: float, progress:
 
     def is_broken() -> bool:
         entry = startup.components(cluster.folder).get(member, {})
-        return moved is not None or entry.get("reason") in _BROKEN
+        return entry.get("reason") in _BROKEN
+
+    def is_away() -> bool:
+        return bool(startup.components(cluster.folder).get(member, {}).get("phase") == Phase.AWAY)
 
     async def work(client: StoreClient) -> bool:
         place = places[member]
         return await Replacement(
-            client, member, place, configure, progress, wait_s, is_broken=is_broken
+            client, member, place, configure, progress, wait_s, is_broken=is_broken, is_away=is_away
         ).run()
 
     return store_client.run(cluster, work, store_access.group_of(member))
@@ -155,6 +170,34 @@ async def _check_majority(client: StoreClient) -> Members:
         return await client.member_list()
     except Unavailable as error:
         raise no_majority(error) from error
+
+
+async def _find(client: StoreClient, name: str, place: MemberAddresses) -> Member | None:
+    """Find a member in the store's member list.
+
+    Match by address first, since a member that has not started has no name, and then by name,
+    since its address may have changed.
+    """
+    members = (await _check_majority(client)).members
+    known = [m for m in members if place.peer in m.peer_addresses]
+    return next(iter(known + [m for m in members if m.name == name]), None)
+
+
+async def _remove(client: StoreClient, name: str, member: Member, wait_s: float) -> None:
+    """Remove a member. A new leader refuses that until the other members have responded to it."""
+    deadline_s = time.monotonic() + wait_s
+    while True:
+        try:
+            with contextlib.suppress(MemberNotFound):
+                await client.member_remove(member.id)
+            return
+        except (UnhealthyCluster, NotEnoughStarted) as error:
+            if time.monotonic() >= deadline_s:
+                raise LifecycleError(
+                    f"{name} cannot be removed: that would cost the store its majority ({error})",
+                    hint="start the other members first, then try again",
+                ) from error
+        await asyncio.sleep(POLL_S)
 
 
 def no_majority(error: Unavailable) -> LifecycleError:
@@ -185,13 +228,15 @@ class Replacement:
     silent_s: float = SILENT_S
     is_broken: Callable[[], bool] = lambda: False
     """Whether the member itself reports that it must be replaced."""
+    is_away: Callable[[], bool] = lambda: False
+    """Whether the member's host has left the Ray cluster."""
 
     async def run(self) -> bool:
         """Replace the member, and return whether that was necessary.
 
         Raises LifecycleError or StoreError.
         """
-        found = await self._found()
+        found = await _find(self.client, self.name, self.place)
         if found is not None and await self._is_healthy(found):
             if not found.learner:
                 return False
@@ -201,23 +246,13 @@ class Replacement:
             await self._promote(found)
         return True
 
-    async def _found(self) -> Member | None:
-        """Find the member in the store's member list.
-
-        Match by address first, since a member that has not started has no name, and then by name,
-        since its address may have changed.
-        """
-        members = (await self._members()).members
-        known = [m for m in members if self.place.peer in m.peer_addresses]
-        return next(iter(known + [m for m in members if m.name == self.name]), None)
-
     async def _members(self) -> Members:
         return await _check_majority(self.client)
 
     async def _begin_again(self, found: Member | None) -> Member:
         if found is not None and found.name:
             with self.progress.step(f"Removing {self.name} ({found.id:x})"):
-                await self._remove(found)
+                await _remove(self.client, self.name, found, self.silent_s)
             found = None
         if found is None:
             with self.progress.step(f"Adding {self.name} again as a learner"):
@@ -226,17 +261,6 @@ class Replacement:
             cluster = f"{(await self._members()).cluster_id:x}"
             self.configure({"identity": {"cluster": cluster, "member": f"{found.id:x}"}})
         return found
-
-    async def _remove(self, found: Member) -> None:
-        try:
-            await self.client.member_remove(found.id)
-        except MemberNotFound:
-            return
-        except (UnhealthyCluster, NotEnoughStarted) as error:
-            raise LifecycleError(
-                f"{self.name} cannot be removed: that would cost the store its majority ({error})",
-                hint="start the other members first, then try again",
-            ) from error
 
     async def _add(self) -> Member:
         deadline_s = time.monotonic() + self.silent_s
@@ -285,6 +309,9 @@ class Replacement:
         refusal: StoreError | None = None
         while time.monotonic() < deadline_s:
             status = await self._status()
+            if status is None and self.is_away():
+                text = f"the host of {self.name} has left the Ray cluster"
+                raise NotReady(text, hint="repeat the command to choose another host")
             if self._answers(status, found):
                 self.progress.detail(f"at entry {status.applied_index}" if status else "")
                 try:

@@ -9,7 +9,6 @@ import pytest
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli.inspection import logs, status_warnings
-from cluster.compose.control_plane_hosts import best_host
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import forwarding, host_selection, shared_hosts
@@ -47,11 +46,6 @@ def test_a_log_is_read_from_its_end(tmp_path: Path) -> None:
     assert list(logs.lines(str(tmp_path / "log"), False, 2)) == ["b\nc\n"]
 
 
-def test_a_member_moves_to_the_host_with_the_fewest_members() -> None:
-    assert best_host([A, B], [A, B, C]) == C
-    assert best_host([A, B], [B, A]) == A
-
-
 def test_a_moved_member_is_planned_on_its_new_host_and_the_others_stay() -> None:
     spec = compose.ClusterSpec("one", "/var/lib/one", 16, moved={"store-1": C.pin})
     addresses = [one.address for one in compose.layout(spec, [A, B]).members]
@@ -76,3 +70,17 @@ def test_a_cluster_gets_a_network_that_is_free_on_all_its_hosts() -> None:
         shared_hosts.free_network(16, set(clusters.NETWORKS))
     first, second = clusters.create("one"), clusters.create("two")
     assert shared_hosts.networks(second.folder, False) == [first.network]
+
+
+def test_status_says_why_each_autoscaled_worker_is_held() -> None:
+    spec = compose.ClusterSpec("one", "/none", 16, each_machine=True, ray_autoscaling=True)
+    hosts = {"store-0": A, "store-1": B, "node-1": B, "node-2": C}
+    picture = {
+        name: {"host": host.pin, "phase": "running", "kind": name[:-2]}
+        for name, host in hosts.items()
+    }
+    assert [*status_warnings.held_hosts(spec, picture, A.address, {"node-2": "pod a/b"})] == [
+        "10.0.0.2 is held for store-1.",
+        "10.0.0.3 is held for pod a/b on node-2.",
+    ]
+    assert "unknown" in [*status_warnings.held_hosts(spec, picture, A.address, {})][1]

@@ -30,6 +30,8 @@ def cleaned(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr(ray_host, "disconnect", lambda: None)
     monkeypatch.setattr(ray_host, "end_namespace", lambda _cluster: None)
     monkeypatch.setattr(ray_host, "machines", lambda: [ONE])
+    monkeypatch.setattr(ray_host, "drain_deadlines", dict)
+    monkeypatch.setattr(ray_host, "reclaimed_hosts", set)
     monkeypatch.setattr(ray_host, "ask", ask)
     return told
 
@@ -65,3 +67,15 @@ def test_force_removes_a_cluster_despite_an_unreachable_host(
     shutdown.delete(cluster, Progress(), force=True)
     assert cleaned == []
     assert clusters.names() == []
+
+
+def test_a_reclaimed_host_is_skipped_with_a_warning(
+    cluster: compose.ClusterSpec,
+    cleaned: list[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(ray_host, "reclaimed_hosts", lambda: {TWO.pin})
+    messages: list[str] = []
+    shutdown.delete(cluster, Progress(lambda event: messages.append(event.text)))
+    assert (cleaned, clusters.names()) == ([], [])
+    assert f"skipping {TWO.address}" in messages[0]

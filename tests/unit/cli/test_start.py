@@ -169,7 +169,7 @@ def test_a_directory_is_idle_only_if_it_is_shared_and_unlocked(nodes: int) -> No
     cluster = clusters.create("one", members=1, nodes=nodes, home=ONE.pin)
     plan = compose.plan(cluster, [ONE, TWO])
     host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)
-    client_files.save_members(cluster, plan)
+    client_files.save_addresses(cluster, plan)
     assert not shared_home.is_idle(cluster)
     ports.reserve(cluster.folder, TWO.address, {})
     lock = files.share_lock(Path(cluster.path(control.LOCK)))

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import json
 import socket
 
 import pytest
@@ -392,3 +393,22 @@ def test_streams_from_a_server_that_went_silent_are_ended(http_server, http_answ
     monkeypatch.setattr(transport, "SILENT_S", 0.3)
     monkeypatch.setattr(transport, "PROBE_S", 0.05)
     run_without_stalls(run())
+
+
+def test_a_client_follows_its_only_server_to_a_new_address(with_server, http_answer, tmp_path):
+    async def handler(method, path, query, headers, body, writer):
+        http_answer(writer, 201, {})
+
+    async def test(http, direct):
+        addresses, former = tmp_path / "addresses.json", f"http://127.0.0.1:{free_port()}"
+        client = Client(ClientConfig((former,), addresses_file=str(addresses)), system_seams())
+        namespace = {"metadata": {"name": "a"}}
+        addresses.write_bytes(b"\0\0")
+        with pytest.raises(Unreachable, match=former):
+            await client.create("namespaces", namespace)
+        addresses.write_text(json.dumps({"api-server": direct.config.servers}))
+        await client.create("namespaces", namespace)
+        assert http.requests == 1
+        await client.close()
+
+    with_server(handler, test)

@@ -72,8 +72,22 @@ def test_a_new_node_helps_only_pods_that_lack_capacity() -> None:
 
 
 def test_a_node_with_only_daemon_pods_is_idle() -> None:
-    assert scaling.is_idle([pod(owner="DaemonSet")])
-    assert not scaling.is_idle([pod(owner="DaemonSet"), pod()])
+    assert not scaling.held_for([pod(owner="DaemonSet")], [])
+    assert scaling.held_for([pod(owner="DaemonSet"), pod()], []) == f"pod {meta.key(pod())}"
+
+
+def test_a_local_volume_holds_its_node() -> None:
+    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
+    affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}}
+    volume = {"metadata": {"name": "data"}, "spec": {"nodeAffinity": affinity}}
+    assert scaling.nodes_of_volume(volume) == ["node-2"]
+    assert scaling.nodes_of_volume({"spec": {}}) == []
+    assert scaling.held_for([], [volume]) == "local volume data"
+
+
+def test_a_host_is_counted_for_only_as_many_pods_as_fit_together() -> None:
+    large, small = pod(cpu="5"), pod(cpu="3")
+    assert scaling.pack(GPU, None, [large, large, small]) == [large, small]
 
 
 @pytest.mark.parametrize(
@@ -95,3 +109,16 @@ def test_unknown_settings_are_refused() -> None:
     assert scaling.settings({"idleSeconds": 60}) == 60.0
     with pytest.raises(ValueError, match="expected idleSeconds"):
         scaling.settings({"idle": 60})
+
+
+def test_a_workload_that_leaves_its_new_node_empty_waits_ever_longer_for_another() -> None:
+    stuck, sibling, other = ({"metadata": {"ownerReferences": [{"uid": uid}]}} for uid in "aab")
+    backoff = scaling.ScaleUpBackoff()
+    for delay_s in (300, 600):
+        backoff.added("node-1", [stuck])
+        backoff.settled("node-1", 0.0, is_empty=True)
+        assert backoff.due([stuck, sibling, other], delay_s - 1) == [other]
+        assert backoff.due([stuck], delay_s) == [stuck]
+    backoff.added("node-1", [stuck])
+    backoff.settled("node-1", 0.0, is_empty=False)
+    assert backoff.due([sibling], 0.0) == [sibling]

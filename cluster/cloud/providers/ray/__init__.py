@@ -17,6 +17,7 @@ from cluster.cloud.providers.ray.draining import HostDrains
 from cluster.cloud.providers.ray.hosts import Hosts
 from cluster.cloud.providers.ray.instances import RayInstances
 from cluster.cloud.providers.ray.joining import MachineNodes
+from cluster.compose import ClusterSpec
 from cluster.controllers.framework import Context, Controller
 from cluster.machinery import config_files
 from cluster.machinery.address_pools import Pool
@@ -33,7 +34,7 @@ def provider(context: Context) -> Provider:
     if pool:
         balancers = Addresses(context.client, Pool(pool))
     controllers: list[type[Controller]] = [HostDrains]
-    if spec["max_nodes"]:
+    if spec["max_nodes"] or ClusterSpec.from_dict(spec).is_elastic:
         controllers.append(RayAutoscaler)
     if spec["each_machine"]:
         controllers.append(MachineNodes)

@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 from abc import abstractmethod
+from collections.abc import Iterable, Mapping
+from functools import cached_property
+from typing import Any
 
 from actors.errors import ActorError
+from actors.placement import Machine
 from cluster import compose
-from cluster.cloud.interface import CloudContext, CloudError
+from cluster.client.informer import Informer
+from cluster.cloud.interface import CloudContext, CloudError, Object
+from cluster.cloud.providers.ray import scaling
 from cluster.cloud.providers.ray.instances import RayInstances
 from cluster.controllers.framework import Controller, Result
+from cluster.controllers.storage.volume_protection import VOLUMES
+from cluster.lifecycle.nodes.joined_hosts import add_node
+from cluster.machinery import meta
 
 ALL = "machines"
 """The only key."""
@@ -39,6 +48,33 @@ class MachinesController(Controller):
         except ActorError as error:
             raise CloudError(str(error)) from error
         return Result(self.look_s)
+
+    async def _actors(self) -> dict[str, Any]:
+        """Return the state of the cluster's actors, including the supervisor."""
+        from actors.hosts import ray as ray_host
+
+        return dict(await ray_host.ask_supervisor(self._growth.spec.name, {"verb": "status"}))
+
+    async def _add_node(
+        self, host: Machine, actors: Iterable[str], labels: Mapping[str, str]
+    ) -> str:
+        """Start a node under a name that no actor, Node or local volume refers to."""
+        taken = {*actors, *self._growth.spec.node_names}
+        taken.update(map(meta.name, self.informers.of("nodes").list()))
+        taken.update(*map(scaling.nodes_of_volume, self._volumes.list()))
+        return await add_node(self._growth, host, taken, labels)
+
+    async def _remove_actor(self, name: str) -> None:
+        from actors.hosts import ray as ray_host
+
+        await ray_host.ask_supervisor(self._growth.spec.name, {"verb": "remove", "name": name})
+
+    @cached_property
+    def _volumes(self) -> Informer:
+        return self.informers.indexed(VOLUMES, "local", scaling.nodes_of_volume)
+
+    def _local_volumes(self, node: str) -> list[Object]:
+        return list(self._volumes.by_index("local", node))
 
     @abstractmethod
     async def look(self) -> None:

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster.cloud.interface import CloudContext, CloudError
+from cluster.cloud.providers.ray import scaling
 from cluster.cloud.providers.ray.controller import MachinesController
 from cluster.controllers.framework import Watch
-from cluster.lifecycle.nodes.joined_hosts import add_node
+from cluster.controllers.storage.volume_protection import VOLUMES
 
 RETURN_S = 86400.0
-"""How long a node name is reserved for a host that has left."""
+"""How long a node name is reserved for a host that has left and may return."""
 
 
 class MachineNodes(MachinesController):
@@ -33,22 +34,33 @@ class MachineNodes(MachinesController):
         self._away = Away()
 
     def watches(self) -> Sequence[Watch]:
-        return []
+        return [Watch(kind, lambda _obj: ()) for kind in ("nodes", VOLUMES)]
 
     async def look(self) -> None:
         from actors.hosts import ray as ray_host
         from actors.hosts import ray_reservations
 
-        picture = await ray_host.ask_supervisor(self._growth.spec.name, {"verb": "picture"})
+        cluster, picture = self._growth.spec, await self._actors()
         nodes = {name: entry["host"] for name, entry in picture.items() if entry["kind"] == "node"}
-        for name in self._away.lost(away(picture), self.clock.now()):
-            request = {"verb": "remove", "name": name}
-            await ray_host.ask_supervisor(self._growth.spec.name, request)
-            await asyncio.to_thread(ray_reservations.release_all, self._growth.spec.name, name)
+        reclaimed = await asyncio.to_thread(ray_host.reclaimed_hosts) if away(picture) else ()
+
+        def reserved_s(name: str) -> float:
+            is_terminated = cluster.ray_autoscaling or nodes[name] in reclaimed
+            if is_terminated and not self._local_volumes(name):
+                return min(RETURN_S, cluster.machine_grace_period_s or RETURN_S)
+            return RETURN_S
+
+        for name in self._away.lost(away(picture), self.clock.now(), reserved_s):
+            await self._remove_actor(name)
+            await asyncio.to_thread(ray_reservations.release_all, cluster.name, name)
+        hosts = await asyncio.to_thread(ray_host.schedulable_machines)
+        if cluster.is_elastic:  # The autoscaler adds the other hosts' nodes when pods need them.
+            permanent = scaling.permanent_hosts(picture, hosts)
+            hosts = [host for host in hosts if host.pin in permanent]
         failures = []
-        for machine in without_node(await self._instances.live(), nodes.values()):
+        for machine in without_node(hosts, nodes.values()):
             try:
-                name = await add_node(self._growth, machine, nodes, {})
+                name = await self._add_node(machine, nodes, {})
             except (ActorError, ImportError, OSError, IndexError) as error:
                 # Either raykube is not installed there, or no pod CIDR is left.
                 failures.append(f"{machine.address}: {error}")
@@ -64,12 +76,17 @@ class Away:
     def __init__(self) -> None:
         self._since_s: dict[str, float] = {}
 
-    def lost(self, nodes: Iterable[str], now_s: float) -> list[str]:
+    def lost(
+        self,
+        nodes: Iterable[str],
+        now_s: float,
+        limit_s: Callable[[str], float] = lambda _: RETURN_S,
+    ) -> list[str]:
         """Given the nodes whose hosts are missing, return those that have been missing for too
         long.
         """
         self._since_s = {name: self._since_s.get(name, now_s) for name in nodes}
-        return [name for name, since_s in self._since_s.items() if now_s - since_s > RETURN_S]
+        return [name for name, since_s in self._since_s.items() if now_s - since_s > limit_s(name)]
 
 
 def away(picture: Mapping[str, Any]) -> list[str]:

@@ -5,9 +5,10 @@ This module does no I/O.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from actors.backoff import exponential_s
 from actors.placement import Machine, same
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.host import node_object
@@ -21,6 +22,7 @@ Bundle = dict[str, float]
 _SHAPES_MAX = 50
 START_S, SETTLED_S = 900.0, 15.0
 """How long a node may take to start, as in the cluster autoscaler, and then to receive pods."""
+_BACKOFF_S = 300.0, 7200.0
 _MEMORY_SHARE = 0.7
 """Ray reports only the share of a host's memory that its object store does not use."""
 _OVER = ("Succeeded", "Failed")
@@ -100,9 +102,49 @@ def free_machines(live: Iterable[Machine], used: Iterable[Machine]) -> list[Mach
     return sorted(free, key=lambda each: (each.host, each.address))
 
 
-def is_idle(pods: Iterable[Object]) -> bool:
-    """Whether a node has only per-node pods, such as DaemonSet pods, and can be removed."""
-    return all(map(_is_everywhere, pods))
+def held_for(pods: Iterable[Object], volumes: Iterable[Object]) -> str:
+    """Say why a node with these pods and local volumes must stay, or return "" if it is idle."""
+    reasons = {
+        "pod": [meta.key(pod) for pod in pods if not _is_everywhere(pod)],
+        "local volume": [meta.name(volume) for volume in volumes],
+    }
+    return ", ".join(
+        f"{kind} {min(names)}{' and others' if len(names) > 1 else ''}"
+        for kind, names in reasons.items()
+        if names
+    )
+
+
+def nodes_of_volume(volume: Object) -> list[str]:
+    """Return the values in a volume's node affinity. For a local volume, one is its node's name."""
+    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
+    return [
+        value
+        for term in required.get("nodeSelectorTerms") or ()
+        for each in (*(term.get("matchExpressions") or ()), *(term.get("matchFields") or ()))
+        if each["operator"] == "In"
+        for value in each["values"]
+    ]
+
+
+def permanent_hosts(actors: Mapping[str, Any], live: Iterable[Machine]) -> set[str]:
+    """Return the pins of the hosts that Ray's autoscaler would not stop even without a node."""
+    held = {entry["host"] for entry in actors.values() if entry["kind"] != "node"}
+    return held | {host.pin for host in live if host.is_head}
+
+
+def pack(
+    machine: Machine, free: Mapping[str, float] | None, pods: Iterable[Object]
+) -> list[Object]:
+    """Return pods that fit on a host together. For `free`, see `fits`."""
+    packed: list[Object] = []
+    used: Bundle = {}
+    for pod in pods:
+        total = used | {name: used.get(name, 0) + amount for name, amount in bundle(pod).items()}
+        if fits(machine, total, free):
+            packed.append(pod)
+            used = total
+    return packed
 
 
 def _is_everywhere(pod: Object) -> bool:
@@ -122,8 +164,46 @@ def is_new(node: Object, now_s: float) -> bool:
     return now_s - meta.parse_time(ready["lastTransitionTime"]) < SETTLED_S
 
 
-def settings(given: Mapping[str, Any]) -> float:
+class ScaleUpBackoff:
+    """Delays further nodes for a workload whose last new node has stayed empty.
+
+    `helps` does not know every reason why a pod is unschedulable, such as a missing claim.
+    """
+
+    def __init__(self) -> None:
+        self._trials: dict[str, set[str]] = {}
+        """The workloads for which each new node was added."""
+        self._failures: dict[str, tuple[int, float]] = {}
+        """By workload: the number of nodes that stayed empty, and the time of the next attempt."""
+
+    @property
+    def new_nodes(self) -> list[str]:
+        return [*self._trials]
+
+    def added(self, node: str, pods: Iterable[Object]) -> None:
+        self._trials[node] = set(map(_workload, pods))
+
+    def settled(self, node: str, now_s: float, *, is_empty: bool) -> None:
+        for workload in self._trials.pop(node):
+            count, _ = self._failures.pop(workload, (0, now_s))
+            if is_empty:
+                self._failures[workload] = count + 1, now_s + exponential_s(count + 1, *_BACKOFF_S)
+
+    def due(self, pods: Sequence[Object], now_s: float) -> list[Object]:
+        """Given all unschedulable pods, return those that may get a new node."""
+        workloads = set(map(_workload, pods))
+        self._failures = {key: each for key, each in self._failures.items() if key in workloads}
+        delayed = {key for key, (_, next_s) in self._failures.items() if next_s > now_s}
+        return [pod for pod in pods if _workload(pod) not in delayed]
+
+
+def _workload(pod: Object) -> str:
+    owners = pod["metadata"].get("ownerReferences") or [pod["metadata"]]
+    return str(owners[0]["uid"])
+
+
+def settings(given: Mapping[str, Any], *, is_elastic: bool = False) -> float:
     """Return `idleSeconds` from `--cloud-config`. Raises ValueError."""
     if unknown := sorted(set(given) - {"idleSeconds"}):
         raise ValueError(f"{unknown[0]} is not supported here; expected idleSeconds")
-    return float(given.get("idleSeconds", 600.0))
+    return float(given.get("idleSeconds", 60.0 if is_elastic else 600.0))

@@ -1,0 +1,70 @@
+"""Compares a running cluster's placement with Ray's hosts. The caller is connected to Ray."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from actors.repairs import Review
+from cluster.compose import ClusterSpec
+from cluster.compose.control_plane_hosts import MOVABLE, NODE, Move, Planner, Replica
+from cluster.compose.layout import is_single_host
+from cluster.lifecycle import intents
+from cluster.lifecycle.directory import host_records, spec_file
+from cluster.lifecycle.intents import Operation
+from cluster.lifecycle.repairs import BETTER_HOST, MUST_MOVE
+
+
+def observe(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Planner:
+    from actors.hosts import ray as ray_host
+
+    live, deadlines = ray_host.machines(), ray_host.drain_deadlines()
+    replicas = [
+        # An experiment's fault postpones the moves that can wait.
+        Replica(name, entry["host"], entry["ready"] and not entry["facts"].get("faults"))
+        for name, entry in picture.items()
+        if entry["kind"] in (*MOVABLE, NODE)
+    ]
+    draining = {host.pin for host in live if host.node_id in deadlines}
+    absent = {each.host for each in replicas} - {host.pin for host in live}
+    lost: set[str] = set()
+    if absent and cluster.machine_grace_period_s:
+        # A host that was Ray's head has been replaced by the current head.
+        records = host_records.recall(cluster.folder) if any(h.is_head for h in live) else []
+        heads = {each.machine.pin for each in records if each.machine.is_head}
+        lost = absent & (heads | ray_host.reclaimed_hosts())
+    return Planner(cluster, replicas, live, draining, lost)
+
+
+def next_move(planner: Planner) -> Move | None:
+    """Return the move that was interrupted, or else the planner's next move."""
+    for replica in planner.movable():
+        if intent := intents.find(planner.cluster.folder, Operation.MOVE, replica.name):
+            excluded = {*planner.draining, *planner.unusable}
+            usable = {host.pin: host for host in planner.live if host.pin not in excluded}
+            if target := usable.get(intent.details["target"]) or planner.best_host(replica):
+                return Move(replica, target, "to finish an interrupted move")
+    return planner.next_move()
+
+
+def review(folder: str, picture: Mapping[str, Any]) -> Review:
+    """Decide what the supervisor must do about the placement. This blocks."""
+    cluster = spec_file.read(Path(folder))
+    if is_single_host(cluster, [each.machine for each in host_records.recall(folder)]):
+        return Review()  # The components listen on loopback addresses.
+    planner = observe(cluster, picture)
+    move, successor = next_move(planner), planner.successor(cluster.home)
+    facts = {
+        "head": next((host.address for host in planner.live if host.is_head), ""),
+        "draining": sorted(host.address for host in planner.live if host.pin in planner.draining),
+        "unselected": planner.unselected(),
+    }
+    if (move or successor) and intents.is_plan_locked(folder):
+        return Review(facts)
+    if successor and not (move and move.is_urgent):
+        return Review(facts | {"successor": successor.pin})
+    if move is None:
+        return Review(facts)
+    reason = MUST_MOVE if move.is_urgent else BETTER_HOST
+    return Review(facts | {"next_move": str(move)}, reason, str(move))
