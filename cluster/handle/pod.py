@@ -22,6 +22,7 @@ from cluster.handle.pod_specs import Command
 from cluster.handle.process import AsyncProcess, Process, to_bytes
 from cluster.handle.session import Session, until_reachable
 from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
 
 AnyPath = str | os.PathLike[str]
 OUTPUT_BYTES_MAX = 256 << 20
@@ -213,9 +214,15 @@ class AsyncPod:
             async with pod_exec.start(client, *target, arguments, stdin=bool(stdin)) as remote:
                 return await remote.communicate(stdin, stdout, stderr)
 
-        return await self._session.call(
-            lambda client: wait_for(until_reachable(lambda: run(client)), timeout_s)
-        )
+        try:
+            return await self._session.call(
+                lambda client: wait_for(until_reachable(lambda: run(client)), timeout_s)
+            )
+        except ApiError as error:
+            with contextlib.suppress(ApiError):
+                if (code := pod_specs.exit_code(await self.get(), target[-1])) is not None:
+                    error.add_note(f"the container has exited with code {code}: see logs()")
+            raise
 
     async def _transfer(
         self,
@@ -234,6 +241,8 @@ class AsyncPod:
             code = await self._run(arguments, stdin, stdout or stderr, stderr, timeout_s)
         except TimeoutError:
             raise TimeoutError(f"{failure} within {timeout_s:g} s") from None
+        except ApiError as error:
+            raise OSError(f"{failure}: {str(error).strip()}") from error
         if code == _MISSING:
             raise FileNotFoundError(f"{failure}: no such file or directory")
         if code:

@@ -87,9 +87,10 @@ def placement(options: UpOptions) -> dict[str, Any]:
         try:
             selectors.parse_labels(selector)
         except errors.BadRequest as error:
+            cause = str(error).replace("<nil>: ", "")
             hint = "write it as for kubectl: 'pool=system' or 'pool in (a,b)'"
             raise CommandError(
-                f"--control-plane-selector: {error}", hint=hint, code=USAGE
+                f"--control-plane-selector: {cause}", hint=hint, code=USAGE
             ) from None
     return {
         "control_plane_selector": selector,

@@ -24,6 +24,7 @@ from cluster.kubelet.images.names import InvalidName, Reference, parse
 from cluster.kubelet.images.roots import InUse, Roots
 from cluster.kubelet.images.store import ALL_BLOBS, ImageStore
 from cluster.lifecycle.directory import clusters
+from cluster.lifecycle.errors import NoCluster
 from cluster.rootless import namespaces
 
 
@@ -128,7 +129,11 @@ def remove(name: str, image: str) -> None:
 
 
 def _open(name: str, progress: LoadProgress) -> tuple[ImageStore, Roots]:
-    directory = clusters.directory_here(name)
+    try:
+        directory = clusters.directory_here(name)
+    except NoCluster as error:
+        hint = "`raykube list` shows this host's clusters; on Ray, use a host that has a node"
+        raise NoCluster(str(error), hint=hint) from None
     store = ImageStore(str(directory / "images"), progress.advance)
     store.create()
     kubelet = (copies.read_spec(copies.best(str(directory))) or {}).get("kubelet") or {}

@@ -162,6 +162,9 @@ class NodeAgent:
                 raise
             external_ip = facts.ips[0] if facts.is_external else ""
             node = node_object.node(facts.name, labels, facts.pod_cidr, external_ip=external_ip)
+            if facts.tunnel_endpoint:  # The cloud provider finds the node's host by this address.
+                annotations = node["metadata"].setdefault("annotations", {})
+                annotations[node_object.TUNNEL_ENDPOINT] = facts.tunnel_endpoint
             node = await self._client.create("nodes", node)
         self._uid = node["metadata"]["uid"]
         patch: Object = {}

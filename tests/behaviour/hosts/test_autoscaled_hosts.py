@@ -20,7 +20,7 @@ pytestmark = [
 SCENARIO = Path(__file__).with_name("scenario")
 
 
-def test_workers_go_from_none_to_three_and_back_unless_they_have_volumes() -> None:
+def test_workers_go_from_none_to_three_and_back_unless_they_have_data() -> None:
     with cloud_hosts(4, off=4) as hosts, autoscaling(hosts) as workers:
         head, settings = login(hosts), hosts.shared / "cloud.yaml"
         settings.write_text("idleSeconds: 5\n")
@@ -43,7 +43,10 @@ def test_workers_go_from_none_to_three_and_back_unless_they_have_volumes() -> No
         head.kubectl("delete", "statefulset/large", "pvc/data-large-1", "pvc/data-large-2")
         eventually(lambda: len(workers) == 1, "the workers without volumes stop", 180)
         output_with(remarks, "is held for local volume pvc-")
+        login(hosts, *workers.values()).raykube("images", "load", str(SCENARIO), "--as=own:1")
         head.kubectl("delete", "pvc/data-large-0")
+        output_with(remarks, "is held for the only copy of image docker.io/library/own:1")
+        head.raykube("images", "remove", "own:1")
         eventually(lambda: not workers, "the last worker stops", 180)
         assert head.kubectl("get", "nodes", "-o=name") == "node/node-0\n"
         head.raykube("down")

@@ -6,6 +6,7 @@ import pytest
 
 from actors.placement import Machine
 from cluster.cloud.providers.ray import scaling
+from cluster.kubelet.images import catalog
 from cluster.lifecycle.nodes.joined_hosts import next_index
 from cluster.machinery import meta
 
@@ -122,3 +123,26 @@ def test_a_workload_that_leaves_its_new_node_empty_waits_ever_longer_for_another
     backoff.added("node-1", [stuck])
     backoff.settled("node-1", 0.0, is_empty=False)
     assert backoff.due([sibling], 0.0) == [sibling]
+
+
+def test_a_node_stays_while_it_may_have_the_only_copy_of_a_loaded_image() -> None:
+    image, digest = "docker.io/library/own:1", f"sha256:{'0' * 64}"
+    entry = catalog.CatalogEntry(100_000, digest, digest)
+    loaded = {"data": catalog.data_patch({}, {image: entry}, "amd64")}
+
+    def node(name: str, updated_s: float, *images: str) -> dict[str, Any]:
+        ready = {
+            "type": "Ready",
+            "status": "True",
+            "lastHeartbeatTime": meta.format_time(updated_s),
+        }
+        return {
+            "metadata": {"name": name, "labels": {"kubernetes.io/arch": "amd64"}},
+            "status": {"conditions": [ready], "images": [{"names": images}]},
+        }
+
+    holder = node("a", 101, image)
+    assert scaling.sole_images(holder, [holder], loaded) == {image}
+    assert scaling.sole_images(node("a", 99), [], loaded) == {image}
+    assert not scaling.sole_images(node("a", 101, "docker.io/library/pulled:1"), [], loaded)
+    assert not scaling.sole_images(holder, [holder, node("b", 101, image)], loaded)

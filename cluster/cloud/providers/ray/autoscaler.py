@@ -21,6 +21,7 @@ from cluster.compose import MAX_NODES
 from cluster.controllers.framework import Watch
 from cluster.controllers.nodes.node_lifecycle import index_by_node
 from cluster.controllers.storage.volume_protection import CLAIMS, VOLUMES, claims_of
+from cluster.kubelet.images import catalog
 from cluster.lifecycle.hosts import host_cleanup
 from cluster.machinery import meta
 from cluster.machinery.node_matching import ADDED, HELD_FOR, TO_BE_DELETED
@@ -152,6 +153,9 @@ class RayAutoscaler(MachinesController):
     async def _remove_if_idle(self, node: Object, host: Machine) -> None:
         name, now_s = meta.name(node), self.clock.now()
         reason = scaling.held_for(self._pods.by_index("node", name), self._local_volumes(name))
+        if not reason:
+            loaded = await self.client.find("configmaps", catalog.CONFIG_MAP, catalog.NAMESPACE)
+            reason = scaling.held_for((), (), scaling.sole_images(node, self._nodes.list(), loaded))
         if reason != (node["metadata"].get("annotations") or {}).get(HELD_FOR):
             await self.client.patch(
                 "nodes", name, {"metadata": {"annotations": {HELD_FOR: reason}}}

@@ -12,6 +12,7 @@ from actors.backoff import exponential_s
 from actors.placement import Machine, same
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.host import node_object
+from cluster.kubelet.images import catalog
 from cluster.kubelet.pods import admission
 from cluster.machinery import meta, node_matching, node_selector
 from cluster.machinery.meta import Object
@@ -102,17 +103,39 @@ def free_machines(live: Iterable[Machine], used: Iterable[Machine]) -> list[Mach
     return sorted(free, key=lambda each: (each.host, each.address))
 
 
-def held_for(pods: Iterable[Object], volumes: Iterable[Object]) -> str:
-    """Say why a node with these pods and local volumes must stay, or return "" if it is idle."""
+def held_for(pods: Iterable[Object], volumes: Iterable[Object], images: Iterable[str] = ()) -> str:
+    """Say why a node with these pods, volumes and images must stay, or return "" if it is idle."""
     reasons = {
         "pod": [meta.key(pod) for pod in pods if not _is_everywhere(pod)],
         "local volume": [meta.name(volume) for volume in volumes],
+        "the only copy of image": [*images],
     }
     return ", ".join(
         f"{kind} {min(names)}{' and others' if len(names) > 1 else ''}"
         for kind, names in reasons.items()
         if names
     )
+
+
+def sole_images(node: Object, nodes: Iterable[Object], config_map: Object | None) -> set[str]:
+    """Return the loaded images that no other ready node has. `config_map` is their catalog."""
+
+    def names(each: Object) -> set[str]:
+        images = (each.get("status") or {}).get("images") or ()
+        return {name for image in images for name in image.get("names") or ()}
+
+    architecture = (node["metadata"].get("labels") or {}).get("kubernetes.io/arch", "")
+    entries = catalog.from_config_map(config_map, architecture)
+    heartbeat = (meta.condition(node, "Ready") or {}).get("lastHeartbeatTime")
+    listed, listed_ms = names(node), 1000 * meta.parse_time(heartbeat) if heartbeat else 0
+    loaded = {
+        name
+        for name, entry in entries.items()
+        # The node may also have any image that was loaded since its last status update.
+        if entry.manifest and (name in listed or entry.version >= listed_ms)
+    }
+    others = (n for n in nodes if meta.name(n) != meta.name(node) and meta.condition_is(n, "Ready"))
+    return loaded and loaded.difference(*map(names, others))
 
 
 def nodes_of_volume(volume: Object) -> list[str]:
