@@ -51,6 +51,9 @@ def change(
 
     Raises OSError if IPVS cannot be used at all.
     """
+    # After a reboot, the settings are missing until `why_not` makes the kernel load the module.
+    if not _SETTINGS.exists() and (reason := why_not()):
+        raise OSError(reason)
     for name, value in _WANTED.items():
         (_SETTINGS / name).write_text(value, encoding="ascii")
     return _take(steps(_there(pods), wanted), scheduler)

@@ -61,7 +61,8 @@ class NfsServer:
         _run("ip", "-n", _NAMESPACE, "link", "set", "eth0", "up")
 
     def close(self) -> None:
-        _run("ip", "netns", "exec", _NAMESPACE, "rpc.nfsd", "0")
+        # The server's /proc/fs/nfsd is mounted only in its own mount namespace.
+        _run("nsenter", f"--target={self._process.pid}", "--mount", "--net", "rpc.nfsd", "0")
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self._process.pid, signal.SIGTERM)
         self._process.communicate(timeout=seconds())

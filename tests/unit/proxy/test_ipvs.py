@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from ipaddress import IPv4Network
+from pathlib import Path
 
 import pytest
 import uvloop
@@ -105,3 +106,17 @@ def test_ipvs_calls_work_on_the_component_event_loop() -> None:
     finally:
         asyncio.set_event_loop_policy(None)
     assert reason == virtual_servers.why_not()
+
+
+def test_the_module_is_loaded_before_its_settings_are_written(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def load() -> str:
+        (tmp_path / "vs").mkdir()
+        return ""
+
+    monkeypatch.setattr(virtual_servers, "_SETTINGS", tmp_path / "vs")
+    monkeypatch.setattr(virtual_servers, "_LISTED", tmp_path / "ip_vs")
+    monkeypatch.setattr(virtual_servers, "why_not", load)
+    assert virtual_servers.change({}, "10.16.0.0/16", "rr") == {}
+    assert (tmp_path / "vs/conntrack").read_text() == "1"
