@@ -18,7 +18,7 @@ from actors.settings import read
 from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
 from cluster.kubelet import configuration, wiring
-from cluster.kubelet.allocation import node_gpus, ray_resources
+from cluster.kubelet.allocation import node_gpus, ray_resources, resizing
 from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.cgroups.tree import Tree
@@ -268,6 +268,7 @@ class Kubelet:
             services=self._services.list,
             images=self._images.manager if self._images is not None else None,
             refusal=lambda pod: self._admission.resize_refusal(pod),
+            on_resized=self._allocations_changed,
             swap=wiring.swap(config, groups),
             cpus=cpus,
             reservations=self._reservations,
@@ -481,7 +482,10 @@ class Kubelet:
             if runner is not None:
                 runner.gone()
         elif runner is not None:
+            has_finished = pod_worker.is_terminal(pod) and not pod_worker.is_terminal(runner.pod)
             runner.update(pod)
+            if has_finished and any(resizing.is_pending(r.pod) for r in self._runners.values()):
+                self._allocations_changed()
         elif not self._is_done(pod):
             self._tasks.run("pod admission", self._take(pod), meta.key(pod))
 
@@ -567,6 +571,12 @@ class Kubelet:
             if runner.pod["metadata"].get("namespace") == namespace:
                 runner.references_changed()
 
+    def _allocations_changed(self) -> None:
+        """Wake all pods, because the resources that they wait for may be free now."""
+        self._balance_groups()
+        for runner in sorted(self._runners.values(), key=lambda r: resizing.retry_rank(r.pod)):
+            runner.wake()
+
     def _released(self, uid: str) -> None:
         runner = self._runners.pop(uid, None)
         if runner is not None and runner.mirror is None and not runner.is_gone:
@@ -576,9 +586,7 @@ class Kubelet:
             self._node.cpus.take_back(uid)
         if (static := self._statics.pods.get(uid)) is not None:
             self._add_static(static)
-        self._balance_groups()
-        for runner in self._runners.values():
-            runner.wake()  # Resources that it was waiting for may be free now.
+        self._allocations_changed()
         used = {r.pod["metadata"].get("namespace", "default") for r in self._runners.values()}
         self._tasks.run("references", self._node.references.keep_only(used))
 

@@ -60,6 +60,8 @@ class Node:
     images: ImageManager | None = None
     refusal: Refusal = lambda _pod: None
     """Returns why a running pod cannot be resized now, or None."""
+    on_resized: Callable[[], None] = lambda: None
+    """Called when a pod's allocated resources have changed."""
     unsafe_sysctls: Sequence[str] | None = None
     """The unsafe sysctls that pods may set. None allows all namespaced sysctls."""
     terminations: Terminations = field(default_factory=Terminations)

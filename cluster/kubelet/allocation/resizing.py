@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from cluster.machinery import quantity
+from cluster.machinery import meta, quantity
 from cluster.machinery.meta import Object
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
@@ -168,6 +168,19 @@ def conditions(allocated: AllocatedResources | None) -> list[Object]:
             entry |= {"reason": "Error", "message": allocated.error}
         found.append(entry)
     return found
+
+
+def is_pending(pod: Object) -> bool:
+    return meta.condition_is(pod, PENDING)
+
+
+def retry_rank(pod: Object) -> tuple[int, bool, str]:
+    """Return the sort key of deferred resizes: by priority, then QoS class, then time waited."""
+    status = pod.get("status") or {}
+    pending: Object = next((c for c in status.get("conditions") or () if c["type"] == PENDING), {})
+    priority = pod["spec"].get("priority") or 0
+    since = pending.get("lastTransitionTime") or ""
+    return -priority, status.get("qosClass") != "Guaranteed", since
 
 
 def is_refusal(reason: str) -> bool:

@@ -362,7 +362,8 @@ class PodRunner:
         self._reservation.defers_resize = False
         if self._resizer.is_requested(pod):
             refusal = await self._reservation.resize_refusal(pod)
-        self._resizer.allot(pod, refusal)
+        if self._resizer.allot(pod, refusal) and not self._resizer.is_requested(pod):
+            self._node.on_resized()
         for each in await self._resizer.enforce(self.allocated_pod):
             self._record_kill(each, KillReason.RESIZE, pod_worker.grace_period_s(self.pod))
         if self._resizer.allocated is not None and not self._resizer.allocated.unenforced():

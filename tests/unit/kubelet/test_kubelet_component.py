@@ -467,6 +467,21 @@ def test_a_resize_is_deferred_for_capacity_or_reported_infeasible(rig: Rig) -> N
     run(rig, test)
 
 
+def test_a_shrinking_pod_makes_room_for_the_deferred_resize_of_highest_priority(rig: Rig) -> None:
+    async def test() -> None:
+        for name, cpu, priority in (("low", "400m", 0), ("high", "400m", 9), ("large", "1", 0)):
+            rig.create(name, "sleep", "1000", container=sized(cpu), priority=priority)
+            await rig.until_phase(name, "Running")
+        for name in ("low", "high"):
+            ask(rig, name, "1")
+            await rig.until(lambda name=name: rig.condition(name, "PodResizePending") == "True")
+        ask(rig, "large", "500m")
+        await rig.until(lambda: "1" in (cpu_of(rig, "low"), cpu_of(rig, "high")))
+        assert (cpu_of(rig, "low"), cpu_of(rig, "high")) == ("400m", "1")
+
+    run(rig, test)
+
+
 def test_a_resize_policy_can_restart_the_container(rig: Rig) -> None:
     async def test() -> None:
         policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
