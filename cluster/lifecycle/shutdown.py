@@ -189,9 +189,8 @@ def _end_elsewhere(
         live = ray_host.machines()
         terminated = _terminated(cluster, others, live)
         if skipped := {each.machine.address for each in others if each.machine.pin in terminated}:
-            progress.warn(
-                f"skipping {', '.join(sorted(skipped))}, which Ray has released or drained"
-            )
+            names = ", ".join(sorted(skipped))
+            progress.warn(f"skipping {names} (gone or draining): any data there may be lost")
         others = [each for each in others if each.machine.pin not in terminated]
         live = [host for host in live if host.pin not in terminated]
         if not force and any(placement.find(each.machine, live) is None for each in others):

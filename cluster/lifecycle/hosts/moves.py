@@ -141,6 +141,7 @@ class _Mover:
         original = host_records.return_to(host_records.recall(self._folder), planner.live)
         after = planner.with_host(name, target.pin).movable()
         cluster = control_plane_hosts.recorded(planner.cluster, original, after)
+        self._progress.say(f"Checking {target.address} for {name}")
         try:
             _check_target(cluster, move)
             cluster = shared_hosts.with_ports(cluster, original, is_new=False, later=[target])

@@ -90,6 +90,10 @@ def _look(
     remains = judge(members, former_head, own, live, here)
     if remains is None and deadline.left_s():
         return None
+    if len(live) < min_hosts:
+        progress.warn(
+            f"only {len(live)} of {min_hosts} hosts have joined Ray: trying without the rest"
+        )
     if holder != own or not is_primary:
         host_cleanup.check_free(folder, copy.version.cluster)
         clusters.create_home()

@@ -44,7 +44,7 @@ def next_move(planner: Planner) -> Move | None:
             excluded = {*planner.draining, *planner.unusable}
             usable = {host.pin: host for host in planner.live if host.pin not in excluded}
             if target := usable.get(intent.details["target"]) or planner.best_host(replica):
-                return Move(replica, target, "to finish an interrupted move")
+                return Move(replica, target, "continuing an unfinished move")
     return planner.next_move()
 
 
@@ -59,6 +59,7 @@ def review(folder: str, picture: Mapping[str, Any]) -> Review:
         "head": next((host.address for host in planner.live if host.is_head), ""),
         "draining": sorted(host.address for host in planner.live if host.pin in planner.draining),
         "unselected": planner.unselected(),
+        "next_move": str(move or ""),
     }
     if (move or successor) and intents.is_plan_locked(folder):
         return Review(facts)
@@ -67,4 +68,4 @@ def review(folder: str, picture: Mapping[str, Any]) -> Review:
     if move is None:
         return Review(facts)
     reason = MUST_MOVE if move.is_urgent else BETTER_HOST
-    return Review(facts | {"next_move": str(move)}, reason, str(move))
+    return Review(facts, reason, str(move))

@@ -9,6 +9,7 @@ import pytest
 from actors.placement import Machine
 from cluster import compose
 from cluster.cli.inspection import logs, status_warnings
+from cluster.lifecycle import status
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.hosts import forwarding, host_selection, shared_hosts
@@ -84,3 +85,10 @@ def test_status_says_why_each_autoscaled_worker_is_held() -> None:
         "10.0.0.3 is held for pod a/b on node-2.",
     ]
     assert "unknown" in [*status_warnings.held_hosts(spec, picture, A.address, {})][1]
+
+
+def test_status_names_the_host_of_all_api_servers() -> None:
+    hosts = {"store-0": A, "store-1": B, "store-2": C, "api-server-0": B}
+    picture = {name: {"host": host.pin, "kind": name[:-2]} for name, host in hosts.items()}
+    [warning] = status.fatal_hosts(compose.ClusterSpec("one", "/none", 16), picture)
+    assert warning.startswith("Without 10.0.0.2, the API is down")
