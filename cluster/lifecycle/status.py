@@ -123,7 +123,7 @@ def fatal_hosts(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[st
     head = state.head_address(cluster).rpartition(":")[0]
     servers = {host for name, host in hosts.items() if picture[name]["kind"] == "api-server"}
     for host in servers - {head, *fatal} if len(servers) == 1 else ():
-        yield f"Without {host}, the API is down until --host-grace-period expires: see --api-servers."
+        yield f"Without {host}, the API is down for --host-grace-period: see --api-servers."
     if head and head not in fatal:
         yield f"Without Ray's head on {head}, the cluster stops until `raykube up --resume` runs."
 

@@ -116,7 +116,8 @@ def runs_here(folder: str, need: HostRequirement, *, is_directed: bool) -> bool:
             return False  # The local cluster of this name has a private Ray head.
         if state.runs_elsewhere(folder):
             return False
-        may_have_moved = Path(folder, copies.PLAN).exists() and len(host_records.recall(folder)) > 1
+        has_standbys = all(Path(folder, name).exists() for name in (copies.PLAN, replica.TERM))
+        may_have_moved = has_standbys and len(host_records.recall(folder)) > 1
         return not may_have_moved or control.is_served(folder)
     if need is HostRequirement.COPY and copies.is_maintained(folder):
         return True

@@ -38,6 +38,11 @@ PRINTS = {
 }
 # The test that runs each of these commands, or the reason why none does.
 ELSEWHERE = {
+    "tests/behaviour/hosts/test_replaced_hosts.py": [
+        "raykube up --ray-address auto --nodes auto --resume --min-hosts 3",
+        "ray drain-node --node-id ID --reason DRAIN_NODE_REASON_PREEMPTION --reason-message test "
+        "--deadline-remaining-seconds 60",
+    ],
     "tests/behaviour/hosts/test_ray_jobs.py": [
         "ray job submit -- raykube up --ray-address auto --nodes auto",
     ],
