@@ -177,7 +177,8 @@ def _end_elsewhere(
     others = [each for each in known if not each.here]
     # These hosts belong to the cluster. Otherwise Ray may have terminated them.
     if cluster.each_machine:
-        came, others = [], others + came
+        # A host can be in both lists. Its nodes must stop before its directory is removed.
+        came, others = [], came + others
     try:
         ray_host.connect(address, cluster.name)
     except HostUnavailable as error:
@@ -245,7 +246,7 @@ def _end_on(
 
 
 def _unreachable(cluster: ClusterSpec, missing: Sequence[HostRecord]) -> LifecycleError:
-    names = ", ".join(each.machine.host or each.machine.address for each in missing)
+    names = ", ".join(dict.fromkeys(each.machine.host or each.machine.address for each in missing))
     return LifecycleError(
         f"{names} cannot be reached: pods and keys of cluster {cluster.name} may still be there",
         hint="try again once Ray runs there; --force skips those hosts",
