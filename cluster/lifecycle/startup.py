@@ -259,11 +259,13 @@ def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progr
     # The supervisor finishes an interrupted move only after the caller has unlocked the plan.
     skipped = intents.subjects(cluster.folder, Operation.MOVE)
     skipped += [spec.name for spec in added.read(cluster.folder) if spec.kind == added.REMOVED]
-    names = actor_names(cluster) + supervisors.standby_names(cluster)
-    expected = [name for name in names if name not in skipped]
+    standbys = supervisors.standby_names(cluster)
+    expected = [name for name in actor_names(cluster) + standbys if name not in skipped]
     with progress.step(f"Waiting until {len(expected)} components are ready"):
         while missing := unready(states := components(cluster.folder), expected):
             _check_stores(cluster, states)
+            if states:  # A standby is removed when the last store member leaves its host.
+                expected = [name for name in expected if name in states or name not in standbys]
             if deadline.left_s() == 0:
                 raise NotReady(
                     f"not ready after {deadline.wait_s:.0f} s:\n" + "\n".join(missing),
