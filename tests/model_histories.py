@@ -7,9 +7,9 @@ import random
 from collections import defaultdict
 from typing import Any
 
-from cluster.chaos.consistency.agent.generators import GENERATORS
-from cluster.chaos.consistency.agent.sessions import Completion
-from cluster.verify.consistency.operations import Operation
+from cluster.lab.agent.generators import GENERATORS
+from cluster.lab.agent.sessions import Completion
+from cluster.lab.verify.consistency.operations import Operation
 
 
 class Database:

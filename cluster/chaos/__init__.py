@@ -1,6 +1,1 @@
-"""Chaos experiments, which inject faults into a running cluster under load and give a verdict.
-
-This package holds the Experiment model, target selection, actions, the load generator with its
-consistency checker, and the report. The faults that run inside components are in
-`actors.injection`.
-"""
+"""Keeps the actor specs of older releases resolvable. The code is in `cluster.lab.chaos`."""

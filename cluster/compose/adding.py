@@ -25,7 +25,7 @@ def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> Acto
     host.
     """
     config = {"folder": cluster.folder, "allow_commands": allow_commands}
-    component = ComponentSpec("cluster.chaos.controller:ExperimentController", config)
+    component = ComponentSpec("cluster.lab.chaos.controller:ExperimentController", config)
     name = EXPERIMENT_CONTROLLER
     return ActorSpec(
         name, name, (component,), cluster.home, (), cluster.path("logs", f"{name}.log")
@@ -65,7 +65,7 @@ def load_generators(
         # Fleets may watch all pods too, so no administrator's key has to leave this host.
         client, files = builder.client(name, "system:simulated-nodes")
         config = {"client": client, "namespace": namespace, "count": count}
-        component = ComponentSpec("cluster.stress.remote_watchers:Watchers", config)
+        component = ComponentSpec("cluster.lab.stress.remote_watchers:Watchers", config)
         placed = Instance(name, Machine.pinned(host), "")
         specs.append(builder.spec(placed, LOAD_GENERATOR, [component], files))
     return specs

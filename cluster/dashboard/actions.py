@@ -9,8 +9,8 @@ from collections.abc import Container, Mapping
 
 import yaml
 
-from cluster.chaos.components import NO_TARGETS
 from cluster.dashboard.commands import Action
+from cluster.lab.chaos.faults.components import NO_TARGETS
 
 DISTURBANCES = {"kill": "Kill", "pause": "Pause", "cut": "Cut off"}
 SECONDS_MAX = 3600

@@ -18,11 +18,12 @@ from typing import Any, cast
 
 from actors import state_files
 from actors.state_files import DamagedFile
-from cluster.chaos import progress, runs
-from cluster.chaos.verdict import Row
 from cluster.compose import store_access
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
+from cluster.lab.chaos import progress
+from cluster.lab.chaos.verdict import Row
+from cluster.lab.results import runs
 
 COMMAND = "dashboard-feed"
 ACCESS_FILES = (

@@ -15,7 +15,6 @@ from urllib.parse import parse_qsl
 
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.chaos import report
 from cluster.dashboard import actions, feed, store_monitor, views
 from cluster.dashboard.api_monitor import ApiMonitor
 from cluster.dashboard.commands import CommandFailed, Commands
@@ -25,6 +24,7 @@ from cluster.dashboard.views.page import Page, Settings
 from cluster.http.connection import Limits
 from cluster.http.listener import HttpListener
 from cluster.http.messages import Request, Response
+from cluster.lab.results import report
 
 HOST = "127.0.0.1"
 IDLE_S = 60.0

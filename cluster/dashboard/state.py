@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from cluster.chaos import active_faults, targets
-from cluster.chaos.verdict import Row
 from cluster.dashboard.objects import Objects
+from cluster.lab.chaos.faults import active_faults, targets
+from cluster.lab.chaos.verdict import Row
 from raftstore.types import MemberStatus
 
 WINDOW_S = 120

@@ -1,7 +1,1 @@
-"""Stress tests of a running cluster, of the user's operator, and of the user's application.
-
-`steady` applies the load of a `profile`: `load` creates and deletes objects, `reconciliation` times
-the operator, and `traffic` sends requests to the application. `limit` repeats this at other loads.
-`verdict`, `bottleneck` and `baseline` judge the measurements. `burner` runs kube-burner files. API
-requests go through a `session`, which labels every object so that `cleanup` can find it.
-"""
+"""Keeps the actor specs of older releases resolvable. The code is in `cluster.lab.stress`."""

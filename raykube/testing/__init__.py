@@ -12,15 +12,15 @@ from raykube import _platform, _shadowing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from cluster.harness.dev import dev_cluster
-    from cluster.harness.full import full_cluster
+    from cluster.lab.harness.dev import dev_cluster
+    from cluster.lab.harness.full import full_cluster
     from raykube import Cluster
 
 __all__ = ["Cluster", "dev_cluster", "full_cluster"]
 _MODULES = {
     "Cluster": "raykube",
-    "dev_cluster": "cluster.harness.dev",
-    "full_cluster": "cluster.harness.full",
+    "dev_cluster": "cluster.lab.harness.dev",
+    "full_cluster": "cluster.lab.harness.full",
 }
 
 if not TYPE_CHECKING:

@@ -22,7 +22,7 @@ from typing import Any
 from figures import tell
 from whole import MACHINE, Usage, Whole, cpu_s, used_mb, whole
 
-from cluster.chaos import runs
+from cluster.lab.results import runs
 from cluster.machinery import meta
 
 SECTIONS = ("leases", "pods")

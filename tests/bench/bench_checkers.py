@@ -15,8 +15,8 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[1]))
 from model_histories import generate
 
-from cluster.chaos.consistency import checker_process
-from cluster.verify.consistency.operations import Operation
+from cluster.lab.chaos.consistency import checker_process
+from cluster.lab.verify.consistency.operations import Operation
 
 # The checker reports its own peak, because ru_maxrss includes the memory of the parent.
 MEASURED = f"""

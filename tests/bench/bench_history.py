@@ -27,7 +27,7 @@ from actors.seams import system_seams
 from campaigns.store.processes import StoreProcesses
 from cluster.client.config import ClientConfig
 from cluster.client.rest import Client
-from cluster.harness.dev import dev_cluster
+from cluster.lab.harness.dev import dev_cluster
 from cluster.storage import encoding
 from raftstore.client import StoreClient
 

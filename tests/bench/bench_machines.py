@@ -25,9 +25,9 @@ from typing import Any
 from figures import tell
 
 from campaigns.smoke import NAMESPACE
-from cluster.chaos import targets
-from cluster.chaos.verdict import percentile
-from cluster.harness import hosts
+from cluster.lab.chaos.faults import targets
+from cluster.lab.chaos.verdict import percentile
+from cluster.lab.harness import hosts
 
 LONGEST_S = 900.0
 CUT_S = 10.0

@@ -14,7 +14,7 @@ import os
 import pathlib
 import sys
 
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 
 def main() -> int:

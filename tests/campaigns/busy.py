@@ -15,8 +15,8 @@ import click
 
 from actors import discovery
 from campaigns.experiments import perform, print_line
-from cluster.chaos.chart import leader_changes
-from cluster.chaos.verdict import PASSED
+from cluster.lab.chaos.verdict import PASSED
+from cluster.lab.results.chart import leader_changes
 
 
 def _restarts(folder: str) -> int:

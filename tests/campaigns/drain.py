@@ -12,8 +12,8 @@ import sys
 from typing import Any
 
 from campaigns.experiments import kubectl, perform, print_line
-from cluster.chaos.verdict import PASSED
 from cluster.kubelet.runtimes.images import HOST_NAME
+from cluster.lab.chaos.verdict import PASSED
 
 NAMESPACE = "drain"
 CLIENTS = 4

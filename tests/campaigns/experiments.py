@@ -8,8 +8,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from cluster.chaos import execution, experiment, runs
-from cluster.chaos.verdict import Row
+from cluster.lab.chaos import execution
+from cluster.lab.chaos.spec import experiment
+from cluster.lab.chaos.verdict import Row
+from cluster.lab.results import runs
 from cluster.machinery.codec import yaml_codec
 
 

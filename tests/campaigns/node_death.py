@@ -19,13 +19,13 @@ import click
 from actors import control, discovery
 from actors.seams import system_seams
 from campaigns.experiments import perform, print_line
-from cluster.chaos import targets
-from cluster.chaos.runner import Runner
-from cluster.chaos.verdict import PASSED, Row
 from cluster.client.config import ClientConfig
 from cluster.client.informer import Informer
 from cluster.client.rest import Client
 from cluster.kubelet.runtimes.images import HOST_NAME
+from cluster.lab.chaos.faults import targets
+from cluster.lab.chaos.runner import Runner
+from cluster.lab.chaos.verdict import PASSED, Row
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 

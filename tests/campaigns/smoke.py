@@ -11,7 +11,7 @@ import sys
 from collections.abc import Sequence
 
 from campaigns.experiments import kubectl, perform, print_line
-from cluster.chaos.verdict import PASSED, Row
+from cluster.lab.chaos.verdict import PASSED, Row
 
 NAMESPACE = "faults"
 FRONTEND = {"namespace": NAMESPACE, "selector": "app=guestbook,tier=frontend"}

@@ -6,8 +6,8 @@ import os
 import signal
 import sys
 
-from cluster.harness import host_login
 from cluster.kubelet.runtimes.helpers import linux
+from cluster.lab.harness import host_login
 from fresh_host.system import CONTAINER, USER, USER_ID
 
 _DOCKER_CAPABILITIES = (

@@ -162,7 +162,7 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         for path in inputs.go_tests
     ]
     histories = _test(
-        "tests/unit/consistency/test_published_histories.py",
+        "tests/unit/lab/verify/consistency/test_published_histories.py",
         f"RAYKUBE_HISTORIES={quote(inputs.histories or '')} ",
     )
     return [

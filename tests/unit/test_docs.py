@@ -13,14 +13,14 @@ import click
 import pytest
 import yaml
 
-from cluster.chaos import experiment
 from cluster.cli.creation import cluster_file
 from cluster.cli.main import cli, up
 from cluster.kubelet import configuration
 from cluster.kubelet.images import settings
+from cluster.lab.chaos.spec import experiment
+from cluster.lab.operator_tests import definition_file
+from cluster.lab.stress import profile
 from cluster.machinery import defaulting, resources, validation
-from cluster.operator_tests import definition_file
-from cluster.stress import profile
 
 ROOT = Path(__file__).parents[2]
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]

@@ -17,8 +17,8 @@ from cluster.client.config import users_of
 from cluster.kubelet.devices import node_devices
 from cluster.kubelet.images import provider_config
 from cluster.kubelet.simulated import parsing
-from cluster.operator_tests import definition_file
-from cluster.stress import profile
+from cluster.lab.operator_tests import definition_file
+from cluster.lab.stress import profile
 
 SERVER = "apiVersion: apiserver.config.k8s.io/v1\nkind: "
 IMAGE_POLICY = f"{SERVER}AdmissionConfiguration\nplugins:\n- name: ImagePolicyWebhook\n"

@@ -23,13 +23,6 @@ import click
 from actors import control
 from actors.errors import ActorError
 from actors.state_files import DamagedFile
-from cluster.chaos import comparison, controller, evidence, execution, runs, summaries, verdict
-from cluster.chaos import experiment as experiments
-from cluster.chaos import report as reports
-from cluster.chaos.mesh import controller as mesh_controller
-from cluster.chaos.runner import Runner
-from cluster.chaos.runs import REPORT, RESULT
-from cluster.chaos.verdict import PASSED, Row
 from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
 from cluster.cli.experiments import experiment_files as files
 from cluster.cli.experiments import volume_preparation
@@ -37,6 +30,15 @@ from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.client import ClientError
 from cluster.compose import ClusterSpec
+from cluster.lab.chaos import controller, execution, verdict
+from cluster.lab.chaos.faults import evidence
+from cluster.lab.chaos.mesh import controller as mesh_controller
+from cluster.lab.chaos.runner import Runner
+from cluster.lab.chaos.spec import experiment as experiments
+from cluster.lab.chaos.verdict import PASSED, Row
+from cluster.lab.results import comparison, runs, summaries
+from cluster.lab.results import report as reports
+from cluster.lab.results.runs import REPORT, RESULT
 from cluster.lifecycle.directory import clusters, state
 from cluster.machinery import config_files
 from cluster.machinery.status import ApiError
@@ -186,7 +188,7 @@ def simulate(experiment: str, seeds: str, output: str) -> None:
     summary, results = None, []
     environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
     with files.as_experiment(file) as path:
-        command = [sys.executable, "-P", "-m", "cluster.simulation", str(path)]
+        command = [sys.executable, "-P", "-m", "cluster.lab.simulation", str(path)]
         with subprocess.Popen(
             [*command, "--seeds", seeds], env=environment, stdout=subprocess.PIPE, text=True
         ) as process:

@@ -14,17 +14,17 @@ from pathlib import Path
 
 import click
 
-from cluster.chaos import experiment as experiments
-from cluster.chaos.consistency import client_options
-from cluster.chaos.mesh import files as mesh_files
-from cluster.chaos.mesh import values
-from cluster.chaos.mesh.translation import Translation
 from cluster.cli.errors import USAGE, CommandError
+from cluster.lab.chaos.consistency import client_options
+from cluster.lab.chaos.mesh import files as mesh_files
+from cluster.lab.chaos.mesh import values
+from cluster.lab.chaos.mesh.translation import Translation
+from cluster.lab.chaos.spec import experiment as experiments
 from cluster.machinery.meta import Object
 
 
 def catalogue() -> dict[str, Traversable]:
-    files = resources.files("cluster.chaos").joinpath("catalogue").iterdir()
+    files = resources.files("cluster.lab.chaos").joinpath("catalogue").iterdir()
     named = {file.name.removesuffix(".yaml"): file for file in files if file.name.endswith(".yaml")}
     return dict(sorted(named.items()))
 

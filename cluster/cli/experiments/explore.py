@@ -16,12 +16,6 @@ from pathlib import Path
 import click
 
 from actors.seams.randomness import seeded_randomness
-from cluster.chaos import execution, runs
-from cluster.chaos import experiment as experiments
-from cluster.chaos.consistency import client_options
-from cluster.chaos.explore import schedules
-from cluster.chaos.explore.application import Application
-from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
 from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.experiments import volume_preparation
 from cluster.cli.experiments.chaos_commands import load_running, take_turn, until_stopped
@@ -30,11 +24,18 @@ from cluster.cli.tables import lines
 from cluster.client import ClientError
 from cluster.handle.cluster import Cluster
 from cluster.handle.manifests import MANIFESTS
+from cluster.lab.chaos import execution
+from cluster.lab.chaos.consistency import client_options
+from cluster.lab.chaos.explore import schedules
+from cluster.lab.chaos.explore.application import Application
+from cluster.lab.chaos.spec import experiment as experiments
+from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+from cluster.lab.results import runs
+from cluster.lab.search.trials import Budget, Finding, Search, Stopped
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-from cluster.search.trials import Budget, Finding, Search, Stopped
 
 NOT_STARTED_MAX = 3
 """The exploration stops after this many trials in a row whose preconditions did not hold."""

@@ -15,8 +15,8 @@ from actors.errors import ActorError
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.progress import Progress
 from cluster.compose import ClusterSpec, adding
+from cluster.lab.stress.load import NAMESPACE
 from cluster.lifecycle.certificate_renewal import authority_of
-from cluster.stress.load import NAMESPACE
 
 START_S, POLL_S = 120.0, 0.25
 

@@ -19,8 +19,6 @@ import uvloop
 from click.core import ParameterSource
 
 from actors import collector
-from cluster.chaos import runs, summaries
-from cluster.chaos.verdict import PASSED, Row
 from cluster.cli.errors import FAILED, USAGE, CommandError
 from cluster.cli.experiments import (
     chaos_commands,
@@ -32,21 +30,23 @@ from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
 from cluster.kubelet.simulated.nodes import Model
+from cluster.lab.chaos.verdict import PASSED, Row
+from cluster.lab.results import runs, summaries
+from cluster.lab.stress import baseline as baselines
+from cluster.lab.stress import profile as profiles
+from cluster.lab.stress import report as reports
+from cluster.lab.stress import runner
+from cluster.lab.stress.burner import config as configs
+from cluster.lab.stress.burner.jobs import Jobs
+from cluster.lab.stress.cleanup import Journal
+from cluster.lab.stress.limit import LimitSearch
+from cluster.lab.stress.load import Plan
+from cluster.lab.stress.manifests import NODE_LABEL, pod_templates
+from cluster.lab.stress.session import RUN_LABEL
+from cluster.lab.stress.steady import SteadyLoad
 from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.nodes import simulated_nodes
-from cluster.stress import baseline as baselines
-from cluster.stress import profile as profiles
-from cluster.stress import report as reports
-from cluster.stress import runner
-from cluster.stress.burner import config as configs
-from cluster.stress.burner.jobs import Jobs
-from cluster.stress.cleanup import Journal
-from cluster.stress.limit import LimitSearch
-from cluster.stress.load import Plan
-from cluster.stress.manifests import NODE_LABEL, pod_templates
-from cluster.stress.session import RUN_LABEL
-from cluster.stress.steady import SteadyLoad
 
 PREFIX, JOURNAL = "stress", "stress-runs"
 MODEL = Model(labels=[(NODE_LABEL, "true"), ("node-role.kubernetes.io/worker", "")], tainted=True)

@@ -11,11 +11,11 @@ from pathlib import Path
 from actors import state_files
 from cluster.cli.errors import USAGE, CommandError
 from cluster.compose import ClusterSpec
+from cluster.lab.operator_tests.process import OperatorProcess
+from cluster.lab.stress.profile import Profile
+from cluster.lab.stress.usage import OPERATOR_USER
 from cluster.lifecycle.certificate_renewal import authority_of
 from cluster.machinery.codec import yaml_codec
-from cluster.operator_tests.process import OperatorProcess
-from cluster.stress.profile import Profile
-from cluster.stress.usage import OPERATOR_USER
 
 
 @contextlib.contextmanager

@@ -8,14 +8,14 @@ import sys
 import click
 
 from actors.errors import ActorError
-from cluster.chaos import disk_preparation
-from cluster.chaos.components import RunningComponents
-from cluster.chaos.disk_preparation import Unprepared
-from cluster.chaos.experiment import Experiment
-from cluster.chaos.runner import admin_client
 from cluster.cli.errors import CommandError
 from cluster.cli.progress import Progress
 from cluster.client import ClientError
+from cluster.lab.chaos.faults import disk_preparation
+from cluster.lab.chaos.faults.components import RunningComponents
+from cluster.lab.chaos.faults.disk_preparation import Unprepared
+from cluster.lab.chaos.runner import admin_client
+from cluster.lab.chaos.spec.experiment import Experiment
 from cluster.machinery.status import ApiError
 
 QUESTION = "Restart the containers of these pods with prepared volumes? Their data is kept."

@@ -23,13 +23,13 @@ import click
 
 from actors import discovery
 from actors.seams import Seams, system_seams
-from cluster.chaos.verdict import Row
 from cluster.cli.errors import NO_CLUSTER, CommandError
 from cluster.cli.experiments import experiment_files
 from cluster.compose import copies
 from cluster.dashboard import browser_redirect, feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
+from cluster.lab.chaos.verdict import Row
 from cluster.lifecycle import host_check, status
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.hosts import reexec

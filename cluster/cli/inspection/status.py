@@ -8,10 +8,10 @@ from typing import Any
 import click
 
 from actors import files
-from cluster.chaos import active_faults
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.inspection import status_warnings
 from cluster.cli.tables import lines
+from cluster.lab.chaos.faults import active_faults
 from cluster.lifecycle import host_check, status
 from cluster.lifecycle.directory import clusters, state
 

@@ -11,7 +11,7 @@ import click
 
 from cluster.cli.errors import EXIT_CODES
 from cluster.cli.options import OUTPUT, Seconds
-from cluster.harness.host_profiles import PROFILES
+from cluster.lab.harness.host_profiles import PROFILES
 
 ANY_OPTIONS = {"ignore_unknown_options": True, "allow_interspersed_args": False}
 HOST = click.argument("number", type=click.IntRange(1), metavar="HOST")

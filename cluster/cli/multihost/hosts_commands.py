@@ -13,8 +13,8 @@ import click
 
 from cluster.cli.errors import EXISTS, CommandError
 from cluster.cli.tables import lines
-from cluster.harness.host_profiles import PROFILES
-from cluster.harness.hosts import Hosts, quick
+from cluster.lab.harness.host_profiles import PROFILES
+from cluster.lab.harness.hosts import Hosts, quick
 from cluster.lifecycle.directory import clusters
 
 FILE = ".hosts.json"

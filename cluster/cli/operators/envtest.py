@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from cluster.cli.errors import USAGE, CommandError
-from cluster.envtest import assets, options
+from cluster.lab.envtest import assets, options
 
 DIRECTORY = click.option(
     "--dir",

@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 
-from cluster.chaos import summaries
-from cluster.chaos.report import card, document, soft, table
-from cluster.operator_tests.comparison import WHOLE, Difference, shown
-from cluster.operator_tests.results import NO_EFFECT, NOT_TRIED, SKIPPED, Row
-from cluster.operator_tests.verdict import FOUND, UNDECIDED
+from cluster.lab.operator_tests.comparison import WHOLE, Difference, shown
+from cluster.lab.operator_tests.results import NO_EFFECT, NOT_TRIED, SKIPPED, Row
+from cluster.lab.operator_tests.verdict import FOUND, UNDECIDED
+from cluster.lab.results import summaries
+from cluster.lab.results.report import card, document, soft, table
 
 PAGE = "report.html"
 SHOWN = 8

@@ -13,18 +13,18 @@ import click
 from cluster.cli.errors import FAILED, INTERRUPTED, USAGE, CommandError
 from cluster.cli.operators import operator_reports
 from cluster.cli.progress import Progress
-from cluster.operator_tests import inputs
-from cluster.operator_tests import plans as planning
-from cluster.operator_tests.definition_file import OperatorTest
-from cluster.operator_tests.generated import campaign
-from cluster.operator_tests.generated.changes import Generator
-from cluster.operator_tests.plans import Plan
-from cluster.operator_tests.request import QUIET_S, Impossible, Request
-from cluster.operator_tests.results import Results, Row
-from cluster.operator_tests.running import runners
-from cluster.operator_tests.search import PLANS, Search
-from cluster.operator_tests.verdict import PASSED
-from cluster.search.trials import Budget
+from cluster.lab.operator_tests import inputs
+from cluster.lab.operator_tests import plans as planning
+from cluster.lab.operator_tests.campaigns import campaign
+from cluster.lab.operator_tests.campaigns.changes import Generator
+from cluster.lab.operator_tests.definition_file import OperatorTest
+from cluster.lab.operator_tests.plans import Plan
+from cluster.lab.operator_tests.request import QUIET_S, Impossible, Request
+from cluster.lab.operator_tests.results import Results, Row
+from cluster.lab.operator_tests.running import runners
+from cluster.lab.operator_tests.search import PLANS, Search
+from cluster.lab.operator_tests.verdict import PASSED
+from cluster.lab.search.trials import Budget
 
 BUDGET_S = 600.0
 

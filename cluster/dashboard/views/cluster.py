@@ -6,8 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from cluster.chaos import active_faults, targets
-from cluster.chaos.chart import Chart, Series
 from cluster.dashboard import actions
 from cluster.dashboard.state import WINDOW_S, Member
 from cluster.dashboard.views import drawings, experiments, workloads
@@ -26,6 +24,8 @@ from cluster.dashboard.views.markup import (
     tag,
 )  # fmt: skip
 from cluster.dashboard.views.page import Page, facts, log
+from cluster.lab.chaos.faults import active_faults, targets
+from cluster.lab.results.chart import Chart, Series
 
 ELECTIONS_SHOWN, FAULTS_SHOWN = 20, 6
 Entry = Mapping[str, Any]

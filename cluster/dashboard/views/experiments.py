@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from cluster.chaos import report, runs
-from cluster.chaos.verdict import Row
 from cluster.dashboard import actions
 from cluster.dashboard.details import CachedDetail
 from cluster.dashboard.views.markup import (
@@ -22,7 +20,9 @@ from cluster.dashboard.views.markup import (
     tag,
 )  # fmt: skip
 from cluster.dashboard.views.page import Page
-from cluster.stress import report as stress_report
+from cluster.lab.chaos.verdict import Row
+from cluster.lab.results import report, runs
+from cluster.lab.stress import report as stress_report
 
 RUN_S = 60
 BANNERS_MAX, RUNS_OPEN = 3, 10

@@ -15,7 +15,7 @@ from dashboard_page import browsing, serving
 from patience import eventually
 from playwright.sync_api import Locator, Page, expect
 
-from cluster.chaos import targets
+from cluster.lab.chaos.faults import targets
 
 pytestmark = [
     pytest.mark.cluster,

@@ -21,9 +21,11 @@ from cluster_commands import RAYKUBE, ROOT, Cluster
 from patience import eventually, seconds, timeout
 from random_cases import first_seed
 
-from cluster.chaos import actions, evidence, execution, experiment, pod_actions, runner
-from cluster.chaos.components import RunningComponents
 from cluster.client import Client
+from cluster.lab.chaos import execution, runner
+from cluster.lab.chaos.faults import actions, evidence, pod_actions
+from cluster.lab.chaos.faults.components import RunningComponents
+from cluster.lab.chaos.spec import experiment
 
 SHOP = "verdicts"
 SERVER = """
@@ -233,10 +235,13 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
     monkeypatch.setattr(RunningComponents, "inject", only_evidence)
     for owner, name in (
         (RunningComponents, "kill"), (RunningComponents, "restart"), (Client, "delete"),
-        (Client, "patch"), (pod_actions, "evict"), ("cluster.chaos.draining._evict", None),
+        (Client, "patch"), (pod_actions, "evict"),
+        ("cluster.lab.chaos.faults.draining._evict", None),
     ):  # fmt: skip
         monkeypatch.setattr(*filter(None, (owner, name)), nothing)
-    monkeypatch.setattr("cluster.chaos.component_actions.is_this_host", lambda _pin: False)
+    monkeypatch.setattr(
+        "cluster.lab.chaos.faults.component_actions.is_this_host", lambda _pin: False
+    )
     monkeypatch.setattr(evidence, "SLOW_S", 1.0)
     monkeypatch.setattr(evidence, "LATE_S", 1.0)
     faults = [*EVERY_ACTION, *({**fault, "target": pods("web")} for fault in IN_PODS.values())]

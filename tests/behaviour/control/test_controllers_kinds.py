@@ -11,7 +11,7 @@ import pytest
 from patience import seconds, timeout
 
 from cluster.client import ClientConfig
-from cluster.simulation.kubelet import Kubelet
+from cluster.lab.simulation.kubelet import Kubelet
 
 ROLLS = ("deployment", "statefulset", "daemonset")
 SCALES = ("deployment", "replicaset", "replicationcontroller", "statefulset")

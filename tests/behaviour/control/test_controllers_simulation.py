@@ -13,10 +13,10 @@ from patience import seconds
 
 from campaigns.simulations.controller_bugs import SCENARIO_OF, planted
 from campaigns.simulations.scenarios import Scenario
-from cluster.simulation import run
-from cluster.simulation.run import run_seed
-from cluster.simulation.users import Users
-from cluster.simulation.whole_cluster import WholeCluster
+from cluster.lab.simulation import run
+from cluster.lab.simulation.run import run_seed
+from cluster.lab.simulation.users import Users
+from cluster.lab.simulation.whole_cluster import WholeCluster
 
 RAYKUBE = [sys.executable, "-c", "from cluster.cli.main import main; main()"]
 SIMULATE = Path(__file__).parents[3] / "scripts/simulate"
@@ -46,7 +46,7 @@ def test_a_seed_passes_and_replays_identically_in_every_process():
 
     Invariant: A seed produces the same run of the control plane.
 
-    Implemented in `cluster.simulation`, the seams.
+    Implemented in `cluster.lab.simulation`, the seams.
     """
     lines = [
         subprocess.run(

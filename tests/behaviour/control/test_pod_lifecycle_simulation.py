@@ -9,9 +9,9 @@ import pytest
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import alongside
 from campaigns.simulations.kubelet_bugs import PLANTED
-from cluster.simulation import pod_user
-from cluster.simulation.run import deterministic
-from cluster.simulation.world import World
+from cluster.lab.simulation import pod_user
+from cluster.lab.simulation.run import deterministic
+from cluster.lab.simulation.world import World
 
 SEED = 1
 VIOLATIONS = {

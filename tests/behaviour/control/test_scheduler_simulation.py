@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from cluster.lab.simulation.scheduling import run_seed
 from cluster.scheduler.plugins.pod_topology_spread import PodTopologySpread
-from cluster.simulation.scheduling import run_seed
 from cluster.storage.binding_conflicts import BindingConflicts, Writer
 
 SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.more) for seed in (3, 5))]

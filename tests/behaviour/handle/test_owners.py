@@ -11,7 +11,7 @@ from patience import eventually
 from profile_hosts import hide, login, profile_hosts
 
 from capabilities import fixture_needs
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(1800)]
 EXAMPLE = Path(__file__).parents[3] / "examples/ray/containers_from_actors.py"

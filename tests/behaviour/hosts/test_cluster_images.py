@@ -11,7 +11,7 @@ from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine, ready_nodes
 
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [
     pytest.mark.cluster,

@@ -15,7 +15,7 @@ from database_examples import CASES, EXAMPLES
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine
 
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [
     pytest.mark.cluster,

@@ -11,7 +11,7 @@ import pytest
 from package_sources import add_apt_source, add_pip_source
 from profile_hosts import hide, login, profile_hosts
 
-from cluster.harness.host_profiles import USER_ID
+from cluster.lab.harness.host_profiles import USER_ID
 from fresh_host.system import copy_project
 
 ROOT = Path(__file__).parents[3]

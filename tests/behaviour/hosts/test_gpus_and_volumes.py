@@ -13,7 +13,7 @@ from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine
 
-from cluster.harness.hosts import QUICK
+from cluster.lab.harness.hosts import QUICK
 
 pytestmark = [pytest.mark.cluster, pytest.mark.needs("cc", "host-profiles")]
 

@@ -12,7 +12,7 @@ from package_sources import add_apt_source
 from profile_hosts import hide, login, profile_hosts
 
 from actors.hosts.helper_programs import HELPERS
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [pytest.mark.cluster, pytest.mark.needs("helpers", "apt", "host-profiles")]
 

@@ -15,7 +15,7 @@ import pytest
 from patience import eventually, seconds, timeout
 from ray_machines import Machine, links, ready_nodes, status
 
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [pytest.mark.cluster, pytest.mark.needs("hosts")]
 WEB = "cd /tmp; hostname >index.html; exec {} -m http.server 8080"

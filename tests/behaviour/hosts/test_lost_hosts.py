@@ -21,7 +21,7 @@ from patience import eventually, seconds, timeout
 from ray_machines import Machine, ready_nodes, status
 
 from cluster.cli.errors import NOT_READY
-from cluster.harness.hosts import OBJECT_STORE_BYTES, PORT, Hosts, address, quick
+from cluster.lab.harness.hosts import OBJECT_STORE_BYTES, PORT, Hosts, address, quick
 
 LOSSES = int(os.environ.get("RAYKUBE_LOSSES", "3"))
 pytestmark = [

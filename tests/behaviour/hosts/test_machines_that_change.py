@@ -12,7 +12,7 @@ import pytest
 from patience import eventually, seconds, timeout
 from ray_machines import Machine, ready_nodes, status
 
-from cluster.harness.hosts import quick
+from cluster.lab.harness.hosts import quick
 
 pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.needs("hosts")]
 SLEEP = ["--command", "--", "sleep", "1000"]

@@ -14,7 +14,7 @@ from patience import eventually, seconds, timeout
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine, ready_nodes, status
 
-from cluster.harness.hosts import Hosts, address
+from cluster.lab.harness.hosts import Hosts, address
 from cluster.machinery import meta
 
 pytestmark = [

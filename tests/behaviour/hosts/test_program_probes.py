@@ -12,8 +12,8 @@ from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine
 
-from cluster.harness.host_profiles import EXTERNAL
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.host_profiles import EXTERNAL
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [
     pytest.mark.cluster,

@@ -9,7 +9,7 @@ import pytest
 from patience import eventually, seconds, timeout
 from ray_machines import Machine, links
 
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.needs("hosts")]
 DEPLOYMENT = ["create", "deployment", "web", "--image=any", "--replicas=2", "--", "sleep", "1000"]

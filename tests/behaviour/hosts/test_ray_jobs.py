@@ -15,7 +15,7 @@ from patience import eventually
 from ray_machines import Machine, ready_nodes, status
 
 from actors.hosts import package
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 pytestmark = [

@@ -14,8 +14,8 @@ from patience import eventually, seconds
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine
 
-from cluster.harness.host_profiles import PROFILES
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.host_profiles import PROFILES
+from cluster.lab.harness.hosts import Hosts
 from cluster.machinery import meta
 
 SCENARIO = Path(__file__).with_name("scenario")

@@ -30,7 +30,7 @@ from profile_hosts import login
 from ray_machines import Machine, ready_nodes, status
 
 from cluster.compose.control_plane_hosts import MOVABLE
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [
     pytest.mark.cluster,

@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from ray_machines import Machine
 
-from cluster.harness.hosts import quick
+from cluster.lab.harness.hosts import quick
 
 pytestmark = [pytest.mark.cluster, pytest.mark.needs("haproxy", "hosts")]
 WEB = "cd /tmp; echo served >index.html; exec {} -m http.server 8080"

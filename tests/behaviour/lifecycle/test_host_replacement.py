@@ -16,7 +16,7 @@ from ray_machines import Machine, status
 
 from actors import discovery
 from actors.supervision import Phase
-from cluster.harness.hosts import Hosts, address, quick
+from cluster.lab.harness.hosts import Hosts, address, quick
 from cluster.lifecycle import intents
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(3600), pytest.mark.needs("hosts")]

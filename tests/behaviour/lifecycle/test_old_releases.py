@@ -20,7 +20,7 @@ from stateful_cluster import StatefulCluster, temporary
 
 from actors import state_files
 from cluster.client import ClientError
-from cluster.harness.hosts import quick
+from cluster.lab.harness.hosts import quick
 from cluster.lifecycle.directory import spec_file
 from cluster.machinery.status import ApiError
 

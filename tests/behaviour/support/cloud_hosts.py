@@ -14,7 +14,7 @@ from profile_hosts import TRUSTED, login, serve_images
 
 from actors import discovery
 from cluster.compose import copies
-from cluster.harness.hosts import OBJECT_STORE_BYTES, Hosts
+from cluster.lab.harness.hosts import OBJECT_STORE_BYTES, Hosts
 
 AUTOSCALED_HEAD = {
     "RAY_enable_autoscaler_v2": "1",

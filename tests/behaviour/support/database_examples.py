@@ -17,7 +17,8 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from cluster.chaos import execution, experiment
+from cluster.lab.chaos import execution
+from cluster.lab.chaos.spec import experiment
 
 EXAMPLES = Path(__file__).parents[3] / "examples/databases"
 Edit = tuple[str, str]

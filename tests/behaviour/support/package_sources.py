@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from actors.hosts import package
-from cluster.harness.host_profiles import EXTERNAL
-from cluster.harness.hosts import SWITCH, Hosts
+from cluster.lab.harness.host_profiles import EXTERNAL
+from cluster.lab.harness.hosts import SWITCH, Hosts
 
 URL = "http://www.test"
 

@@ -28,8 +28,8 @@ from registries import docker_registry
 
 from actors.hosts import ray_head, ray_lean
 from cluster.cli.multihost import hosts_commands
-from cluster.harness.host_profiles import EXTERNAL, EXTERNAL_NAMES
-from cluster.harness.hosts import SWITCH, Hosts
+from cluster.lab.harness.host_profiles import EXTERNAL, EXTERNAL_NAMES
+from cluster.lab.harness.hosts import SWITCH, Hosts
 from cluster.lifecycle.directory import clusters
 from cluster.pki import Authority
 

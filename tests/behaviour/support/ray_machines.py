@@ -1,4 +1,4 @@
-"""Hosts of a Ray cluster for tests: see `cluster.harness.hosts`."""
+"""Hosts of a Ray cluster for tests: see `cluster.lab.harness.hosts`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 from patience import seconds
 
-from cluster.harness.hosts import Hosts
+from cluster.lab.harness.hosts import Hosts
 
 
 class Machine:

@@ -11,21 +11,21 @@ import pytest
 from patience import output_with
 
 from actors.seams import system_seams
-from cluster.chaos import experiment_objects
-from cluster.chaos.runner import Tell
 from cluster.client import Client, ClientConfig
+from cluster.lab.chaos import experiment_objects
+from cluster.lab.chaos.runner import Tell
 from raykube.testing import dev_cluster
 
 pytestmark = pytest.mark.needs("control-plane", "kubectl")
 
-FILES = resources.files("cluster.chaos")
+FILES = resources.files("cluster.lab.chaos")
 PLURAL = "experiments.chaos.raykube.dev"
 
 
 @pytest.fixture(scope="module")
 def kube() -> Iterator[Any]:
     with dev_cluster() as cluster:
-        cluster.apply(FILES.joinpath("definition.yaml").read_text())
+        cluster.apply(FILES.joinpath("spec/definition.yaml").read_text())
         cluster.kubectl("wait", "crd", "--all", "--for=condition=Established")
         yield cluster
 

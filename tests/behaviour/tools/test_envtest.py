@@ -18,7 +18,7 @@ import pytest
 from patience import eventually, seconds
 
 from actors import syscalls
-from cluster.envtest import assets
+from cluster.lab.envtest import assets
 from cluster.pki import Authority
 
 pytestmark = pytest.mark.needs("control-plane", "kubectl")

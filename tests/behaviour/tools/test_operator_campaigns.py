@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
-from cluster.harness import hosts as emulation
+from cluster.lab.harness import hosts as emulation
 
 OPERATORS = Path(__file__).parents[1] / "operators"
 COMMAND = [sys.executable, "-m", "raykube", "test", "operator", "--patience=2s", "--output=json"]

@@ -15,9 +15,9 @@ from click.testing import CliRunner
 
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
-from cluster.operator_tests import definition_file, plans, verdict
-from cluster.operator_tests.good_runs import GoodRuns
-from cluster.operator_tests.request import Request
+from cluster.lab.operator_tests import definition_file, plans, verdict
+from cluster.lab.operator_tests.good_runs import GoodRuns
+from cluster.lab.operator_tests.request import Request
 
 pytestmark = pytest.mark.needs("control-plane")
 
@@ -30,7 +30,7 @@ STEPS = [
 RUN = """
 import pathlib, pickle, sys, tempfile
 from cluster.handle.cluster import Cluster
-from cluster.operator_tests.running import trial
+from cluster.lab.operator_tests.running import trial
 
 request, is_disabled = pickle.load(sys.stdin.buffer)
 if is_disabled:

@@ -12,11 +12,11 @@ from click.testing import CliRunner
 
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
-from cluster.operator_tests import inputs, plans, verdict
-from cluster.operator_tests.good_runs import GoodRuns
-from cluster.operator_tests.request import Request
-from cluster.operator_tests.running.runners import DirectRunner
-from cluster.operator_tests.verdict import FOUND
+from cluster.lab.operator_tests import inputs, plans, verdict
+from cluster.lab.operator_tests.good_runs import GoodRuns
+from cluster.lab.operator_tests.request import Request
+from cluster.lab.operator_tests.running.runners import DirectRunner
+from cluster.lab.operator_tests.verdict import FOUND
 
 pytestmark = pytest.mark.needs("control-plane", "kubectl")
 

@@ -17,17 +17,17 @@ from patience import eventually
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.handle.cluster import Cluster
-from cluster.operator_tests.process import OperatorProcess
-from cluster.stress import cleanup, profile, runner, steady
-from cluster.stress.burner import config
-from cluster.stress.burner.jobs import Jobs
-from cluster.stress.cleanup import Journal
-from cluster.stress.limit import LimitSearch
-from cluster.stress.load import Plan, Population
-from cluster.stress.manifests import NODE_LABEL
-from cluster.stress.pod_tracker import PodTracker
-from cluster.stress.session import RUN_LABEL
-from cluster.stress.steady import SteadyLoad
+from cluster.lab.operator_tests.process import OperatorProcess
+from cluster.lab.stress import cleanup, profile, runner, steady
+from cluster.lab.stress.burner import config
+from cluster.lab.stress.burner.jobs import Jobs
+from cluster.lab.stress.cleanup import Journal
+from cluster.lab.stress.limit import LimitSearch
+from cluster.lab.stress.load import Plan, Population
+from cluster.lab.stress.manifests import NODE_LABEL
+from cluster.lab.stress.pod_tracker import PodTracker
+from cluster.lab.stress.session import RUN_LABEL
+from cluster.lab.stress.steady import SteadyLoad
 from raykube.testing import dev_cluster
 
 pytestmark = pytest.mark.needs("control-plane", "kubectl")
@@ -142,8 +142,8 @@ def test_the_objects_of_a_profile_are_churned_and_measured(
 def test_a_fill_waits_for_starting_pods_only_while_they_make_progress(
     runs: Runs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.stress.load.STARTING_MAX", 2)
-    monkeypatch.setattr("cluster.stress.load.STALLED_S", 600)
+    monkeypatch.setattr("cluster.lab.stress.load.STARTING_MAX", 2)
+    monkeypatch.setattr("cluster.lab.stress.load.STALLED_S", 600)
     peaks = []
     for has_started in (True, False):
         load, backlogs = SteadyLoad(Plan(5, 0, 0, 0.1), limits()), []

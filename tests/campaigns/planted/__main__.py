@@ -16,8 +16,8 @@ from pathlib import Path
 
 from actors.hosts import ray_head
 from campaigns.planted.bugs import EXPERIMENTS, VARIABLE
-from cluster.chaos.experiment import read
-from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+from cluster.lab.chaos.spec.experiment import read
+from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
 
@@ -84,7 +84,7 @@ def first_crash(logs: Path) -> str:
 
 def _shortened(experiment: str) -> bytes:
     """Return the experiment, shortened so that each of its faults occurs once."""
-    file = resources.files("cluster.chaos").joinpath("catalogue", f"{experiment}.yaml")
+    file = resources.files("cluster.lab.chaos").joinpath("catalogue", f"{experiment}.yaml")
     document = config_files.parse(file.read_bytes(), experiment)
     spec = document["spec"]
     last_s = max(fault.after_s for fault in read(document).faults)

@@ -13,10 +13,10 @@ from actors.seams import system_seams
 from actors.seams.randomness import Randomness, seeded_randomness
 from actors.tasks import Tasks
 from campaigns.servers.processes import ServerProcesses
-from cluster.chaos import checker
-from cluster.chaos.history import WRITES, Call, WatchRecord, Write
-from cluster.chaos.load import NAMES, NAMESPACE, Load
 from cluster.client import Client
+from cluster.lab.chaos.load import checker
+from cluster.lab.chaos.load.clients import NAMES, NAMESPACE, Load
+from cluster.lab.chaos.load.history import WRITES, Call, WatchRecord, Write
 from cluster.machinery.status import ApiError
 from raftstore.client import StoreClient
 

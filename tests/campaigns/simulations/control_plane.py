@@ -16,13 +16,20 @@ import click
 from campaigns.simulations.controller_bugs import PLANTED, SCENARIO_OF
 from campaigns.simulations.controller_bugs import planted as plant
 from campaigns.simulations.scenarios import SCENARIOS, Scenario
-from cluster.search.shrinking import smallest
-from cluster.simulation import scheduling
-from cluster.simulation.__main__ import FORK, SEEDS, experiment, print_report, run_seeds, seed_range
-from cluster.simulation.run import Report, run_seed
-from cluster.simulation.schedules import AT_RANDOM, AtRandom, Schedule
-from cluster.simulation.whole_cluster import WholeCluster
-from cluster.simulation.world import World
+from cluster.lab.search.shrinking import smallest
+from cluster.lab.simulation import scheduling
+from cluster.lab.simulation.__main__ import (
+    FORK,
+    SEEDS,
+    experiment,
+    print_report,
+    run_seeds,
+    seed_range,
+)
+from cluster.lab.simulation.run import Report, run_seed
+from cluster.lab.simulation.schedules import AT_RANDOM, AtRandom, Schedule
+from cluster.lab.simulation.whole_cluster import WholeCluster
+from cluster.lab.simulation.world import World
 
 FAULTS = click.option("--faults", default="", metavar="N,N", help="only these of a seed's faults")
 SHRINK = click.option("--shrink", is_flag=True, help="find a minimal set of faults that fails")

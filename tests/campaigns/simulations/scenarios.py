@@ -15,13 +15,13 @@ from unittest import mock
 
 from cluster.client import Client
 from cluster.client.reflector import Reflector
+from cluster.lab.simulation import demand, manifests
+from cluster.lab.simulation.nemesis import Nemesis
+from cluster.lab.simulation.schedules import FAULTY_S
+from cluster.lab.simulation.world import World
+from cluster.lab.verify.history import History
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-from cluster.simulation import demand, manifests
-from cluster.simulation.nemesis import Nemesis
-from cluster.simulation.schedules import FAULTY_S
-from cluster.simulation.world import World
-from cluster.verify.history import History
 
 _NAMESPACE, _NAME = "scenario", "subject"
 _LABELS = {"app": _NAME}

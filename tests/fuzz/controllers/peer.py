@@ -23,9 +23,9 @@ from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.handle.session import until_reachable
 from cluster.http.client import Response
+from cluster.lab.simulation.world import fixed_certificate
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
-from cluster.simulation.world import fixed_certificate
 
 PATIENCE_S, PATIENCE_ROUNDS = 60.0, 10
 """An unexpected state counts as settled once it has lasted for this time and these rounds."""

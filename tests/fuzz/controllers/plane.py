@@ -14,10 +14,10 @@ from fuzz.controllers.stage import Diverged, Stage, Transcript
 from actors.simulation.loop import VirtualLoop
 from cluster.client import Client, Informer
 from cluster.http.listener import HttpListener
+from cluster.lab.simulation.run import deterministic
+from cluster.lab.simulation.world import World
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
-from cluster.simulation.run import deterministic
-from cluster.simulation.world import World
 
 AUTOSCALING_S = 5
 _ELECTION = {"lease_s": 30.0, "renew_s": 20.0, "retry_s": 5.0}

@@ -14,6 +14,8 @@ from fuzz.scheduler.session import CONFIGURATION, Session, state_of
 
 from actors.seams import Seams
 from actors.simulation.loop import VirtualLoop
+from cluster.lab.simulation.run import deterministic
+from cluster.lab.simulation.world import SCHEDULER, World
 from cluster.machinery import meta
 from cluster.scheduler import term
 from cluster.scheduler.columns import Mask, View
@@ -22,8 +24,6 @@ from cluster.scheduler.framework.decision import Decision
 from cluster.scheduler.framework.plugin import Scores
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.scheduler import Scheduler
-from cluster.simulation.run import deterministic
-from cluster.simulation.world import SCHEDULER, World
 
 IDLE_S = 0.3
 _ELECTION = {"lease_s": 15.0, "renew_s": 10.0, "retry_s": 3.0}

@@ -10,15 +10,17 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from cluster.chaos import experiment, progress, runs
-from cluster.chaos.history import Call
-from cluster.chaos.verdict import Observations, timeline
 from cluster.dashboard import actions, feed, objects, views
 from cluster.dashboard.commands import Commands
 from cluster.dashboard.details import CachedDetail
 from cluster.dashboard.state import WINDOW_S, Series, State
 from cluster.dashboard.views import drawings
 from cluster.dashboard.views.page import Page, Settings
+from cluster.lab.chaos import progress
+from cluster.lab.chaos.load.history import Call
+from cluster.lab.chaos.spec import experiment
+from cluster.lab.chaos.verdict import Observations, timeline
+from cluster.lab.results import runs
 from raftstore.types import MemberStatus
 
 NOW = 1_800_000_000.0

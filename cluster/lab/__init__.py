@@ -1,0 +1,1 @@
+"""The laboratory: experiments, stress tests, operator tests, simulations and their results."""

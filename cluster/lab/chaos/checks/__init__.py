@@ -1,0 +1,1 @@
+"""Probes the health checks of an experiment's application."""

@@ -1,0 +1,130 @@
+"""Draws fault schedules, and turns them into experiments. This module does no I/O."""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Iterator, Sequence
+
+from actors.seams import Randomness
+from cluster.lab.chaos.faults import partitions
+from cluster.lab.chaos.spec.experiment import INSTANT
+from cluster.lab.chaos.spec.fault_settings import seconds
+from cluster.lab.chaos.verdict import FAILED, Row
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+
+DURATION = "20s"
+"""The length of a trial if the experiment does not set one."""
+FAULTS_MIN, FAULTS_MAX = 2, 4
+NAMED_PODS_MAX = 7
+_DRAWN = ("after", "every", "times")
+_OF_ONE_POD: tuple[Object, ...] = (
+    {"action": "Pause"},
+    {"action": "FailPod"},
+    {"action": "DeletePod", "gracePeriodSeconds": 0},
+    {"action": "Network", "network": {"delay": "200ms", "jitter": "200ms", "lossPercent": 10}},
+)
+
+
+def default_faults(owners: Sequence[Object]) -> Iterator[Object]:
+    """Yield the faults to try on the pods of these workload objects.
+
+    A pod with a stable name is selected by name, so that a schedule always hits the same member.
+    """
+    for owner in owners:
+        spec, namespace = owner["spec"], meta.namespace(owner)
+        replicas = spec.get("replicas", 1)
+        group = _pods_of(owner)
+        members = [group] * bool(replicas)
+        if owner["kind"] == "StatefulSet":
+            first = spec.get("ordinals", {}).get("start", 0)
+            names = (
+                f"{meta.name(owner)}-{first + n}" for n in range(min(replicas, NAMED_PODS_MAX))
+            )
+            members = [{"pods": {"namespace": namespace, "names": [name]}} for name in names]
+        for member in members:
+            yield from (fault | {"target": member} for fault in _OF_ONE_POD)
+            # Clients still reach the member, which is how a deposed primary accepts writes.
+            peers = {"pods": {"namespace": namespace}}
+            has_peers = replicas > 1 or len(owners) > 1
+            yield {"action": "Partition", "target": member} | ({"to": peers} if has_peers else {})
+        for shape, fewest in partitions.SIZE_MIN.items():
+            if replicas >= max(fewest, 4 if shape == "Halves" else 0):
+                yield {"action": "Partition", "target": group, "shape": shape}
+
+
+def _pods_of(owner: Object) -> Object:
+    if owner["kind"] == "Pod":
+        return {"pods": {"namespace": meta.namespace(owner), "names": [meta.name(owner)]}}
+    labels = owner["spec"]["template"]["metadata"]["labels"]
+    selector = ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
+    return {"pods": {"namespace": meta.namespace(owner), "selector": selector}}
+
+
+def draw(
+    faults: Sequence[Object], duration_s: float, randomness: Randomness
+) -> Iterator[list[Object]]:
+    """Yield schedules without end.
+
+    Faults are dealt from shuffled decks, so that each is tried before any is repeated. Partitions
+    cause most losses of data, and every schedule gets one from a deck of their own. Overlapping
+    faults can mask each other, so the first pass through that deck leaves its faults undisturbed.
+    """
+    cuts = [fault for fault in faults if fault["action"] == "Partition"]
+    others = [fault for fault in faults if fault not in cuts]
+    first, rest = (_deal(deck or faults, randomness) for deck in (cuts, others))
+    for number in itertools.count():
+        # The first fault lasts long enough for a failover.
+        start, length = randomness.uniform(0.1, 0.2), randomness.uniform(0.6, 0.7)
+        schedule = [_timed(next(first), start * duration_s, length * duration_s)]
+        period = (start + length, 0.9) if number < len(cuts or faults) else (0.1, 0.8)
+        for _ in range(randomness.randint(FAULTS_MIN, FAULTS_MAX) - 1):
+            start = randomness.uniform(*period)
+            length = randomness.uniform(0.1, min(0.5, 1.1 - start))
+            schedule.append(_timed(next(rest), start * duration_s, length * duration_s))
+        yield sorted(schedule, key=lambda fault: seconds(fault["after"]))
+
+
+def _deal(deck: Sequence[Object], randomness: Randomness) -> Iterator[Object]:
+    while True:
+        yield from randomness.sample(deck, len(deck))
+
+
+def _timed(fault: Object, after_s: float, for_s: float) -> Object:
+    timed = {name: value for name, value in fault.items() if name not in _DRAWN}
+    timed["after"] = f"{math.floor(after_s)}s"
+    if fault["action"] not in INSTANT:
+        timed.setdefault("for", f"{max(1, math.floor(for_s))}s")
+    return timed
+
+
+def with_faults(document: Object, faults: Sequence[Object], seed: int) -> Object:
+    return document | {"spec": document["spec"] | {"seed": seed, "faults": [*faults]}}
+
+
+def failures(result: Row) -> list[str]:
+    """Name the kinds of failure in a result, anomalies of data first."""
+    if result["verdict"] != FAILED:
+        return []
+    kinds = [
+        f"{anomaly['kind']} in workload {history['name']}"
+        for history in result["histories"]
+        for anomaly in history["anomalies"]
+    ]
+    kinds += (f"failure of check {check['name']}" for check in result["checks"] if check["broken"])
+    kinds += (f"missed objective {r['name']}" for r in result["objectives"] if r["met"] is False)
+    return kinds or ["violated guarantee of the cluster"]
+
+
+def describe(fault: Object) -> str:
+    target = fault.get("target", {})
+    pods = target.get("pods", {})
+    name = ",".join(pods.get("names", ())) or pods.get("selector") or target.get("name")
+    words = (
+        fault["action"],
+        fault.get("shape"),
+        name or target.get("kind"),
+        f"at {fault['after']}",
+    )
+    return " ".join(filter(None, words)) + (f" for {fault['for']}" if "for" in fault else "")

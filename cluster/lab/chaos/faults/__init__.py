@@ -1,0 +1,1 @@
+"""Selects the targets of faults, injects the faults, and observes their effects."""

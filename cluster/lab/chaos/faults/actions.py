@@ -1,0 +1,124 @@
+"""Chooses the targets of a fault, injects it, and sets up the observation of its effects."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+from actors.errors import ActorError
+from actors.seams import Randomness
+from actors.seams.randomness import seeded_randomness
+from cluster.client import Client, ClientError
+from cluster.client.errors import Unreachable
+from cluster.lab.chaos.faults import targets
+from cluster.lab.chaos.faults.component_actions import ComponentActions
+from cluster.lab.chaos.faults.components import Components
+from cluster.lab.chaos.faults.evidence import Occurrence
+from cluster.lab.chaos.faults.injector import Injector, NoTarget
+from cluster.lab.chaos.faults.pod_actions import PodActions
+from cluster.lab.chaos.faults.selection import Selection
+from cluster.lab.chaos.spec.experiment import SEEDS, Fault
+from cluster.machinery.status import ApiError
+
+TARGET_TRIES, TARGET_RETRY_S = 20, 0.5
+"""A target is awaited: a leader may be elected, or a pod started, in a moment."""
+CHECKED_MAX = 20
+"""The number of a fault's possible targets that a dry run checks."""
+ERRORS = (ActorError, ApiError, ClientError, OSError)
+TEMPORARY = (NoTarget, Unreachable)
+Journal = Callable[[str, str], None]
+"""Records an action and a component's name before the action is taken: see `cleanup`."""
+
+
+class Actions:
+    """Injects the faults of one experiment run.
+
+    `end_file` is the path of a marker file. If the run creates this file, its faults end early.
+    """
+
+    def __init__(
+        self, components: Components, client: Client, randomness: Randomness,
+        journal: Journal = lambda _action, _name: None, end_file: str = "",
+    ) -> None:  # fmt: skip
+        self._components, self._client, self._randomness = components, client, randomness
+        self._journal, self._end_file = journal, end_file
+        self.selection = Selection(components, client)
+        self._starts = Counter[str]()
+        self._group_seed: int | None = None
+
+    async def do(self, occurrence: Occurrence) -> None:
+        """Inject a fault, and record its targets and any problem in `occurrence`."""
+        self._starts[occurrence.fault.place] += 1
+        for _ in range(TARGET_TRIES):
+            try:
+                await self._inject(occurrence, dry_run=False)
+            except ERRORS as error:
+                occurrence.problem = str(error) or type(error).__name__
+                # The API server may be down because of another fault.
+                if occurrence.targets or not isinstance(error, TEMPORARY):
+                    return
+                await asyncio.sleep(TARGET_RETRY_S)
+            else:
+                occurrence.problem = ""
+                return
+
+    async def preview(self, fault: Fault) -> dict[str, Any]:
+        """Report a fault's current targets and whether it can be injected, without changing
+        anything.
+        """
+        candidates: list[str] = []
+        problem, unmatched = "", False
+        try:
+            candidates = await self._inject(Occurrence(fault), dry_run=True)
+        except ERRORS as error:
+            problem, unmatched = str(error) or type(error).__name__, isinstance(error, NoTarget)
+        return {
+            "place": fault.place, "action": fault.action, "candidates": candidates,
+            "settings": fault.description,
+            "chosen": targets.how_many(len(candidates), fault.target),
+            "problem": problem, "unmatched": unmatched,
+        }  # fmt: skip
+
+    async def _inject(self, occurrence: Occurrence, *, dry_run: bool) -> list[str]:
+        """Choose a fault's targets and inject the fault. Return all candidate targets."""
+        fault = occurrence.fault
+        injector = Injector(self._components, occurrence, dry_run)
+        randomness = self._randomness_for(fault)
+        if fault.target.of_pods:
+            pods = PodActions(injector, self._client, self.selection, randomness)
+            found = await pods.candidates()
+            chosen = {name: found[name] for name in self._choose([*found], injector, randomness)}
+            occurrence.pod_uids = [pod["metadata"]["uid"] for pod in chosen.values()]
+            await pods.apply(chosen)
+            return [*found]
+        actions = ComponentActions(
+            injector, self._client, self.selection, randomness, self._journal, self._end_file
+        )
+        names = await actions.candidates()
+        await actions.apply(self._choose(names, injector, randomness))
+        return names
+
+    def _randomness_for(self, fault: Fault) -> Randomness:
+        """Return the random number generator to use for choosing a fault's targets.
+
+        Faults that have the same `group` and start at the same time get identically seeded
+        generators, so that they make the same choices.
+        """
+        if not fault.group:
+            return self._randomness
+        if self._group_seed is None:
+            self._group_seed = self._randomness.randrange(SEEDS)
+        moment_s = fault.after_s + (self._starts[fault.place] - 1) * fault.every_s
+        return seeded_randomness(f"{self._group_seed}/{fault.group}/{moment_s:.3f}")
+
+    def _choose(self, found: list[str], injector: Injector, randomness: Randomness) -> list[str]:
+        target = injector.fault.target
+        if not found:
+            raise NoTarget("its target matches nothing")
+        if not targets.how_many(len(found), target):
+            raise NoTarget(f"{target.percent}% of {len(found)} matches rounds down to no target")
+        if injector.dry_run:
+            return found[:CHECKED_MAX]
+        return targets.choose(found, target, randomness)

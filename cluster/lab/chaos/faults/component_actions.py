@@ -1,0 +1,187 @@
+"""Executes the actions whose targets are components or their hosts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+
+from actors.errors import ActorError, HostUnavailable
+from actors.injection import Evidence
+from actors.ports import is_this_host
+from actors.seams import Randomness
+from cluster.client import Client
+from cluster.lab.chaos.faults import draining, partitions, targets
+from cluster.lab.chaos.faults.injector import Injector, NoTarget
+from cluster.lab.chaos.faults.selection import Selection
+from cluster.lab.chaos.faults.targets import Picture
+
+INJECTED = {
+    "Pause": "pause", "Disk": "disk", "Clock": "clock", "CPU": "cpu", "Memory": "memory",
+    "FileDescriptors": "descriptors", "PIDs": "pids", "API": "api", "DNS": "dns",
+}  # fmt: skip
+"""The actions that are faults inside the component's process: see `actors.injection`."""
+OF_HOSTS = {"KillRaylet": "raylet", "SwitchOffHost": "host-off", "UnplugHost": "host-unplug"}
+RAY_HEAD = "Ray's head"
+
+
+class ComponentActions:
+    """Injects one occurrence of a fault into components.
+
+    Its methods raise ActorError, ApiError or ClientError.
+    """
+
+    def __init__(
+        self, injector: Injector, client: Client, selection: Selection, randomness: Randomness,
+        journal: Callable[[str, str], None], end_file: str,
+    ) -> None:  # fmt: skip
+        self._injector, self._components = injector, injector.components
+        self._fault, self._client, self._selection = injector.fault, client, selection
+        self._randomness, self._journal, self._end_file = randomness, journal, end_file
+
+    async def candidates(self) -> list[str]:
+        if self._fault.action == "KillRayHead":
+            return [RAY_HEAD]
+        found = await self._selection.components(self._fault.target)
+        if self._fault.action in ("SwitchOffHost", "UnplugHost") and found:
+            return self._on_other_hosts(found)
+        picture = self._components.picture()
+        running = [name for name in found if picture.get(name, {}).get("pid")]
+        if found and not running and self._fault.action != "Drain":
+            raise NoTarget("no component that its target matches is running")
+        return found if self._fault.action == "Drain" else running
+
+    def _on_other_hosts(self, names: list[str]) -> list[str]:
+        picture = self._components.picture()
+        found = [name for name in names if not is_this_host(picture[name]["host"])]
+        if not found:
+            raise ActorError(
+                "every match is on the host where the experiment itself runs; choose a component "
+                "on another host from `raykube hosts create`"
+            )
+        return found
+
+    async def apply(self, names: list[str]) -> None:
+        fault = self._fault
+        if fault.action == "KillRayHead":
+            await self._kill_ray_head()
+        elif fault.action in OF_HOSTS:
+            await self._break_hosts(names)
+        elif fault.shape:
+            await self._cut_among(names)
+        elif fault.of_links:
+            await self._break_links(names)
+        else:
+            for name in names:
+                await self._break(name)
+                self._injector.hit(name)
+
+    async def _break(self, name: str) -> None:
+        fault, injector = self._fault, self._injector
+        if not injector.dry_run:
+            self._journal(fault.action, name)
+        if fault.action in INJECTED:
+            before = self._components.picture()
+            await injector.inject(
+                name, injector.injection(INJECTED[fault.action], name, {}), [name]
+            )
+            if fault.action == "Pause" or fault.settings.get("torn"):
+                self._observe_processes([name], before, silence=fault.action == "Pause")
+        elif injector.dry_run:
+            if fault.action == "Drain":
+                await self._client.get("nodes", name)
+        elif fault.action == "Drain":
+            now_s = self._client.seams.clock.wall()
+            injector.observed(name, await draining.drain(self._client, name, fault.for_s, now_s))
+        else:
+            before = self._components.picture()
+            if fault.action == "Restart":
+                await self._components.restart(name)
+            else:
+                unsynced = fault.settings.get("unsynced", "")
+                await self._components.kill(name, fault.for_s, power_off=unsynced)
+            self._observe_processes([name], before)
+
+    def _observe_processes(
+        self, names: Collection[str], before: Picture, *, silence: bool = False
+    ) -> None:
+        """Start monitoring whether the named components exit, as evidence that the fault worked.
+
+        If `silence` is true, also monitor whether they stop responding to health probes.
+        """
+
+        async def observer() -> Mapping[str, Evidence]:
+            if not (now := self._components.picture()):
+                raise HostUnavailable("the supervisor is down")
+            return {n: targets.changes(before[n], now.get(n, {}), silence=silence) for n in names}
+
+        self._injector.observe(observer)
+
+    async def _break_links(self, names: list[str]) -> None:
+        to = self._fault.to
+        found = await self._selection.components(to) if to else [*self._components.picture()]
+        if not found or (found == names and len(found) == 1):
+            raise NoTarget("its `to` matches no other component")
+        peers = targets.choose(found, to, self._randomness) if to and to.percent != 100 else found
+        self._injector.occurrence.peers = [*peers] if to else []
+        for name in names:
+            others = [peer for peer in peers if peer != name]
+            await self._impair(name, others, one_way=self._fault.one_way)
+
+    async def _cut_among(self, names: list[str]) -> None:
+        shape = self._fault.shape
+        if len(names) < (fewest := partitions.SIZE_MIN[shape]):
+            raise ActorError(f"a {shape} needs {fewest} components, but {len(names)} match")
+        cuts = self._injector.occurrence.cuts = partitions.cuts(shape, names)
+        for name, others in cuts.items():
+            await self._impair(name, others, one_way=True)
+        self._injector.hit(*(name for name in names if name not in cuts))
+
+    async def _impair(self, name: str, others: list[str], *, one_way: bool) -> None:
+        injector = self._injector
+        if not injector.dry_run:
+            injection = injector.injection("links", name, {})
+            for holder in await self._components.break_links(
+                name, others, injection, one_way=one_way
+            ):
+                to = others if holder == name else [name]
+                again = partial(self._components.break_links, holder, to, one_way=True)
+                injector.track(holder, injection, [name], again)
+        injector.hit(name)
+
+    async def _break_hosts(self, names: list[str]) -> None:
+        """Inject a fault into all target hosts concurrently, because one of them may run the
+        supervisor.
+        """
+        injector, before = self._injector, self._components.picture()
+        hosts = [each for each in targets.by_machine(before) if not each.isdisjoint(names)]
+        injection = injector.injection(
+            OF_HOSTS[self._fault.action], "", {"end_file": self._end_file}
+        )
+        await asyncio.gather(
+            *(self._components.inject(_running(host, before), injection) for host in hosts)
+        )
+        affected = sorted(name for host in hosts for name in host if before[name]["pid"])
+        injector.hit(*affected)
+        self._observe_processes(affected, before, silence=self._fault.action == "UnplugHost")
+
+    async def _kill_ray_head(self) -> None:
+        """Kill the Ray head process.
+
+        Its host is not known, so one component on each host is asked in turn to kill it.
+        """
+        problems, picture = [], self._components.picture()
+        for host in targets.by_machine(picture):
+            try:
+                settings = {"end_file": self._end_file}
+                injection = self._injector.injection("ray-head", RAY_HEAD, settings)
+                await self._injector.inject(_running(host, picture), injection, [RAY_HEAD])
+                return self._injector.hit(RAY_HEAD)
+            except ActorError as error:
+                problems.append(str(error))
+        raise ActorError("; ".join(problems) or "no component is running")
+
+
+def _running(names: Collection[str], picture: Picture) -> str:
+    """Choose one of the named components, preferring one that is running."""
+    return min(names, key=lambda name: (picture[name]["phase"] != "running", name))

@@ -1,0 +1,205 @@
+"""Observes the effects of each fault, which a run needs as evidence in order to pass."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from actors.errors import ActorError
+from actors.injection import Evidence
+from actors.tasks import alongside
+from cluster.client import ClientError
+from cluster.lab.chaos.faults import placements
+from cluster.lab.chaos.faults.placements import Placement
+from cluster.lab.chaos.spec.experiment import Fault
+from cluster.machinery.status import ApiError
+
+POLL_S = 0.5
+LATE_S, SLOW_S = 4.0, 60.0
+"""How long after the end of a fault its effect may show: normally, and if an observer is
+unreachable or the supervisor must notice an exit."""
+GAP_S = 3.0
+"""The time in which a fault must reach a new pod or process. See also `coverage.leaks`."""
+TRAFFIC = frozenset({"Partition", "Network", "API", "DNS", "HTTP", "IO", "Disk"})
+"""Actions that affect only traffic or I/O. An idle target shows no effect, so one is enough."""
+EXITS = frozenset({"Kill", "PowerOff", "Restart", "KillRaylet", "SwitchOffHost"})
+
+Observer = Callable[[], Awaitable[Mapping[str, Evidence]]]
+"""Returns the effects so far, by target."""
+
+
+def _loop_time() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@dataclass
+class Occurrence:
+    """One occurrence of a fault: its targets, and its observed effects."""
+
+    fault: Fault
+    id: str = ""
+    at_s: float = 0.0
+    now: Callable[[], float] = _loop_time
+    """The run's clock."""
+    targets: list[str] = field(default_factory=list)
+    pod_uids: list[str] = field(default_factory=list)
+    pods: set[str] = field(default_factory=set)
+    """NAMESPACE/NAME of the target pods and their replacements."""
+    peers: list[str] = field(default_factory=list)
+    cuts: dict[str, list[str]] = field(default_factory=dict)
+    """For a partition with a shape: the targets that each target cannot reach."""
+    placements: list[Placement] = field(default_factory=list)
+    incomplete: list[str] = field(default_factory=list)
+    """The components' warnings about parts of the targets that the fault missed."""
+    side_effects: dict[str, float] = field(default_factory=dict)
+    """The harm that the fault's mechanism may have done, and from when."""
+    keeper: Callable[[float], Awaitable[None]] | None = None
+    """Extends the fault to new targets until the given time."""
+    problem: str = ""
+    """Why the fault was not injected into all chosen targets."""
+    lasted_s: float | None = None
+    """Set if the fault was ended early."""
+    observers: list[Observer] = field(default_factory=list)
+    _seen: dict[tuple[int, str, str], float] = field(default_factory=dict)
+
+    async def observe(self) -> bool:
+        """Collect the fault's effects from every observer, and return whether all of them
+        responded.
+        """
+        return all(await asyncio.gather(*map(self._poll, range(len(self.observers)))))
+
+    async def _poll(self, number: int) -> bool:
+        try:
+            found = await self.observers[number]()
+        except (ActorError, ApiError, ClientError):
+            return False
+        for target, effects in found.items():
+            for effect, amount in effects.items():
+                # The maximum is kept, because a component that restarts loses its counters.
+                if amount > self._seen.get((number, target, effect), 0):
+                    self._seen[number, target, effect] = amount
+        return True
+
+    async def follow(self, remaining_s: float) -> None:
+        """Collect the fault's effects periodically until it has ended and has affected every
+        target.
+
+        If a target shows no effect, give up after a grace period.
+        """
+        end_s = self.now() + remaining_s
+        async with alongside(*([self.keeper(end_s)] if self.keeper else [])) as keepers:
+            await self._observe_until(end_s)
+            for keeper in filter(asyncio.Future.done, keepers):
+                keeper.result()
+
+    def cut_short(self) -> None:
+        """Record that the run is about to remove the fault."""
+        self.lasted_s = min(self.fault.for_s, self.now() - self.at_s)
+        for placement in self.placements:
+            placement.end_s = min(placement.end_s, self.now())
+
+    async def _observe_until(self, end_s: float) -> None:
+        now = self.now
+        while self.observers:
+            late_s = now() - end_s
+            responded = await self.observe()
+            patience_s = LATE_S if responded and self.fault.action not in EXITS else SLOW_S
+            is_unconfirmed = any(p.error and p.unconfirmed_s > GAP_S for p in self.placements)
+            if late_s >= (patience_s if self.unaffected or is_unconfirmed else 0):
+                return
+            await asyncio.sleep(min(POLL_S, end_s - now()) if late_s < 0 else POLL_S)
+
+    @property
+    def unaffected(self) -> list[str]:
+        """The targets on which no effect of the fault has been observed.
+
+        For a fault that affects network traffic, an effect on any one target is sufficient.
+        """
+        affected = {target for _, target, _ in self._seen}
+        if self.fault.action in TRAFFIC:
+            return [] if affected else self.targets
+        return [target for target in self.targets if target not in affected]
+
+    def summary(self) -> dict[str, Any]:
+        totals: Evidence = {}
+        for (_, _, effect), amount in self._seen.items():
+            totals[effect] = round(totals.get(effect, 0) + amount, 3)
+        gaps = sorted(placements.gaps(self.placements), key=lambda gap: -gap["forSeconds"])
+        is_complete = not (self.incomplete or (gaps and gaps[0]["forSeconds"] > GAP_S))
+        for_s = self.fault.for_s if self.lasted_s is None else round(self.lasted_s, 2)
+        side_effects = dict(self.side_effects)
+        if self.targets and (hazard := self.fault.hazard):
+            side_effects[hazard] = self.at_s + for_s
+        return {
+            "action": self.fault.action,
+            "name": self.fault.name,
+            "place": self.fault.place,
+            "targets": self.targets,
+            "settings": self.fault.description,
+            "pods": sorted(self.pods),
+            "peers": self.peers,
+            "cuts": self.cuts,
+            "components": sorted({placement.component for placement in self.placements}),
+            "inForce": placements.intervals(self.placements) if self.fault.is_renewed else {},
+            "gaps": gaps,
+            "incomplete": self.incomplete,
+            "sideEffects": [{"atSeconds": round(s, 2), "text": t} for t, s in side_effects.items()],
+            "problem": self.problem,
+            "atSeconds": round(self.at_s, 2),
+            "forSeconds": for_s,
+            "evidence": totals,
+            "unaffected": self.unaffected,
+            "tookEffect": bool(self.targets)
+            and is_complete
+            and not (self.problem or self.unaffected),
+        }
+
+
+def title(fault: Mapping[str, Any]) -> str:
+    return f"{fault['place']} ({fault['action']} at {fault['atSeconds']:.1f} s)"
+
+
+def doubt(fault: Mapping[str, Any]) -> str:
+    """Return why there is no evidence that a fault took effect, or "" if there is evidence."""
+    if fault["tookEffect"]:
+        return ""
+    what = title(fault)
+    if fault["problem"]:
+        extent = "was not injected into all targets" if fault["targets"] else "was not injected"
+        return f"{what} {extent}: {fault['problem']}"
+    return f"{what} {'; it '.join(shortcomings(fault))}"
+
+
+def shortcomings(fault: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the ways in which an injected fault fell short, as predicates of a sentence."""
+    if fault.get("unaffected"):
+        yield f"had no observed effect on {listed(fault['unaffected'])}"
+    if fault.get("incomplete"):
+        yield f"was incomplete in {listed(fault['incomplete'], 1)}"
+    if (gaps := fault.get("gaps")) and gaps[0]["forSeconds"] > GAP_S:
+        yield describe_gap(gaps[0])
+
+
+def early_ends(fault: Mapping[str, Any]) -> dict[str, float]:
+    """Return when the fault was last in force on each target, if earlier than planned."""
+    planned_s = fault["atSeconds"] + fault["forSeconds"]
+    last_s = {name: periods[-1][1] for name, periods in fault.get("inForce", {}).items()}
+    return {name: end_s for name, end_s in last_s.items() if end_s < planned_s - GAP_S}
+
+
+def describe_gap(gap: Mapping[str, Any]) -> str:
+    period = f"for up to {gap['forSeconds']:.1f} s from {gap['atSeconds']:.1f} s"
+    return f"was not in force on {listed(gap['targets'])} {period}, because {gap['cause']}"
+
+
+def describe(fault: Mapping[str, Any]) -> str:
+    """Format a fault's observed effects as text, such as `packets dropped: 12`."""
+    effects = fault.get("evidence", {}).items()
+    return ", ".join(f"{effect}: {amount:,.10g}" for effect, amount in effects)
+
+
+def listed(names: Sequence[str], most: int = 5) -> str:
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more

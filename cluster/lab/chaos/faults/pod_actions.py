@@ -1,0 +1,272 @@
+"""Executes the actions whose targets are pods."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from actors.errors import ActorError
+from actors.injection import Evidence, Injection
+from actors.seams import Randomness
+from cluster.client import Client, ClientError
+from cluster.client.pods import evict
+from cluster.lab.chaos.faults import partitions, pod_links, targets
+from cluster.lab.chaos.faults.injector import Held, Injector, NoTarget
+from cluster.lab.chaos.faults.placements import Placement
+from cluster.lab.chaos.faults.pod_groups import Member, PodGroup
+from cluster.lab.chaos.faults.pod_links import addresses, has_own_network
+from cluster.lab.chaos.faults.selection import Selection, external_addresses
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
+
+OF_CONTAINERS = {
+    "KillContainer": "container-kill", "FailPod": "pod-failure", "Pause": "pod-pause",
+    "CPU": "pod-cpu", "Memory": "pod-memory", "Clock": "pod-clock", "IO": "pod-io",
+    "PowerOff": "pod-power-off",
+}  # fmt: skip
+"""The actions that a kubelet executes for each pod: see `cluster.kubelet.faults`."""
+OF_TRAFFIC = ("Partition", "Network", "DNS", "HTTP")
+FOLLOW_S = 0.3
+"""How often a lasting fault looks for replacements of its pods."""
+REQUESTS_AT_ONCE = 8
+_NOT_RUNNING = "is running; wait for one"
+"""The suffix of a kubelet's error for an exit that the pod's status does not show yet."""
+Pods = Mapping[str, Object]
+
+
+@dataclass(frozen=True)
+class _Request:
+    """The part of a fault that one kubelet applies to some of the pods."""
+
+    node: str
+    fault: str
+    members: Sequence[Member]
+    settings: Object
+
+    @property
+    def key(self) -> str:
+        return repr((self.node, [member.uid for member in self.members], self.settings))
+
+    @property
+    def names(self) -> list[str]:
+        return [member.name for member in self.members]
+
+
+class PodActions:
+    """Injects one occurrence of a fault into pods.
+
+    Its methods raise ActorError, ApiError or ClientError.
+    """
+
+    def __init__(
+        self, injector: Injector, client: Client, selection: Selection, randomness: Randomness
+    ) -> None:
+        self._injector, self._fault = injector, injector.fault
+        self._client, self._selection, self._randomness = client, selection, randomness
+        self._occurrence = injector.occurrence
+        self._groups: list[PodGroup] = []
+        """The targets, and then the pods of `to`."""
+        self._external: list[str] = []
+        self._name_servers: set[str] = set()
+        self._held: dict[str, Held] = {}
+
+    async def candidates(self) -> Pods:
+        pods = await self._selection.pods(self._fault.target)
+        eligible = {name: pod for name, pod in pods.items() if self._is_eligible(pod)}
+        if pods and not eligible:
+            if self._fault.action in OF_TRAFFIC:
+                raise NoTarget("every matching pod uses the host's network or has no address yet")
+            raise NoTarget("no selected container of a matching pod is running")
+        return eligible
+
+    def _is_eligible(self, pod: Object) -> bool:
+        if self._fault.action in OF_TRAFFIC:
+            return has_own_network(pod)
+        needs_container = self._fault.action in OF_CONTAINERS
+        return not needs_container or targets.may_be_running(pod, self._containers(pod))
+
+    def _containers(self, pod: Object) -> list[str]:
+        selector = self._fault.target.pods
+        assert selector is not None
+        if selector.first_container and not selector.containers:
+            return [pod["spec"]["containers"][0]["name"]]
+        return [*selector.containers]
+
+    async def apply(self, pods: Pods) -> None:
+        fault = self._fault
+        if fault.action in ("DeletePod", "EvictPod"):
+            for name, pod in {} if self._injector.dry_run else pods.items():
+                await self._remove(name, pod)
+                self._hit([Member(name, pod, name)])
+            return
+        await self._prepare(pods)
+        # A restart is the remedy for a hung pod, so its replacement is not frozen.
+        follows = fault.is_renewed and fault.action != "Pause" and not self._injector.dry_run
+        for group in self._groups if follows else ():
+            await group.exclude_existing()
+        await self._inject_all()
+        self._hit(self._groups[0].members)
+        if follows:
+            self._occurrence.keeper = self._follow_replacements
+
+    async def _prepare(self, pods: Pods) -> None:
+        fault, picture = self._fault, self._injector.components.picture()
+        for name, pod in pods.items():
+            if not (node := pod["spec"].get("nodeName")):
+                raise ActorError(f"pod {name} is not on a node yet")
+            if picture and node not in picture:
+                raise ActorError(
+                    f"pod {name} is on the simulated node {node}, where no process runs"
+                )
+        grows = fault.action in OF_TRAFFIC and not fault.shape
+        self._groups = [
+            PodGroup(fault.target, pods, self._selection, self._is_eligible, may_grow=grows)
+        ]
+        if fault.shape:
+            if len(pods) < (fewest := partitions.SIZE_MIN[fault.shape]):
+                raise NoTarget(
+                    f"the shape {fault.shape} needs {fewest} pods, but {len(pods)} match"
+                )
+            self._occurrence.cuts = partitions.cuts(fault.shape, [*pods])
+        if fault.action == "DNS":  # The DNS servers on one host share an address.
+            self._name_servers = {n for n, e in picture.items() if e["kind"] == "node" and e["pid"]}
+        if fault.to:
+            self._external = await external_addresses(fault.to.external)
+            peers = await self._choose_peers(pods) if fault.to.of_pods else {}
+            self._occurrence.peers = [*peers, *fault.to.external]
+            if peers:
+                self._groups.append(PodGroup(fault.to, peers, self._selection, has_own_network))
+
+    async def _choose_peers(self, pods: Pods) -> Pods:
+        assert self._fault.to is not None
+        matches = await self._selection.pods(self._fault.to)
+        peers = {name: pod for name, pod in matches.items() if has_own_network(pod)}
+        if len(pods) == 1:  # A pod has no link to itself, so it would be a useless choice.
+            own = addresses(pods.values())
+            peers = {name: pod for name, pod in peers.items() if addresses([pod]) != own} or peers
+        if not (chosen := targets.choose([*peers], self._fault.to, self._randomness)):
+            raise NoTarget("its `to` matches no pod with a network of its own")
+        return {name: peers[name] for name in sorted(chosen)}
+
+    def _hit(self, members: Sequence[Member]) -> None:
+        self._injector.hit(*(member.name for member in members))
+        self._occurrence.pods.update(meta.key(member.pod) for member in members)
+
+    async def _remove(self, name: str, pod: Object) -> None:
+        metadata = pod["metadata"]
+        where = metadata["name"], metadata["namespace"]
+        try:
+            if self._fault.action == "EvictPod":
+                await evict(self._client, *where)
+            else:
+                grace_s = self._fault.settings.get("grace_period_s")
+                await self._client.delete(
+                    "pods", *where, grace_period_s=grace_s, uid=metadata["uid"]
+                )
+        except ApiError as error:
+            if error.code != 429 or "disruption budget" not in str(error):
+                raise
+            return self._injector.observed(name, {"evictions refused by a disruption budget": 1})
+
+        async def observer() -> Mapping[str, Evidence]:
+            now = (await self._client.find("pods", *where) or {"metadata": {}})["metadata"]
+            is_deleted = now.get("uid") != metadata["uid"] or "deletionTimestamp" in now
+            return {name: {"pods deleted": int(is_deleted)}}
+
+        return self._injector.observe(observer)
+
+    async def _inject_all(self) -> None:
+        """Send all requests concurrently, so that the fault begins everywhere at once."""
+        slots, errors = asyncio.Semaphore(REQUESTS_AT_ONCE), list[ActorError]()
+
+        async def send(request: _Request) -> None:
+            async with slots:
+                try:
+                    self._held[request.key] = await self._injector.inject(
+                        request.node, self._injection(request), request.names
+                    )
+                    self._hit(request.members)
+                except ActorError as error:
+                    errors.append(NoTarget(error) if _NOT_RUNNING in str(error) else error)
+
+        await asyncio.gather(*map(send, self._requests()))
+        if errors:
+            raise errors[0]
+
+    def _injection(self, request: _Request) -> Injection:
+        pods = [meta.key(member.pod) for member in request.members]
+        return self._injector.injection(
+            request.fault, request.members[0].slot, request.settings, pods
+        )
+
+    async def _follow_replacements(self, end_s: float) -> None:
+        now, current_s = self._occurrence.now, self._occurrence.now()
+        covered = self._endpoints()
+        while now() + FOLLOW_S < end_s:
+            await asyncio.sleep(FOLLOW_S)
+            with contextlib.suppress(ApiError, ClientError):  # Another fault may be the cause.
+                listed_s = now()
+                for group in self._groups:
+                    await group.refresh()
+                await self._reconcile(current_s if self._endpoints() - covered else end_s, end_s)
+                current_s, covered = listed_s, self._endpoints()
+
+    def _endpoints(self) -> set[tuple[str, ...]]:
+        return {(m.uid, *addresses([m.pod])) for group in self._groups for m in group.members}
+
+    async def _reconcile(self, due_s: float, end_s: float) -> None:
+        """Replace the outdated injections. A pod may have escaped them since `due_s`."""
+        requests = {request.key: request for request in self._requests()}
+
+        async def send(request: _Request) -> None:
+            placement = Placement(request.node, request.names, due_s, end_s, "a pod was replaced")
+            injection = self._injection(request)
+            self._held[request.key] = await self._injector.inject_late(injection, placement)
+            self._occurrence.pods.update(injection.about["pods"])
+
+        await asyncio.gather(*(send(r) for key, r in requests.items() if key not in self._held))
+        for key in self._held.keys() - requests.keys():
+            await self._injector.withdraw(self._held.pop(key))
+
+    def _requests(self) -> Iterator[_Request]:
+        action, members = self._fault.action, self._groups[0].members
+        if action in OF_TRAFFIC:
+            members = [member for member in members if has_own_network(member.pod)]
+        if self._fault.of_links:
+            yield from self._link_requests(members)
+        elif action != "DNS":
+            yield from map(self._pod_request, members)
+        elif members:
+            clients = {"clients": addresses(member.pod for member in members)}
+            for node in sorted(self._name_servers | _by_node(members).keys()):
+                yield _Request(node, "dns", members, clients)
+
+    def _pod_request(self, member: Member) -> _Request:
+        pod, action = member.pod, self._fault.action
+        identity = {key: pod["metadata"][key] for key in ("namespace", "name", "uid")}
+        if action == "HTTP":
+            fault, settings = "pod-http", {"addresses": addresses([pod])}
+        else:
+            fault, settings = OF_CONTAINERS[action], {"containers": self._containers(pod)}
+        return _Request(pod["spec"]["nodeName"], fault, [member], {"pod": identity, **settings})
+
+    def _link_requests(self, members: Sequence[Member]) -> Iterator[_Request]:
+        if self._fault.shape:
+            filters = pod_links.of_shape(members, self._occurrence.cuts)
+        else:
+            peers = addresses(member.pod for group in self._groups[1:] for member in group.members)
+            filters = pod_links.to_peers(self._fault, members, peers + self._external)
+        for filtered, settings in filters:
+            for node, there in _by_node(filtered).items():
+                pods = addresses(member.pod for member in there)
+                yield _Request(node, "pod-links", there, {"pods": pods, **settings})
+
+
+def _by_node(members: Sequence[Member]) -> dict[str, list[Member]]:
+    by_node: dict[str, list[Member]] = {}
+    for member in members:
+        by_node.setdefault(member.pod["spec"]["nodeName"], []).append(member)
+    return by_node

@@ -1,0 +1,1 @@
+"""Records events, logs, workloads and the recovery of components during an experiment."""

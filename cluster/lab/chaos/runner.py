@@ -1,0 +1,428 @@
+"""Runs an experiment on a cluster: preconditions, load, faults, recovery and the verdict."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import heapq
+import time
+from collections.abc import Callable
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+from actors.seams import system_seams
+from actors.seams.randomness import seeded_randomness
+from actors.tasks import Tasks, alongside, end, wait_for
+from cluster.client import Client, ClientConfig, ClientError
+from cluster.compose import store_access
+from cluster.lab.chaos import cleanup, coverage, progress, verdict
+from cluster.lab.chaos.checks.monitor import CheckMonitor, not_holding
+from cluster.lab.chaos.checks.names import Names
+from cluster.lab.chaos.consistency.client_pod import WorkloadError
+from cluster.lab.chaos.consistency.workload_run import WorkloadRun
+from cluster.lab.chaos.faults import disk_preparation, targets
+from cluster.lab.chaos.faults.actions import Actions
+from cluster.lab.chaos.faults.components import RunningComponents
+from cluster.lab.chaos.faults.evidence import Occurrence
+from cluster.lab.chaos.load import pods
+from cluster.lab.chaos.load.control_plane_load import USER_AGENT, ControlPlaneLoad
+from cluster.lab.chaos.observers.events import EventLog
+from cluster.lab.chaos.observers.pod_logs import PodLogs
+from cluster.lab.chaos.observers.recovery import Recovery
+from cluster.lab.chaos.observers.workloads import WorkloadChecks
+from cluster.lab.chaos.spec.experiment import Experiment, moments
+from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.results import summaries
+from cluster.lab.results.runs import Run
+from cluster.machinery.status import ApiError
+from raftstore.client import StoreClient
+from raftstore.errors import StoreError
+
+POLL_S = 0.25
+SETTLE_S = 30.0
+VERIFY_S = 10.0
+"""How long a check is retried before the first fault."""
+Tell = Callable[[str], None]
+
+
+class NotStarted(Exception):
+    """A precondition failed, so no fault was injected.
+
+    The exception's arguments are the reasons.
+    """
+
+
+def admin_client(folder: str) -> Client:
+    config = ClientConfig.from_kubeconfig(str(Path(folder, "kubeconfig")))
+    return Client(config, system_seams(), USER_AGENT)
+
+
+class Runner:
+    """Runs one experiment on the cluster in `folder`.
+
+    `tell` is called with a progress message for each fault and for each change in a check's state.
+    If the task is cancelled or `request_stop` is called, the run ends early and still returns a
+    result.
+    """
+
+    def __init__(self, folder: str, experiment: Experiment, run: Run, tell: Tell) -> None:
+        self._folder, self._experiment, self._run, self._tell = folder, experiment, run, tell
+        self._seed, self._id = run.about["seed"], run.about["id"]
+        self._admin, self._components = admin_client(folder), RunningComponents(folder)
+        choice = seeded_randomness(f"{self._seed}/targets")
+        self._actions = Actions(
+            self._components, self._admin, choice, run.record, str(run.end_file)
+        )
+        self._members = store_access.client_addresses(folder)
+        self._store = StoreClient([*self._members.values()], store_access.certificates(folder))
+        self._tasks, self._faults, self._recovery = Tasks(), Tasks(), Recovery()
+        self._seen = Observations(time.monotonic())
+        self._load: ControlPlaneLoad | None = None
+        self._pods: pods.Pods | None = None
+        self._events: EventLog | None = None
+        self._timeline = progress.LoadTimeline()
+        self._clients = [WorkloadRun(each, self._admin, self.now) for each in experiment.workloads]
+        self._unprepared: list[disk_preparation.Unprepared] = []
+        self.monitors: list[CheckMonitor] = []
+        self.occurrences: list[Occurrence] = []
+        logged = experiment.namespaces | {each.namespace for each in experiment.workloads}
+        if experiment.checks and not logged:  # The checked application can be in any namespace.
+            logged = {""}
+        self._logs = PodLogs(self._admin, logged, self._target_pods, self.now)
+        self.phase = "preparing"
+
+    @property
+    def record(self) -> Run:
+        return self._run
+
+    @property
+    def leftovers(self) -> list[str]:
+        """The errors that occurred while removing the run's faults and objects."""
+        return self._seen.leftovers
+
+    def now(self) -> float:
+        """Return the seconds since the experiment started, not counting its preparation."""
+        return time.monotonic() - self._seen.begun_s
+
+    def request_stop(self) -> None:
+        self._run.request_stop()
+
+    def observations(self) -> Row:
+        """Return a progress report with the faults, check results and events observed so far."""
+        if self.phase == "preparing" or self._events is None:
+            return progress.observations(self.phase, 0)
+        now_s = self.now()
+        faults = [occurrence.summary() for occurrence in self.occurrences if occurrence.targets]
+        parts = {
+            "faults": [
+                fault
+                | {"forSeconds": min(fault["forSeconds"], round(now_s - fault["atSeconds"], 1))}
+                for fault in faults
+            ],
+            "checks": [monitor.history.summary(now_s) for monitor in self.monitors],
+            "leaders": self._seen.leaders,
+            "events": self._events.rows,
+            "logs": [row for row in self._logs.lines.rows if row["level"]],
+        }
+        if self._load:
+            begun_s = self._seen.begun_s
+            parts["timeline"] = self._timeline.until(begun_s + now_s, begun_s, self._load.calls)
+        return progress.observations(self.phase, now_s, **parts)
+
+    async def run(self) -> Row:
+        seen = self._seen
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(self._admin.close)
+            stack.push_async_callback(self._clean_up)
+            try:
+                workloads = await self._prepare_unless_stopped(stack)
+            except (NotStarted, WorkloadError) as error:
+                seen.not_started = [*error.args]
+            except (ApiError, ClientError, StoreError) as error:
+                seen.not_started = [f"the cluster does not work: {error}"]
+            else:
+                await self._play()
+                await self._finish(workloads)
+        seen.ended_s = max(seen.ended_s, seen.begun_s)
+        seen.faults = [occurrence.summary() for occurrence in self.occurrences]
+        seen.checks = [monitor.history.summary() for monitor in self.monitors]
+        for row, monitor in zip(seen.checks, self.monitors, strict=True):
+            if not (seen.interrupted or seen.stopped):
+                row["doubts"] += islice(coverage.unprobed(monitor.history, seen.faults), 1)
+        return verdict.judge(self._experiment, seen) | {
+            "begunUnixSeconds": round(time.time() - self.now(), 3),
+            "events": self._events.rows if self._events else [],
+            **self._logs.summary(),
+            "omittedEvents": self._events.omitted if self._events else 0,
+        }
+
+    def _say(self, text: str) -> None:
+        self._tell(f"{self.now():6.1f} s  {text}")
+
+    # ---- before the first fault
+
+    async def _prepare_unless_stopped(self, stack: contextlib.AsyncExitStack) -> WorkloadChecks:
+        async with alongside(self._prepare(stack)) as (preparing,):
+            while not (preparing.done() or await self._is_stopped_within(preparing)):
+                continue
+            if not preparing.done():
+                self._seen.interrupted = True
+                raise NotStarted("the run was stopped")
+            workloads: WorkloadChecks = preparing.result()
+            return workloads
+
+    async def _prepare(self, stack: contextlib.AsyncExitStack) -> WorkloadChecks:
+        """Verify the preconditions and start every observer. Raises NotStarted."""
+        plan, namespace = self._experiment.load, ""
+        await self._verify_cluster()
+        if plan.clients or plan.pods:
+            namespace = await cleanup.create_namespace(self._admin, self._run)
+        self._actions.selection.load_namespace = namespace
+        await self._verify_checks(namespace)
+        for clients in self._clients:
+            self._run.record("CreateClients", clients.workload.namespace)
+            await clients.prepare(self._id, self._seed, {cleanup.LABEL: self._id})
+        await self._verify_faults()
+        await self._store.start(self._admin.seams)
+        stack.push_async_callback(self._store.stop)
+        workloads = WorkloadChecks(self._store, namespace, self._experiment.judged_namespaces)
+        events = EventLog(self._store, self._experiment.namespaces, namespace, self.now)
+        for observer in (workloads, events):
+            stack.push_async_callback(observer.stop)
+            await observer.start()
+        self._events, self._seen.begun_s = events, time.monotonic()
+        self._recovery.faults_end(self._seen.begun_s)
+        if plan.clients:
+            self._load = ControlPlaneLoad(
+                plan, namespace, self._seed, self._admin.config, self._admin.seams,
+                self._components, self._store, self._members,
+            )  # fmt: skip
+            stack.push_async_callback(self._load.stop)
+        stack.push_async_callback(self._tasks.stop)
+        if self._load:
+            await self._load.start(self._tasks)
+        for clients in self._clients:
+            await clients.start()
+        return workloads
+
+    async def _verify_cluster(self) -> None:
+        deadline_s = time.monotonic() + SETTLE_S
+        while not targets.is_whole(picture := self._components.picture()):
+            if time.monotonic() > deadline_s:
+                unready = ", ".join(name for name, entry in picture.items() if not entry["ready"])
+                cause = f"not ready: {unready}" if unready else "a leader or the supervisor is down"
+                raise NotStarted(f"the cluster is not healthy ({cause}); see `raykube status`")
+            await asyncio.sleep(POLL_S)
+
+    async def _verify_checks(self, namespace: str) -> None:
+        for check in self._experiment.checks:
+            await (names := Names(check, self._admin)).refresh()
+            self._tasks.run("names", names.keep_fresh(), check.name)
+            self.monitors.append(CheckMonitor(check, folder=self._folder, names=names))
+            if check.period_s < check.every_s:
+                reason = f"so that an outage can be compared with {check.longest_outage_s:g} s"
+                self._tell(f"check {check.name} is probed every {check.period_s:g} s, {reason}")
+        limits_s = [VERIFY_S] * len(self.monitors)
+        if count := self._experiment.load.pods:
+            limits_s.append(pods.START_S)
+            choice = seeded_randomness(f"{self._seed}/pods")
+            self._pods = pods.Pods(self._admin, namespace, count, choice)
+            try:
+                self.monitors.append(await self._pods.start(self._folder))
+            except TimeoutError:
+                text = f"the pods of spec.load.pods were not ready within {pods.START_S:g} s"
+                raise NotStarted(text) from None
+        async with alongside(*map(CheckMonitor.verify, self.monitors, limits_s)) as results:
+            for result in asyncio.as_completed(results):
+                if not await result:
+                    await asyncio.wait(results, timeout=1.0)  # Others may be about to fail too.
+                    raise NotStarted(*not_holding(each.history for each in self.monitors))
+
+    async def _verify_faults(self) -> None:
+        refused = []
+        for fault in self._experiment.faults:
+            preview = await self._actions.preview(fault)
+            what = f"{fault.place} ({fault.action})"
+            if fault.hazard:
+                self._tell(f"warning: {what}: {fault.hazard}")
+            if preview["unmatched"]:
+                self._tell(f"warning: {what}: for now, {preview['problem']}")
+            elif preview["problem"]:
+                refused.append(f"{what} cannot be injected: {preview['problem']}")
+        if refused:
+            raise NotStarted(*refused)
+        cluster = self._components, self._admin
+        self._unprepared = await disk_preparation.find(self._experiment, *cluster)
+        for each in self._unprepared:
+            self._tell(f"warning: {each.fault.place} ({each.fault.action}): {each.warning}")
+
+    # ---- faults
+
+    async def _play(self) -> None:
+        self.phase = "running"
+        for monitor in self.monitors:
+            self._tasks.run("check", monitor.watch(self.now, self._say), monitor.history.check.name)
+        self._tasks.run("leaders", self._follow_components())
+        self._tasks.run("pod logs", self._logs.run())
+        replacing = self._pods and self._tasks.run("pods", self._pods.keep_replacing())
+        schedule = self._faults.run("schedule", self._start_faults())
+        while self._faults.running or self.now() < self._experiment.duration_s:
+            if await self._is_stopped_within(schedule):
+                self._seen.interrupted = not self._experiment.until_stopped
+                self._tell("stopping: ending the faults and waiting for recovery")
+            elif not self._must_abort():
+                continue
+            await self._end_faults()
+            break
+        if replacing:
+            await end(replacing)
+
+    async def _is_stopped_within(self, work: asyncio.Future[Any]) -> bool:
+        """Wait for one poll interval or until `work` is done.
+
+        Return whether a stop was requested.
+        """
+        try:
+            await (asyncio.sleep(POLL_S) if work.done() else asyncio.wait([work], timeout=POLL_S))
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            assert task is not None
+            task.uncancel()
+            return True
+        return self._run.end_file.exists()
+
+    def _must_abort(self) -> bool:
+        limit_s = self._experiment.stop_after_outage_s
+        silent_s = self._load.silent_s(self._seen.begun_s) if self._load else 0.0
+        if limit_s is not None and silent_s > limit_s:
+            self._seen.stopped = f"stopped: no request got a response for {silent_s:.1f} s"
+        for history in (monitor.history for monitor in self.monitors):
+            if history.exceeded and history.check.stop_on_failure:
+                self._seen.stopped = f"stopped: check {history.check.name} failed"
+        return bool(self._seen.stopped)
+
+    async def _start_faults(self) -> None:
+        faults, duration_s = self._experiment.faults, self._experiment.duration_s
+        times = ([(s, number) for s in moments(f, duration_s)] for number, f in enumerate(faults))
+        for moment_s, number in heapq.merge(*times):
+            await asyncio.sleep(moment_s - self.now())
+            occurrence_id = f"{self._id}/{len(self.occurrences)}"
+            self.occurrences.append(Occurrence(faults[number], occurrence_id, self.now(), self.now))
+            self._faults.run("fault", self._inject(self.occurrences[-1]), faults[number].action)
+
+    async def _inject(self, occurrence: Occurrence) -> None:
+        fault, begun_s = occurrence.fault, time.monotonic()
+        try:
+            disturbed = self.monitors if fault.action == "HTTP" else []
+            for monitor in disturbed:
+                monitor.expects_reset = True
+            await self._actions.do(occurrence)
+            for monitor in disturbed:
+                monitor.expects_reset = False
+            for each in self._unprepared:  # A kubelet that has lost its power cannot warn.
+                if each.fault is fault and each.node in occurrence.targets:
+                    occurrence.incomplete.append(f"{each.node}: {each.warning}")
+            if occurrence.targets and fault.action not in ("Drain", "Restart"):
+                occurrence.at_s = self.now()  # The target may have been awaited, or been slow.
+            # A drain has already spent its time on evictions.
+            end_s = (begun_s if fault.action == "Drain" else time.monotonic()) + fault.for_s
+            self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))
+            self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
+            await occurrence.follow(end_s - time.monotonic())
+        except asyncio.CancelledError:
+            occurrence.cut_short()
+            occurrence.problem = occurrence.problem or ("" if occurrence.targets else "stopped")
+            raise
+        if occurrence.targets:
+            self._say(f"{fault.action} has ended; {summaries.fault_result(occurrence.summary())}")
+
+    async def _end_faults(self) -> None:
+        await self._faults.stop()
+        self._seen.leftovers += await cleanup.end_faults(self._run, self._components, self._admin)
+        self._recovery.faults_end(time.monotonic())
+        cut_short = (each for each in self.occurrences if each.lasted_s is not None)
+        await asyncio.gather(*(occurrence.observe() for occurrence in cut_short))
+
+    async def _follow_components(self) -> None:
+        known: dict[str, str] = {}
+        pids: dict[str, int] = {}
+        while True:
+            picture = self._components.picture()
+            self._recovery.note(time.monotonic(), whole=targets.is_whole(picture))
+            self._seen.restarted += targets.restarted(picture, pids)
+            for kind in targets.LED:
+                if name := targets.new_leader(picture, kind, known.get(kind)):
+                    known[kind] = name
+                    row = {"kind": kind, "name": name, "atSeconds": round(self.now(), 2)}
+                    self._seen.leaders.append(row)
+            await asyncio.sleep(POLL_S)
+
+    # ---- after the last fault
+
+    async def _finish(self, workloads: WorkloadChecks) -> None:
+        self.phase, seen = "recovering", self._seen
+        deadline_s = (
+            max(self._recovery.faults_end_s, time.monotonic()) + self._experiment.recovery_s
+        )
+
+        async def wait_until(is_done: Callable[[], object]) -> None:
+            while not is_done() and time.monotonic() < deadline_s:  # noqa: ASYNC110 - it polls
+                await asyncio.sleep(POLL_S)
+
+        def unsettled() -> list[str]:
+            return [*workloads.unsettled(), *workloads.unready(self._pods_hit())]
+
+        await wait_until(lambda: self._recovery.took_s is not None)
+        seen.whole_after_s = self._recovery.took_s
+        with contextlib.suppress(TimeoutError, StoreError):
+            await wait_for(workloads.complete(), SETTLE_S)
+        await wait_until(lambda: not any(unsettled()))
+        for at_end in (False, True):
+            monitors = (each for each in self.monitors if each.history.check.at_end == at_end)
+            await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in monitors))
+        faults = [occurrence.summary() for occurrence in self.occurrences if occurrence.targets]
+        remaining_s = deadline_s - time.monotonic()
+        seen.histories = await asyncio.gather(
+            *(each.finish(remaining_s, self._run.directory, faults) for each in self._clients)
+        )
+        await wait_until(lambda: not any(unsettled()))  # Readiness can lag behind a failover.
+        if self._load:
+            with contextlib.suppress(TimeoutError):
+                await wait_for(self._load.catch_up(), SETTLE_S)
+        seen.ended_s = time.monotonic()
+        for monitor in self.monitors:
+            monitor.history.close(self.now())
+        await self._tasks.stop()
+        if self._load:
+            self._load.report_calls(seen)
+        with contextlib.suppress(TimeoutError, StoreError):
+            async with asyncio.timeout(SETTLE_S):
+                if self._load:
+                    await self._load.report_store(seen)
+                await workloads.complete()
+                seen.workloads = [*workloads.broken, *unsettled(), *self._lost_pods(workloads)]
+        workloads.lives.end(seen.ended_s)
+        seen.lives = workloads.lives
+        seen.crashed = sorted({*self._tasks.failures.counts, *self._faults.failures.counts})
+
+    def _target_pods(self) -> set[str]:
+        return {key for occurrence in self.occurrences for key in occurrence.pods}
+
+    def _pods_hit(self) -> set[str]:
+        return {uid for occurrence in self.occurrences for uid in occurrence.pod_uids}
+
+    def _lost_pods(self, workloads: WorkloadChecks) -> list[str]:
+        """Return a message for each pod that a fault targeted and that was deleted and not
+        recreated.
+
+        The result is empty if the experiment defines its own health checks.
+        """
+        return [] if self._experiment.checks else [*workloads.lost(self._pods_hit())]
+
+    async def _clean_up(self) -> None:
+        self.phase = "cleaning up"
+        await self._tasks.stop()
+        if self._faults.running:  # The run is being abandoned.
+            await self._end_faults()
+        self._seen.leftovers += await cleanup.delete_objects(self._run, self._admin)

@@ -1,0 +1,265 @@
+"""Drives a test with an example: chooses cases, and shrinks and confirms their symptoms."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+
+from cluster.lab.operator_tests import plans
+from cluster.lab.operator_tests.campaigns import cases, oracles
+from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
+from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE, Change, Generator
+from cluster.lab.operator_tests.campaigns.examiner import Examiner
+from cluster.lab.operator_tests.comparison import kind_of
+from cluster.lab.operator_tests.definition_file import SET, Step
+from cluster.lab.operator_tests.good_runs import Outcome
+from cluster.lab.operator_tests.plans import Plan
+from cluster.lab.operator_tests.request import Impossible, Request, Runner
+from cluster.lab.operator_tests.results import (
+    EFFECTIVE,
+    NO_EFFECT,
+    REJECTED,
+    SKIPPED,
+    UNWORKABLE,
+    Results,
+    Symptom,
+    Trial,
+)
+from cluster.lab.operator_tests.verdict import FOUND, PASSED, UNDECIDED
+from cluster.lab.search import parallel, trials
+from cluster.machinery import meta
+
+QUIET_S = 0.4
+"""The initial quiet time. At 5 requests per second, client-go's rate limit pauses half as long."""
+CHANGES_PER_FAULT = 4
+SHRINK_RUNS_MAX = 15
+ERRORS_MAX = 5
+"""The campaign stops after this many trials in a row that could not be run."""
+REPEATS_MAX = 3
+"""How often a case starts again because the quiet time or the known noise has grown."""
+RECREATION = "delete and recreate"
+
+
+class Campaign:
+    def __init__(
+        self, request: Request, runner: Runner, results: Results, budget: trials.Budget
+    ) -> None:
+        self._test, self._runner, self._results, self._budget = (
+            request.test,
+            runner,
+            results,
+            budget,
+        )
+        self._examiner, self._errors = Examiner(request, runner), 0
+        self._confirming: dict[str, threading.Lock] = {}
+        self._faults: deque[Iterator[Case]] = deque()
+        self._faulted_kinds = {""}
+        self._combinable: list[Change] = []
+        self._usual_symptoms: Sequence[str] = ()
+
+    def replay(self, only: Sequence[Plan]) -> None:
+        """Judge the test's own steps, once for each plan or else without a fault."""
+        self._calibrate()
+        self._try_all(
+            Case(str(plan or "steps"), self._test.steps, plan) for plan in only or (None,)
+        )
+
+    def explore(self, generator: Generator, limit: int) -> None:
+        """Try all changes and fault plans, and then combinations of changes. Raises Impossible."""
+        example = self._test.example
+        recreation = Case(RECREATION, [EXAMPLE, cases.deletion(example), EXAMPLE])
+        self._calibrate()
+        self._try_all([recreation])
+        if oracles.malfunction(self._examiner.fresh(EXAMPLE)):
+            raise Impossible("no changes were tried, because the operator fails with the example")
+        self._usual_symptoms = self._results.symptoms_of(RECREATION)
+        self._faults.append(self._fault_cases("create", [EXAMPLE]))
+        if not self._usual_symptoms:
+            self._faults.append(self._fault_cases(RECREATION, recreation.steps))
+        if self._try_all(self._mixed(generator.changes())) and self._try_all(self._next_faults()):
+            changes = sorted(self._combinable, key=lambda change: change.name)
+            self._try_all(cases.combinations(changes, generator, example, limit or len(changes)))
+
+    def _calibrate(self) -> None:
+        """Learn the operator's pauses and its random values from runs of the unchanged example."""
+        examiner = self._examiner
+        run = examiner.reference([EXAMPLE], is_patient=True)
+        [example] = run.snapshots
+        if oracles.malfunction(example):
+            return
+        if example.rejection:
+            raise Impossible(f"the example is rejected: {example.rejection}")
+        if not example.objects:
+            if not any(write.name == meta.name(self._test.example) for write in run.record.writes):
+                raise Impossible(
+                    f"the operator does not react to the example. Its output:\n{run.said}"
+                )
+            self._results.warn(
+                "the operator creates no objects for the example, so none are compared"
+            )
+        for name in sorted(example.unready):
+            self._results.warn(f"{name} is not ready even with the unchanged example")
+        for error in example.refusals.values():
+            self._results.warn(f"a write is refused even with the unchanged example: {error}")
+        examiner.noise.learn(example, examiner.run([EXAMPLE]).snapshots[0])
+
+    # ---- choosing cases
+
+    def _mixed(self, changes: Iterator[Change]) -> Iterator[Case]:
+        for number, change in enumerate(changes, 1):
+            yield cases.of_change(change, self._test.example)
+            if number % CHANGES_PER_FAULT == 0:
+                yield from islice(self._next_faults(), 1)
+
+    def _next_faults(self) -> Iterator[Case]:
+        """Yield fault plans from all scenarios in turn."""
+        while self._faults:
+            if case := next(scenario := self._faults.popleft(), None):
+                self._faults.append(scenario)
+                yield case
+
+    def _fault_cases(self, name: str, steps: Sequence[Step]) -> Iterator[Case]:
+        """Yield a scenario's plans. Only the scenario of one step has plans for the first step."""
+        reference = self._examiner.reference
+        covered = plans.plans(reference([EXAMPLE]).record, [EXAMPLE]) if len(steps) > 1 else []
+        for plan in plans.plans(reference(steps).record, steps):
+            if plan not in covered:
+                yield Case(f"{name}, with {plan}", steps, plan)
+
+    def _follow_up(self, case: Case) -> None:
+        """Queue further cases for a change that works: combinations, and faults."""
+        trial = self._results.trials[case.name]
+        if case.change is None or (trial.verdict, trial.effect) != (PASSED, EFFECTIVE):
+            return
+        self._combinable.append(case.change)
+        if trial.affected not in self._faulted_kinds:
+            self._faulted_kinds.add(trial.affected)
+            steps = [EXAMPLE, Step(SET, merge=case.change.patch), EXAMPLE]
+            self._faults.append(self._fault_cases(case.name, steps))
+
+    def _try_all(self, chosen: Iterable[Case]) -> bool:
+        def unfinished() -> Iterator[Case]:
+            for case in chosen:
+                if case.name in self._results.trials:
+                    self._follow_up(case)
+                else:
+                    yield case
+
+        runner, results = self._runner, self._results
+        results.is_complete = False
+        try:
+            results.is_complete = parallel.try_all(
+                unfinished(), self._try, self._budget, runner.jobs, runner.abort
+            )
+        finally:
+            results.unsteady = self._examiner.noise.describe()
+        return results.is_complete
+
+    # ---- trying a case
+
+    def _try(self, case: Case) -> None:
+        try:
+            trial, self._errors = self._examine(case), 0
+        except Impossible as error:
+            self._errors += 1
+            if self._errors >= ERRORS_MAX:
+                raise
+            trial = Trial(case.name, UNDECIDED, notes=[str(error)])
+        trial.field = case.change.field if case.change else ""
+        self._results.add(trial)
+        self._follow_up(case)
+
+    def _examine(self, case: Case, repeats: int = REPEATS_MAX) -> Trial:
+        examiner, started_s, quiet_s = self._examiner, time.monotonic(), self._examiner.quiet_s
+        run = examiner.run(case.steps, case.plan)
+        trial = Trial(case.name, PASSED, round(time.monotonic() - started_s, 1))
+        is_malfunction = oracles.malfunction(run.snapshots[-1]) is not None
+        if case.plan and not is_malfunction and self._has_new_symptom(case, run):
+            # The recovery from a fault may wait for a retry, which the quiet time does not cover.
+            run = examiner.run(case.steps, case.plan, is_patient=True)
+        for number, symptom in [*examiner.symptoms(case, run)]:
+            if symptom.name in self._usual_symptoms:
+                continue
+            instead: Sequence[str] = ()
+            with self._confirming.setdefault(symptom.name, threading.Lock()):
+                if examiner.quiet_s == quiet_s and symptom.name not in self._results.findings:
+                    instead = self._confirm(case, number, symptom)
+            is_confirmed = symptom.name in self._results.findings
+            is_noise = symptom.name not in [each.name for _, each in examiner.symptoms(case, run)]
+            if repeats and (is_noise or examiner.quiet_s > quiet_s):
+                return self._examine(case, repeats - 1)
+            if is_confirmed:
+                trial.symptoms.append(symptom.name)
+            else:
+                trial.verdict = UNDECIDED
+                trial.notes += [
+                    f"not confirmed by a second run: {symptom.name}",
+                    *symptom.lines[:3],
+                    *(f"the second run showed instead: {name}" for name in instead),
+                ]
+        rejection = next((each.rejection for each in run.snapshots if each.rejection), "")
+        if trial.symptoms:
+            trial.verdict = FOUND
+        elif trial.verdict == PASSED and (run.doubt or rejection):
+            trial.verdict, trial.notes = SKIPPED, [run.doubt or rejection]
+        self._describe_effect(case, run, trial)
+        return trial
+
+    def _has_new_symptom(self, case: Case, run: Outcome) -> bool:
+        symptoms = self._examiner.symptoms(case, run)
+        return any(symptom.name not in self._results.findings for _, symptom in symptoms)
+
+    def _describe_effect(self, case: Case, run: Outcome, trial: Trial) -> None:
+        if case.change is None:
+            return
+        changed = run.snapshots[:2][-1 if case.change.action == UNSCHEDULABLE else 0]
+        example = self._examiner.fresh(EXAMPLE)
+        differences = self._examiner.noise.compare(example, changed)
+        if changed.rejection:
+            trial.effect = REJECTED
+        elif not oracles.is_workable(changed, example):
+            trial.effect = UNWORKABLE
+        else:
+            trial.effect = EFFECTIVE if differences else NO_EFFECT
+        kinds = {
+            f"{kind_of(each.object)}{'' if each.field else ' objects'}" for each in differences
+        }
+        trial.affected = ", ".join(sorted(kinds))
+
+    def _confirm(self, case: Case, last_step: int, symptom: Symptom) -> list[str]:
+        """Shrink the case, and record a finding if a patient run shows the symptom again.
+
+        Return the names of the other symptoms that patient runs showed.
+        """
+        examiner, others = self._examiner, set[str]()
+
+        def attempt(numbers: Sequence[int], phase: str) -> list[str]:
+            nonlocal symptom
+            if (smaller := case.keeping(numbers)) is None:
+                return []
+            is_patient = phase == trials.CONFIRM
+            if is_patient or smaller.plan:
+                run = examiner.run(smaller.steps, smaller.plan, is_patient=is_patient)
+            else:
+                run = examiner.reference(smaller.steps)
+            observed = {
+                s.name: s for _, s in examiner.symptoms(smaller, run, is_patient=is_patient)
+            }
+            symptom = observed.get(symptom.name, symptom)
+            if is_patient:
+                others.update(observed.keys() - {symptom.name})
+            return [*observed]
+
+        search = trials.Search(attempt, trials.Budget(time.monotonic, trials=SHRINK_RUNS_MAX))
+        numbers = range(1, (len(case.steps) if case.plan else last_step) + 1)
+        shrunk = search.examine(trials.Finding([*numbers], symptom.name), repeats=1)
+        if others and not shrunk.reproduced:  # Another, sporadic bug may have hidden this one.
+            shrunk = search.confirm(shrunk, repeats=1)
+        if not shrunk.repeats:
+            raise trials.Stopped
+        if shrunk.reproduced and (smallest := case.keeping(shrunk.steps)):
+            self._results.add_finding(symptom, smallest.steps, smallest.plan)
+        return sorted(others)

@@ -1,0 +1,120 @@
+"""Runs cases and their references, and applies the oracles."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from cluster.lab.operator_tests.campaigns import oracles
+from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
+from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE
+from cluster.lab.operator_tests.definition_file import DELETE, Step
+from cluster.lab.operator_tests.good_runs import Outcome
+from cluster.lab.operator_tests.plans import Plan
+from cluster.lab.operator_tests.record import Record
+from cluster.lab.operator_tests.request import Request, Runner
+from cluster.lab.operator_tests.results import Symptom
+from cluster.lab.operator_tests.snapshots import Snapshot
+
+PAUSE_MARGIN = 1.5
+
+
+class Examiner:
+    """Is used by several threads. `request` is the template for all runs.
+
+    Most runs use a short quiet time. A patient run waits much longer after its last step, and
+    raises the quiet time of later runs if the operator turns out to act on a timer.
+    """
+
+    def __init__(self, request: Request, runner: Runner) -> None:
+        self._request, self._runner, self._lock = request, runner, threading.Lock()
+        self._references: dict[tuple[str, ...], Outcome] = {}
+        self._patient: set[tuple[str, ...]] = set()
+        self.noise, self.quiet_s = oracles.Noise(), request.quiet_s
+
+    def run(
+        self, steps: Sequence[Step], plan: Plan | None = None, *, is_patient: bool = False
+    ) -> Outcome:
+        test, quiet_s = replace(self._request.test, steps=steps), self.quiet_s
+        request = replace(
+            self._request, test=test, plan=plan, quiet_s=quiet_s, is_patient=is_patient
+        )
+        outcome = self._runner.run(request)
+        if plan is not None:
+            return outcome
+        with self._lock:
+            is_slow = is_patient and outcome.longest_pause_s > self.quiet_s
+            if is_slow and not outcome.snapshots[-1].churning:
+                self.quiet_s = min(request.patience_s, outcome.longest_pause_s * PAUSE_MARGIN)
+                self._references = {key: self._references[key] for key in self._patient}
+            if quiet_s == self.quiet_s:
+                self._references.setdefault(
+                    _key(steps[:1]), Outcome(Record(""), {}, snapshots=outcome.snapshots[:1])
+                )
+        return outcome
+
+    def reference(self, steps: Sequence[Step], *, is_patient: bool = False) -> Outcome:
+        """Return a run of the steps without faults, from the cache if possible."""
+        key = _key(steps)
+        cached = self._references.get(key)
+        if cached is not None and (key in self._patient or not is_patient):
+            return cached
+        outcome = self.run(steps, is_patient=is_patient)
+        with self._lock:
+            if cached is not None and self._references.get(key) is cached:
+                self.noise.learn(cached.snapshots[-1], outcome.snapshots[-1])
+            if is_patient or key not in self._patient:
+                self._references[key] = outcome
+            if is_patient:
+                self._patient.add(key)
+        return outcome
+
+    def fresh(self, step: Step, *, is_patient: bool = False) -> Snapshot:
+        """Return the result of a step on a new cluster."""
+        return self.reference([step], is_patient=is_patient).snapshots[0]
+
+    def symptoms(
+        self, case: Case, run: Outcome, *, is_patient: bool = False
+    ) -> Iterator[tuple[int, Symptom]]:
+        """Yield each symptom with the number of the step after which it appeared."""
+        last = len(run.snapshots)
+        if case.plan is None:
+            yield from self._first_wrong_state(case, run, is_patient)
+        if symptom := oracles.malfunction(run.snapshots[-1]):
+            yield last, symptom
+            return
+        if run.doubt or any(each.rejection for each in run.snapshots):
+            return
+        if case.plan is not None:
+            good = self.reference(case.steps, is_patient=is_patient)
+            is_comparable = len(good.snapshots) == last and not oracles.malfunction(
+                good.snapshots[-1]
+            )
+            if is_comparable and (symptom := oracles.after_fault(case.plan, run, good, self.noise)):
+                yield last, symptom
+        for problem in run.problems:
+            yield last, Symptom(oracles.CHECK, problem.partition(": ")[0], [problem], log=run.said)
+
+    def _first_wrong_state(
+        self, case: Case, run: Outcome, is_patient: bool
+    ) -> Iterator[tuple[int, Symptom]]:
+        """Yield at most one symptom, because later steps inherit the wrong state."""
+        for number, (step, found) in enumerate(zip(case.steps, run.snapshots, strict=False), 1):
+            is_judged = number > 1 and (number == len(case.steps) or not is_patient)
+            if not is_judged or found.rejection or oracles.malfunction(found):
+                continue
+            if step.verb == DELETE:
+                symptom = oracles.after_deletion(found, self.fresh(EXAMPLE))
+            elif case.change and case.change.action == UNSCHEDULABLE and step != EXAMPLE:
+                continue
+            else:
+                reference = self.fresh(step, is_patient=is_patient)
+                symptom = oracles.after_change(found, reference, self.fresh(EXAMPLE), self.noise)
+            if symptom:
+                yield number, symptom
+                return
+
+
+def _key(steps: Sequence[Step]) -> tuple[str, ...]:
+    return tuple(step.told for step in steps)

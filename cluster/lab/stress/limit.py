@@ -1,0 +1,136 @@
+"""Repeats a profile's load at other rates or counts, to find the highest load that passes."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+
+from actors.tasks import Tasks, end
+from cluster.lab.chaos.verdict import FAILED, PASSED, Observations, Row, decide, timeline
+from cluster.lab.search import limits
+from cluster.lab.stress.load import Plan
+from cluster.lab.stress.profile import Profile
+from cluster.lab.stress.runner import Say
+from cluster.lab.stress.session import Aborted, Session
+from cluster.lab.stress.steady import SETTLE_S, SteadyLoad
+from cluster.lab.stress.step import Step
+
+STEPS_MAX = 30
+COUNT_MAX, CHURN_MAX, REQUESTS_MAX = 200_000, 10_000, 1_000_000
+_STEP_FIELDS = ("verdict", "reasons", "objectives", "load", "atSeconds", "forSeconds")
+
+
+class LimitSearch(SteadyLoad):
+    """Varies `parameter`, which is NAME, NAME.rate, NAME.count, or "" for the only candidate.
+
+    Raises ValueError if the profile has no such parameter.
+    """
+
+    def __init__(self, plan: Plan, profile: Profile, parameter: str) -> None:
+        super().__init__(plan, profile)
+        values = {key: value for key, value in super().load().items() if value and "." in key}
+        own = [each.name for each in profile.traffic]
+        own += [each.name for each in self.sets if each.expects_operator]
+        if not parameter and len(names := own or [each.name for each in self.sets]) == 1:
+            parameter = names[0]
+        known = [key for key in (parameter, f"{parameter}.rate") if key in values]
+        if not known:
+            raise ValueError(f"expected one of {', '.join(sorted(values))}")
+        self._parameter, self._first = known[0], values[known[0]]
+        self._name, self._is_count = known[0].partition(".")[0], known[0].endswith(".count")
+        self._unit, self._maximum = "objects per second", CHURN_MAX
+        if self._is_count:
+            self._unit, self._maximum = "objects", COUNT_MAX
+        elif any(each.name == self._name for each in profile.traffic):
+            self._unit, self._maximum = "requests per second", REQUESTS_MAX
+        self._results: list[Row] = []
+        self._step.must_keep_up = True
+
+    def load(self) -> Row:
+        return super().load() | {self._parameter: "varied by --find-limit"}
+
+    def _trials(self) -> limits.Trials:
+        return [(each["load"], each["verdict"] == PASSED) for each in self._results]
+
+    async def play(self, session: Session, tasks: Tasks, say: Say) -> None:
+        begun_s, load = time.monotonic(), self._first
+        if not await self._prepare(session, tasks, say):
+            return
+        while True:
+            await self._measure(session, tasks)
+            calls = [call for call in self.calls if call.invoked_s >= begun_s]
+            result = self._judge_step(Observations(begun_s, time.monotonic(), calls), session)
+            period = {"begun_s": self.findings.steady_s, "forSeconds": round(self._step.load_s, 1)}
+            self._results.append(result | period | {"load": load})
+            self.findings.doubts.clear()
+            outcome = [f"{load:g} {self._unit}", result["verdict"], *result["reasons"][:1]]
+            say(f"step {len(self._results)}: {'; '.join(outcome)}")
+            load = limits.next_load(self._trials(), self._maximum, whole=self._is_count)
+            if load is None:
+                return
+            if len(self._results) >= STEPS_MAX:
+                raise Aborted(f"{STEPS_MAX} steps did not agree on a limit; raise --duration")
+            self._step = Step(self._populations, must_keep_up=True)
+            begun_s = await self._change_load(session, tasks, load)
+
+    async def _change_load(self, session: Session, tasks: Tasks, load: float) -> float:
+        """Wait for the last step's backlog, set the new load, and return when its step began."""
+        for generators in self._traffic:
+            await generators.await_response(SETTLE_S, generators.spec.p99_s)
+            if generators.spec.name == self._name:
+                generators.spec = replace(generators.spec, rate=load)
+        # If the count was too high, only the removal of objects can clear the backlog.
+        if not self._is_count and not await self._settle():
+            raise Aborted("the backlog of the last step was not cleared")
+        begun_s = time.monotonic()
+        for population in (each for each in self._populations if each.spec.name == self._name):
+            spec = population.spec
+            if not self._is_count:
+                population.spec = replace(spec, churn_per_s=load)
+                continue
+            population.spec = replace(spec, count=int(load))
+            await self._begin_record(session)
+            sampling = tasks.keep("stress", lambda: self.monitor.sample(session))
+            is_burst = population.reconciliations and not spec.churn_per_s
+            await self._fill(population, keep=0 if is_burst else int(load))
+            await self._settle()
+            await end(sampling)
+        return begun_s
+
+    def judge(self, seen: Observations, session: Session) -> Row:
+        if not self._results:
+            return super().judge(seen, session)
+        for each in self._results:
+            each["atSeconds"] = round(each.pop("begun_s") - seen.begun_s, 1)
+        low, high = limits.bounds(self._trials())
+        by_load = {each["load"]: each for each in self._results}
+        shown, above = by_load[low or high], by_load.get(high, {})
+        limit = {"of": self._parameter, "unit": self._unit, "passed": low, "failed": high}
+        result: Row = {key: value for key, value in shown.items() if key not in _STEP_FIELDS} | {
+            **self._decide(low, above, [*seen.doubts(), *self.findings.doubts]),
+            "objectives": shown["objectives"],
+            "limit": limit | {"reasons": above.get("reasons", []), "usage": above.get("usage")},
+            "bottleneck": above.get("bottleneck"),
+            "steps": [{key: each[key] for key in _STEP_FIELDS} for each in self._results],
+            "fillSeconds": self._results[0]["atSeconds"],
+            "timeline": timeline(seen),
+        }
+        if outliers := sum(not passed and load <= (low or 0) for load, passed in self._trials()):
+            text = f"{outliers} of the steps below the limit did not pass, so the result is noisy"
+            result["warnings"].append(f"{text}; raise --duration, or use a less busy host")
+        result["figures"]["seconds"] = round(seen.ended_s - seen.begun_s, 1)
+        result["figures"]["highestPassingLoad"] = low
+        return self._complete(result, seen, session)
+
+    def _decide(self, low: float | None, above: Row, doubts: list[str]) -> Row:
+        """Pass if the search has found a limit that is not below the profile's own load."""
+        failures = []
+        first = [each for each in self._results if each["load"] == self._first][-1]
+        if first["verdict"] == FAILED:
+            failures = [f"at {self._first:g} {self._unit}: {text}" for text in first["reasons"]]
+        if not above:
+            doubts.append(f"no objective was missed up to {low:g} {self._unit}")
+        elif above["verdict"] != FAILED or (not failures and first["verdict"] != PASSED):
+            unclear = above if above["verdict"] != FAILED else first
+            doubts += (f"at {unclear['load']:g} {self._unit}: {r}" for r in unclear["reasons"])
+        return decide(failures, doubts)

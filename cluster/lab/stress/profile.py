@@ -1,0 +1,230 @@
+"""Reads a StressProfile: the objectives of a stress test, and the user's objects and traffic."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from importlib import resources
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from cluster.lab.chaos.consistency import client_options
+from cluster.lab.chaos.consistency import spec as workloads
+from cluster.lab.stress import manifests
+from cluster.lab.stress.latencies import OPERATOR, RAYKUBE
+from cluster.lab.stress.reconciliation import compile_condition
+from cluster.lab.stress.templates import Template
+from cluster.machinery import durations, meta
+from cluster.machinery.codec import yaml_codec
+from cluster.machinery.config_files import FieldError
+from cluster.machinery.customresources.documents import Documents
+from cluster.machinery.meta import Object
+
+KUBERNETES, FAULTS = "kubernetes", "faults"
+POD_START, READY = "podStart", "ready"
+CONNECTIONS_MAX = 256
+"""The default limit of one load generator."""
+PODS = "pods"
+"""The name of the built-in set of pods."""
+
+
+@dataclass(frozen=True)
+class ObjectSet:
+    name: str
+    count: int
+    churn_per_s: float
+    p99_s: Mapping[str, float]
+    """The set's objectives, by verb and for POD_START."""
+    build: Callable[[int], Object]
+    """Returns the object with this number, counted from 1. Raises ValueError."""
+    ready: str | None = None
+    """The readiness condition. None selects the default of the kind."""
+    ready_s: float = 0.0
+    """The limit of the p99 reconcile latency."""
+    expects_operator: bool = False
+    """Whether the profile explicitly asks for the reconcile latency."""
+
+
+@dataclass(frozen=True)
+class Traffic:
+    name: str
+    rate: float
+    p99_s: float
+    failed_percent: float
+    generators: int | None
+    connections: int | None
+    http: Object | None
+    workload: workloads.Workload
+    """Describes the generators' pods and clients."""
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The URL or the endpoints, without credentials and queries."""
+        if self.http:
+            return [self.http["url"].partition("?")[0]]
+        return [*map(self.workload.endpoint, range(len(self.workload.endpoints)))]
+
+    @property
+    def target(self) -> str:
+        return ", ".join(self.endpoints)
+
+
+@dataclass(frozen=True)
+class Profile:
+    p99_s: Mapping[str, float]
+    """p99 latency objectives, by verb and for POD_START."""
+    failed_percent: float
+    objects: Sequence[ObjectSet] = ()
+    traffic: Sequence[Traffic] = ()
+    operator: Object = field(default_factory=dict)
+    directory: Path = Path()
+
+    @property
+    def has_subject(self) -> bool:
+        """Whether the profile explicitly tests a program of the user."""
+        return bool(self.traffic or self.operator) or any(s.expects_operator for s in self.objects)
+
+    def pods(self, count: int, churn_per_s: float) -> ObjectSet:
+        """Return the default workload: `count` pods, of which `churn_per_s` are replaced each
+        second.
+        """
+        p99_s = _applicable(self.p99_s, churn_per_s, has_pods=True)
+        return ObjectSet(PODS, count, churn_per_s, p99_s, _pod)
+
+
+def _applicable(
+    limits_s: Mapping[str, float], churn_per_s: float, *, has_pods: bool
+) -> dict[str, float]:
+    """Return the latency limits that apply to a set of objects.
+
+    Without churn there are no writes or pod starts in the steady state, so their limits are
+    omitted.
+    """
+    measured = ["create", "delete"] * bool(churn_per_s) + ["get", "list"]
+    measured += [POD_START] * bool(churn_per_s and has_pods)
+    return {what: limits_s[what] for what in measured}
+
+
+def _pod(number: int) -> Object:
+    container = {"name": "main", "image": "none", "resources": {"requests": {"cpu": "10m"}}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": f"pod-{number:06d}", "labels": {"app": "stress"}},
+        "spec": {"terminationGracePeriodSeconds": 0, "containers": [container]},
+    }
+
+
+def read(name: str) -> Profile:
+    """Read a profile by name or path. Raises OSError, or ValueError listing all problems."""
+    own = resources.files(__package__)
+    file = own.joinpath("profiles", f"{name}.yaml") if name in (KUBERNETES, FAULTS) else Path(name)
+    return client_options.read_file(
+        file.read_bytes(), name, "traffic", lambda found: parse(found, Path(name).parent)
+    )
+
+
+def parse(document: Object, directory: Path = Path()) -> Profile:
+    """Validate a StressProfile document and build the profile. Raises ValueError.
+
+    Template paths are relative to `directory`.
+    """
+    spec = _schema().read(document)["spec"]
+    client_options.check(spec, "traffic")
+    p99_s, failed_percent = _seconds(spec["p99"]), spec["failedRequestsPercent"]
+    sets, traffic, names = [], [], {PODS}
+    for part in ("objects", "traffic"):
+        for number, entry in enumerate(spec[part]):
+            try:
+                if entry["name"] in names:
+                    raise ValueError(f"the name {entry['name']} is in use; choose another one")
+                names.add(entry["name"])
+                if part == "objects":
+                    sets.append(_object_set(entry, p99_s, directory))
+                else:
+                    traffic.append(_traffic(entry, failed_percent, directory))
+            except ValueError as error:
+                place = f"spec.{part}[{number}]"
+                raise FieldError(place, f"{place}: {error}") from None
+    return Profile(p99_s, failed_percent, sets, traffic, spec.get("operator", {}), directory)
+
+
+@cache
+def _schema() -> Documents:
+    """Return the schema of profiles, with the fields that traffic shares with experiments."""
+
+    def fields(definition: Object, name: str) -> Object:
+        spec = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+        properties: Object = spec["properties"][name]["items"]["properties"]
+        return properties
+
+    own, experiment = (
+        yaml_codec.decode(resources.files(package).joinpath("definition.yaml").read_bytes())
+        for package in ("cluster.lab.stress", "cluster.lab.chaos.spec")
+    )
+    workload, http = fields(experiment, "workloads"), fields(experiment, "checks")["http"]
+    del http["properties"]["followRedirects"]
+    http["properties"]["insecureSkipTLSVerify"] = {"type": "boolean"}
+    client = {"type": "object", "default": {}, "properties": workload["client"]["properties"]}
+    shared = {name: workload[name] for name in ("kind", "endpoints", "keys")}
+    fields(own, "traffic").update(shared, http=http, client=client)
+    return Documents(json.dumps(own).encode())
+
+
+def _seconds(limits: Mapping[str, str]) -> dict[str, float]:
+    try:
+        return {what: durations.seconds(text) for what, text in limits.items()}
+    except ValueError as error:
+        raise ValueError(f"p99: expected a duration such as 500ms or 2s: {error}") from None
+
+
+def _object_set(entry: Object, defaults_s: Mapping[str, float], directory: Path) -> ObjectSet:
+    name, source, churn_per_s = entry["name"], entry["template"], entry["churnPerSecond"]
+    is_inline = "\n" in source or source.startswith("{")
+    template = (
+        Template(source, "template") if is_inline else manifests.read_template(directory / source)
+    )
+
+    def build(number: int) -> Object:
+        obj, *more = manifests.objects(template, {"Replica": number, **entry["inputVars"]})
+        if more:
+            raise ValueError(f"{template.path} has several objects; give each one its own entry")
+        if meta.namespace(obj):
+            raise ValueError(f"{template.path}: remove metadata.namespace; the run chooses it")
+        if not obj["metadata"].get("generateName"):
+            obj["metadata"]["name"] = meta.name(obj) or f"{name}-{number:06d}"
+        return obj
+
+    first = build(1)
+    if meta.name(first) == meta.name(build(2)) != "" and (entry["count"] > 1 or churn_per_s):
+        raise ValueError(
+            f"every object would be named {meta.name(first)}; use {{{{.Replica}}}} in the name, "
+            "or set count: 1 and churnPerSecond: 0"
+        )
+    has_pods = any(manifests.pod_templates(first))
+    p99_s = _applicable(defaults_s, churn_per_s, has_pods=has_pods) | _seconds(entry["p99"])
+    if ready := entry.get("ready"):
+        compile_condition(ready)
+    is_explicit, ready_s = bool(ready) or READY in p99_s, p99_s.pop(READY, defaults_s[READY])
+    return ObjectSet(name, entry["count"], churn_per_s, p99_s, build, ready, ready_s, is_explicit)
+
+
+def _traffic(entry: Object, failed_percent: float, directory: Path) -> Traffic:
+    name, http, rate = entry["name"], entry.get("http"), entry["requestsPerSecond"]
+    if name in (OPERATOR, RAYKUBE):
+        raise ValueError(f"the name {name} is reserved; choose another one")
+    if http and (not (url := urlsplit(http["url"])).hostname or url.port == 0 or url.username):
+        raise ValueError("http.url needs a host, and no credentials; use an Authorization header")
+    workload = {
+        "kind": "http", "endpoints": [http and http["url"]], **entry, "namespace": "", "pods": 1,
+        "client": {"nodeSelector": {}, **entry["client"]}, "operationsPerSecond": rate,
+        "clients": entry.get("connections", CONNECTIONS_MAX), "hold": "0s",
+        "checker": {"timeout": "0s", "memory": "1"},
+    }  # fmt: skip
+    return Traffic(
+        name, rate, durations.seconds(entry["p99"]),
+        entry.get("failedRequestsPercent", failed_percent), entry.get("generators"),
+        entry.get("connections"), http, workloads.read(workload, str(directory)),
+    )  # fmt: skip

@@ -1,0 +1,115 @@
+"""Runs a stress test's workload on a cluster with simulated nodes, and gives the verdict."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Protocol
+
+from actors.seams import system_seams
+from actors.tasks import Tasks, wait_for
+from cluster.client import Client, ClientConfig, ClientError, Informer
+from cluster.lab.chaos import progress
+from cluster.lab.chaos.load.history import Call
+from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.results.runs import Run
+from cluster.lab.stress import verdict
+from cluster.lab.stress.pod_tracker import PodTracker, essentials
+from cluster.lab.stress.session import Aborted, Session
+from cluster.machinery.status import ApiError
+
+PROGRESS_S, REQUEST_S = 5.0, 60.0
+CONNECTIONS = 512
+"""More than a load normally uses, because waiting for a connection would count as API latency."""
+Say = Callable[[str], None]
+
+
+class Workload(Protocol):
+    findings: verdict.Findings
+    tracker: PodTracker
+
+    @property
+    def calls(self) -> Sequence[Call]: ...
+
+    async def play(self, session: Session, tasks: Tasks, say: Say) -> None:
+        """Run the workload.
+
+        Raises Aborted if the run cannot continue, and ValueError for an invalid template. Errors of
+        untimed requests propagate.
+        """
+        ...
+
+    def judge(self, seen: Observations, session: Session) -> Row: ...
+
+
+async def run(
+    kubeconfig: str, run_id: str, workload: Workload, say: Say, record: Run | None = None
+) -> Row:
+    """Run a workload and return its result, even if the task is cancelled.
+
+    The caller must delete the objects that the run has created.
+    """
+    config = ClientConfig.from_kubeconfig(kubeconfig)
+    client = Client(
+        config, system_seams(), "raykube-stress", timeout_s=REQUEST_S, requests_at_once=CONNECTIONS
+    )
+    session, tasks, seen = Session(client, run_id), Tasks(), Observations(time.monotonic())
+    informer = Informer(
+        client, "pods", label_selector=session.selector, reduce=essentials, compact=True
+    )
+    informer.subscribe(workload.tracker.on_event)
+    informer.start()
+    tasks.keep("stress", lambda: _report_progress(workload, session, say))
+    if record is not None:
+        observe = partial(_observations, workload, seen.begun_s, progress.LoadTimeline())
+        tasks.run("progress", progress.publish(record, observe))
+    try:
+        await _play(workload, informer, session, tasks, say)
+    except asyncio.CancelledError:
+        seen.interrupted = True
+    finally:
+        await tasks.stop()
+        await informer.stop()
+        await client.close()
+    seen.ended_s, seen.calls = time.monotonic(), workload.calls
+    seen.crashed = [*tasks.failures.counts]
+    workload.findings.pods = workload.tracker.pods
+    return workload.judge(seen, session)
+
+
+def _observations(workload: Workload, begun_s: float, timeline: progress.LoadTimeline) -> Row:
+    now_s, tracker = time.monotonic(), workload.tracker
+    phase = f"running: {tracker.started:,} pods started, {tracker.pending:,} starting"
+    rows = timeline.until(now_s, begun_s, workload.calls)
+    return progress.observations(phase, now_s - begun_s, timeline=rows)
+
+
+async def _play(
+    workload: Workload, informer: Informer, session: Session, tasks: Tasks, say: Say
+) -> None:
+    try:
+        await wait_for(informer.synced(), REQUEST_S)
+        await workload.play(session, tasks, say)
+    except* (Aborted, ValueError, ApiError, ClientError, TimeoutError) as group:
+        error: BaseException = group
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        reason = str(error) or "the API server did not respond"
+        workload.findings.doubts.append(f"the run was aborted: {reason}")
+
+
+async def _report_progress(workload: Workload, session: Session, say: Say) -> None:
+    while True:
+        before, received = len(workload.calls), session.watched_bytes
+        await asyncio.sleep(PROGRESS_S)
+        calls, tracker = workload.calls, workload.tracker
+        if not calls:
+            continue
+        watched = (session.watched_bytes - received) / PROGRESS_S / 1e6
+        say(
+            f"{tracker.started} pods started, {tracker.pending} starting; "
+            f"{(len(calls) - before) / PROGRESS_S:.0f} requests/s, "
+            f"{watched:.1f} MB/s to watchers, {len(verdict.failed(calls))} failed"
+        )

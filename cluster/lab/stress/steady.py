@@ -1,0 +1,243 @@
+"""The workload of a StressProfile: fills the cluster, and then measures it under a steady load."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from actors import control
+from actors.errors import ActorError
+from actors.tasks import Tasks, end
+from cluster.client.paths import resource_of
+from cluster.lab.chaos.load.history import Call
+from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.stress import faults, reconciliation, remote_watchers, verdict
+from cluster.lab.stress.load import NAMESPACE, SET_LABEL, Plan, Population
+from cluster.lab.stress.pod_tracker import PodTracker
+from cluster.lab.stress.profile import ObjectSet, Profile
+from cluster.lab.stress.runner import PROGRESS_S, Say
+from cluster.lab.stress.session import Aborted, Session
+from cluster.lab.stress.step import Step
+from cluster.lab.stress.traffic import Generators
+from cluster.lab.stress.usage import UsageMonitor
+from cluster.lab.stress.usage_records import UsageRecord
+from cluster.machinery.resources import Resource
+
+POLL_S, SETTLE_S, GENERATORS_POLL_S = 0.25, 60.0, 1.0
+EXPERIMENT_OVERHEAD_S = 900.0
+"""Bounds the traffic during the preparation and the recovery of an experiment."""
+DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+
+
+class SteadyLoad:
+    """A `runner.Workload` that replaces a profile's objects and sends its traffic."""
+
+    def __init__(self, plan: Plan, profile: Profile) -> None:
+        self._plan, self._profile = plan, profile
+        self.sets = [profile.pods(plan.pods, plan.churn_per_s)] * bool(plan.pods)
+        self.sets += profile.objects
+        self._populations: list[Population] = []
+        self._traffic = [Generators(each) for each in profile.traffic]
+        self._experiment: Row | None = None
+        self._watchers = remote_watchers.Progress({})
+        self._step = Step(self._populations)
+        self.monitor = UsageMonitor(profile)
+        self.findings = verdict.Findings()
+        self.tracker = PodTracker(lambda pod: pod["metadata"]["labels"].get(SET_LABEL, ""))
+
+    def use_cluster(self, directory: str, watcher_actors: Sequence[str]) -> None:
+        """Observe the cluster in `directory`, and leave the watchers to these actors, if any."""
+        self.monitor.directory = directory
+        self._watchers = remote_watchers.Progress(dict.fromkeys(watcher_actors, 0))
+
+    def load(self) -> Row:
+        """Return the parameters that must be equal for two runs to be comparable."""
+        return {
+            "--watchers": self._plan.watchers,
+            "--faults": bool(self._plan.experiment),
+            **{f"{each.name}.count": each.count for each in self.sets},
+            **{f"{each.name}.rate": each.churn_per_s for each in self.sets},
+            **{f"{each.name}.rate": each.rate for each in self._profile.traffic},
+        }
+
+    @property
+    def calls(self) -> Sequence[Call]:
+        return [call for population in self._populations for call in population.calls]
+
+    async def play(self, session: Session, tasks: Tasks, say: Say) -> None:
+        if await self._prepare(session, tasks, say):
+            await self._measure(session, tasks)
+
+    async def _prepare(self, session: Session, tasks: Tasks, say: Say) -> bool:
+        """Create the objects and the generators. Return whether the load can begin."""
+        await self.monitor.find_subjects(session.client)
+        await session.create_namespace(NAMESPACE)
+        await session.await_account(NAMESPACE)
+        tasks.keep("stress", self.monitor.restart_operator)
+        tasks.keep("stress", lambda: self._report_progress(say))
+        if self._watchers.received_bytes:
+            tasks.keep("stress", lambda: self._follow_watchers(session))
+        else:
+            for _ in range(self._plan.watchers):
+                tasks.keep("stress", lambda: session.watch(resource_of("pods"), NAMESPACE))
+        await self._begin_record(session)
+        during_fill = [tasks.keep("stress", lambda: self.monitor.sample(session))]
+        for spec in self.sets:
+            first = spec.build(1)
+            resource = await session.resource(first["apiVersion"], first["kind"])
+            population = Population(session, tasks, self.tracker, spec, resource)
+            self._populations.append(population)
+            if condition := await self._condition(session, spec, resource):
+                population.await_operator(condition)
+            tasks.keep("stress", population.read)
+            during_fill.append(tasks.keep("stress", population.list))
+            if not await self._fill(population):
+                return False
+        if self._profile.operator and not any(p.reconciliations for p in self._populations):
+            raise Aborted("spec.operator needs a set of objects with a `ready` condition")
+        await self._settle()
+        await end(*during_fill)  # Lists start again, so that even a short run measures one.
+        hosts = {name: entry.get("host", "") for name, entry in self.monitor.actors().items()}
+        for generators in self._traffic:
+            await generators.prepare(session, hosts)
+        return True
+
+    async def _condition(self, session: Session, spec: ObjectSet, resource: Resource) -> str:
+        """Return the set's readiness condition, or "". Raises Aborted if it needs one."""
+        condition = spec.ready
+        if condition is None and (
+            definition := await session.client.find(DEFINITIONS, resource.group_resource)
+        ):
+            condition = reconciliation.default_condition(definition, resource.version)
+        if not condition and spec.expects_operator:
+            raise Aborted(f"{spec.name}: p99.ready needs a condition; set `ready`")
+        if not condition and condition != spec.ready:
+            text = f"the operator of {resource.kind} is not judged; set `ready` to a condition"
+            self.findings.warnings.append(f"{spec.name}: {text}")
+        return condition or ""
+
+    async def _fill(self, population: Population, keep: int = 0) -> int:
+        await population.fill(keep)
+        spec, created = population.spec, len(population.objects)
+        if created < spec.count:
+            self.findings.doubts.append(f"{spec.name}: {created} of {spec.count} were created")
+        return created
+
+    async def _settle(self) -> bool:
+        """Wait until all objects are ready or there is no more progress, and return which it is.
+
+        Raises Aborted if a default readiness condition does not seem to fit its kind.
+        """
+        operated = {p.reconciliations: p.spec for p in self._populations if p.reconciliations}
+        patience_s = max([SETTLE_S, *(each.limit_s + POLL_S for each in operated)])
+        done, progress_s = 0, time.monotonic()
+        while left := self.tracker.pending + sum([await p.unready() for p in self._populations]):
+            if (total := self.tracker.started + sum(e.completed for e in operated)) != done:
+                done, progress_s = total, time.monotonic()
+            if time.monotonic() - progress_s > patience_s:
+                for each, spec in operated.items():
+                    if spec.ready is None and (problem := each.problem()):
+                        raise Aborted(f'{problem} ("" turns this default off)')
+                self.findings.doubts.append(
+                    f"the steady state was not reached: {left} objects were not ready after "
+                    f"{patience_s:g} s without progress"
+                )
+                return False
+            await asyncio.sleep(2 * POLL_S)
+        return True
+
+    async def _begin_record(self, session: Session) -> None:
+        self.monitor.record = UsageRecord()
+        await self.monitor.scrape(session)
+
+    async def _measure(self, session: Session, tasks: Tasks) -> None:
+        """Apply the load for the plan's duration, and wait for the outstanding results."""
+        plan, step = self._plan, self._step
+        if not step.measures_fill():
+            await self._begin_record(session)
+        self.findings.steady_s, cpu_s = time.monotonic(), time.process_time()
+        traffic_s = plan.duration_s + EXPERIMENT_OVERHEAD_S * bool(plan.experiment)
+        step.traffic = [each.begin_step(plan.duration_s) for each in self._traffic]
+        senders = [tasks.run("stress", each.send(traffic_s)) for each in self._traffic]
+        loops = [tasks.keep("stress", lambda: self.monitor.sample(session))]
+        for population in self._populations:
+            loops += [tasks.keep("stress", loop) for loop in (population.churn, population.list)]
+        if plan.experiment:
+            self._experiment = await faults.run(plan.experiment)
+        else:
+            await asyncio.sleep(plan.duration_s)
+        step.load_s = time.monotonic() - self.findings.steady_s
+        step.own_cores = (time.process_time() - cpu_s) / step.load_s
+        await end(*loops)
+        for generators in self._traffic if plan.experiment else ():
+            await generators.stop()
+        for population in self._populations:
+            while not population.is_measured(with_pods=step.must_keep_up):  # noqa: ASYNC110
+                await asyncio.sleep(POLL_S)
+        await self.monitor.scrape(session)
+        await asyncio.gather(*senders, return_exceptions=True)  # `tasks` reports exceptions.
+
+    async def _follow_watchers(self, session: Session) -> None:
+        directory = self.monitor.directory
+        while True:
+            with contextlib.suppress(ActorError):  # The next report includes these bytes.
+                actors = await asyncio.to_thread(control.call, directory, {"verb": "status"})
+                session.watched_bytes += self._watchers.update(actors)
+            await asyncio.sleep(GENERATORS_POLL_S)
+
+    async def _report_progress(self, say: Say) -> None:
+        while True:
+            await asyncio.sleep(PROGRESS_S)
+            for own in filter(None, (each.reconciliations for each in self._populations)):
+                say(f"{own.name}: {own.completed} reconciled, {len(own.backlog)} waiting")
+            for row in (each.measurements() for each in self._step.traffic):
+                say(f"{row['name']}: {row['requests']} requests, {row['failedRequests']} failed")
+
+    def judge(self, seen: Observations, session: Session) -> Row:
+        result = self._complete(self._judge_step(seen, session), seen, session)
+        return faults.joined(result, self._experiment) if self._experiment else result
+
+    def _judge_step(self, seen: Observations, session: Session) -> Row:
+        plan, record = self._plan, self.monitor.record
+        found = replace(
+            self.findings, objectives=[], pods=self.tracker.pods, doubts=[*self.findings.doubts],
+            warnings=[*self.findings.warnings, *record.warnings],
+        )  # fmt: skip
+        if plan.pods and not plan.churn_per_s:
+            found.doubts.append("writes and pod starts are measured only under churn; set --churn")
+        # An experiment may block requests or take down a generator's host on purpose.
+        shortfalls = found.warnings if plan.experiment else found.doubts
+        if plan.watchers and found.pods and not session.watched_bytes:
+            found.doubts.append("the watchers received no event")
+        elif found.pods:
+            shortfalls += self._watchers.doubts()
+        shortfalls += self._step.shortfalls()
+        return self._step.judge(seen, found, record.summary(), self._profile.failed_percent)
+
+    def _complete(self, result: Row, seen: Observations, session: Session) -> Row:
+        """Add the parts of the result that describe the whole run."""
+        plan, seconds = self._plan, result["figures"]["seconds"]
+        result["figures"] |= {
+            "secondsUntilFull": self.findings.steady_s and result["fillSeconds"],
+            "watchedMegabytesPerSecond": round(session.watched_bytes / seconds / 1e6, 2),
+        }
+        result["plan"] = {
+            "pods": plan.pods, "churnPerSecond": plan.churn_per_s, "watchers": plan.watchers,
+            "durationSeconds": plan.duration_s,
+        }  # fmt: skip
+        result["begunUnixSeconds"] = round(time.time() - time.monotonic() + seen.begun_s, 3)
+        result["series"] = dict(self._series(seen))
+        if (process := self.monitor.process) and process.ended:
+            text = f"the operator exited {len(process.ended)} times, last with code"
+            output = process.last_output.rpartition("\n")[2]
+            result["warnings"].append(f"{text} {process.ended[-1]}; its last output: {output}")
+        return result
+
+    def _series(self, seen: Observations) -> Iterator[tuple[str, Row]]:
+        for own in filter(None, (each.reconciliations for each in self._populations)):
+            yield own.name, own.series(seen.begun_s, seen.ended_s)
+        for generators in self._traffic:
+            yield generators.spec.name, generators.series(seen.begun_s)

@@ -1,0 +1,118 @@
+"""Judges one step, which is a period of constant load. This module does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from statistics import median
+
+from cluster.lab.chaos.load.history import WRITES
+from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.stress import bottleneck, verdict
+from cluster.lab.stress.latencies import APPLICATION, OPERATOR
+from cluster.lab.stress.load import Population
+from cluster.lab.stress.traffic_results import TrafficResults
+from cluster.lab.stress.usage_records import SATURATED
+
+CHURN_SHARE_MIN, CHURN_LAG_S = 0.95, 1.0
+
+
+@dataclass
+class Step:
+    populations: Sequence[Population]
+    must_keep_up: bool = False
+    """Whether a growing backlog fails the step. Otherwise it causes a warning."""
+    traffic: Sequence[TrafficResults] = ()
+    load_s: float = 0.0
+    """How long the load lasted, or 0 if the step did not finish."""
+    own_cores: float = 0.0
+    """The CPU usage of this process, which sends and times the API requests."""
+
+    def measures_fill(self) -> bool:
+        """Return whether the operator's only work is the burst of objects that the fill creates."""
+        operated = [each.spec for each in self.populations if each.reconciliations]
+        return bool(operated) and not any(spec.churn_per_s for spec in operated)
+
+    def shortfalls(self) -> Iterator[str]:
+        """Yield a message for each set that did not reach its rate of replacements."""
+        for each in self.populations:
+            rate = each.spec.churn_per_s
+            if each.replaced < int(CHURN_SHARE_MIN * rate * (self.load_s - CHURN_LAG_S)):
+                reached = f"{each.replaced / self.load_s:.3g} of {rate:g}"
+                yield f"{each.spec.name}: only {reached} objects were replaced per second"
+
+    def judge(
+        self, seen: Observations, found: verdict.Findings, usage: Row, failed_percent: float
+    ) -> Row:
+        """Add the step's objectives and doubts to `found`, and return the result."""
+        subjects = [*self._measure(seen, found)]
+        growing = [*verdict.growing_backlogs(found.objectives)]
+        if self.must_keep_up:
+            found.objectives += growing
+        else:
+            found.warnings += (f"a longer run may fail: {verdict.describe(r)}" for r in growing)
+        if usage["operatorRequests"] == 0:
+            found.warnings.append("the operator sent no API request; check spec.operator")
+        excuses = self._excuse(found.objectives)
+        found.doubts += (f"the load generator was saturated: {text}" for text in excuses)
+        result = verdict.judge(seen, found, failed_percent)
+        result |= {"subjects": subjects, "usage": usage}
+        result["figures"] |= _operator_costs(usage, subjects)
+        if missed := [row for row in result["objectives"] if row["met"] is False]:
+            api = _api_wait(seen, found, usage), result["figures"]["writeP99Seconds"] or 0.0
+            result["bottleneck"] = bottleneck.find(missed, usage, *api)
+        elif excuses:
+            name = "the load generator"
+            result["bottleneck"] = bottleneck.finding(bottleneck.GENERATOR, name, excuses[0])
+        return result
+
+    def _measure(self, seen: Observations, found: verdict.Findings) -> Iterator[Row]:
+        """Add the objectives to `found`, and yield the measurements of the user's programs."""
+        for each in self.populations:
+            spec, own = each.spec, each.reconciliations
+            found.objectives += verdict.set_objectives(spec, each.calls, found, seen.ended_s)
+            if own and found.steady_s and (spec.churn_per_s or spec.expects_operator):
+                since_s = found.steady_s if spec.churn_per_s else each.filled_s
+                row = own.objective(since_s, seen.ended_s)
+                # The latency within a burst always grows.
+                found.objectives.append(row if spec.churn_per_s else row | {"growthPercent": None})
+                found.doubts += own.doubts(since_s)
+                is_sampled = bool(spec.churn_per_s) or self.measures_fill()
+                yield own.measurements(since_s, seen.ended_s) | {"inUsage": is_sampled}
+        for results in self.traffic:
+            found.objectives += results.objectives()
+            found.doubts += results.problems
+            yield results.measurements()
+
+    def _excuse(self, objectives: Sequence[Row]) -> list[str]:
+        """Mark the misses that a saturated generator may have caused, and return the causes."""
+        causes = {each.spec.name: each.saturation() for each in self.traffic}
+        own = f"`raykube stress` used {self.own_cores:.0%} of a CPU" * (self.own_cores >= SATURATED)
+        excuses = []
+        for row in objectives:
+            cause = causes[row["of"]] if row["subject"] == APPLICATION else own
+            if row["met"] is False and cause:
+                row["met"] = None
+                excuses.append(cause)
+        return [*dict.fromkeys(excuses)]
+
+
+def _operator_costs(usage: Row, subjects: Sequence[Row]) -> Row:
+    objects = sum(each["objects"] for each in subjects if each.get("inUsage"))
+    consumers, costs = [each for each in usage["subjects"] if each["of"] == OPERATOR], {}
+    if objects and consumers:
+        cpu_s = sum(each["cpuSeconds"] for each in consumers)
+        costs["operatorCpuMillisecondsPerObject"] = round(1000 * cpu_s / objects, 1)
+        costs["operatorMegabytes"] = round(sum(each["megabytes"] for each in consumers), 1)
+    if objects and usage["operatorRequests"] is not None:
+        costs["operatorRequestsPerObject"] = round(usage["operatorRequests"] / objects, 2)
+    return costs
+
+
+def _api_wait(seen: Observations, found: verdict.Findings, usage: Row) -> float:
+    """Estimate the share of time that the operator's requests took, from our own writes."""
+    since_s = found.steady_s or seen.begun_s
+    writes = (c for c in seen.calls if c.verb in WRITES and c.outcome == "ok")
+    writes_s = [call.returned_s - call.invoked_s for call in writes if call.invoked_s >= since_s]
+    requests: int = usage["operatorRequests"] or 0
+    return requests * median(writes_s or [0.0]) / (seen.ended_s - since_s)

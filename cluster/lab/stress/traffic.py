@@ -1,0 +1,132 @@
+"""Runs the pods that send traffic to the user's application.
+
+Pods reach Services through cluster DNS and the proxy as real clients do, also without root.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import cycle, islice
+
+from cluster.kubelet.simulated.nodes import FLEET
+from cluster.lab.chaos.consistency import manifests
+from cluster.lab.chaos.consistency.client_pod import RETRY_S, ClientPod, WorkloadError
+from cluster.lab.chaos.consistency.spec import LABEL
+from cluster.lab.chaos.consistency.workload_run import CONNECT_S
+from cluster.lab.chaos.verdict import Row
+from cluster.lab.stress.load import NAMESPACE
+from cluster.lab.stress.profile import Traffic
+from cluster.lab.stress.session import Aborted, Session
+from cluster.lab.stress.traffic_results import TrafficResults
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+
+POLL_S, CONNECTIONS_MIN, HOSTS_MAX = 1.0, 8, 64
+
+
+def place(nodes: Sequence[Object], hosts: Mapping[str, str], generators: int | None) -> list[str]:
+    """Return the node of each generator, by default one on each host. `hosts` is keyed by node."""
+    by_host: dict[str, str] = {}
+    for node in nodes:
+        effects = {taint["effect"] for taint in node["spec"].get("taints") or ()}
+        if meta.condition_is(node, "Ready") and effects <= {"PreferNoSchedule"}:
+            by_host.setdefault(hosts.get(meta.name(node), meta.name(node)), meta.name(node))
+    return [*islice(cycle(by_host.values()), generators or min(len(by_host), HOSTS_MAX))]
+
+
+def agent_settings(spec: Traffic, generators: int, run_id: str) -> Object:
+    seed, token = secrets.randbits(32), secrets.token_hex(16)
+    return manifests.agent_settings(spec.workload, run_id, seed, token) | {
+        "open_loop": True, "pods": generators, "http": spec.http, "limit_s": spec.p99_s,
+        # A Service balances connections, so one connection would load only one of its pods.
+        "connections_min": max(CONNECTIONS_MIN, len(spec.endpoints)),
+    }  # fmt: skip
+
+
+class Generators:
+    """The load generators of one entry of `spec.traffic`. The run's namespace contains them."""
+
+    def __init__(self, spec: Traffic) -> None:
+        self.spec = spec
+        self._steps: list[TrafficResults] = []
+        self._pods: dict[str, ClientPod] = {}
+
+    async def prepare(self, session: Session, hosts: Mapping[str, str]) -> None:
+        """Create the pods, and wait until each can use the application. Raises Aborted."""
+        spec, client = self.spec, session.client
+        selector = [f"!{FLEET}", *map("=".join, spec.workload.client["nodeSelector"].items())]
+        candidates = await client.list("nodes", label_selector=",".join(selector))
+        if not (nodes := place(candidates["items"], hosts, spec.generators)):
+            text = "load generators need a Ready real node without taints"
+            raise Aborted(f"{spec.name}: {text}; check client.nodeSelector and `kubectl get nodes`")
+        workload = replace(spec.workload, pods=len(nodes))
+        settings = agent_settings(spec, len(nodes), session.run_id)
+        try:
+            files = manifests.secret(workload, settings, {LABEL: spec.name})
+        except OSError as error:
+            raise Aborted(f"{spec.name}: failed to read the client's files: {error}") from None
+        files = await client.create("secrets", files, NAMESPACE)
+        for number, node in enumerate(nodes):
+            pod = manifests.pod(workload, number, files)
+            pod["spec"]["nodeName"] = node
+            name = meta.name(await client.create("pods", pod, NAMESPACE))
+            self._pods[f"{name} on {node}"] = ClientPod(client, NAMESPACE, name, settings["token"])
+        await self.await_response(CONNECT_S, workload.timeout_s)
+
+    async def await_response(self, within_s: float, latency_s: float) -> None:
+        """Probe until a request succeeds within `latency_s`. Raises Aborted if all fail."""
+        for name, pod in self._pods.items():
+            try:
+                error, took_s = await pod.call("probe")
+                deadline_s = time.monotonic() + within_s
+                while (error or took_s > latency_s) and time.monotonic() < deadline_s:
+                    await asyncio.sleep(RETRY_S)
+                    error, took_s = await pod.call("probe")
+            except WorkloadError as problem:
+                raise Aborted(f"{self.spec.name}: {problem}") from None
+            if error:
+                raise Aborted(f"even without load, {name} cannot use {self.spec.target}: {error}")
+
+    def begin_step(self, duration_s: float) -> TrafficResults:
+        """Return the record that the next call of `send` fills."""
+        self._steps.append(TrafficResults(self.spec, time.monotonic(), duration_s))
+        return self._steps[-1]
+
+    async def send(self, duration_s: float) -> None:
+        """Send traffic until the time is over or `stop` is called, and collect the results."""
+        results, step, rate = self._steps[-1], len(self._steps), round(1000 * self.spec.rate)
+
+        async def follow(name: str, pod: ClientPod) -> None:
+            page: Row = {"done": False}
+            received = 0
+            try:
+                await pod.call(f"start/{step}/{rate}/{round(1000 * duration_s)}")
+                while not page["done"]:
+                    await asyncio.sleep(POLL_S)
+                    page = await pod.call(f"read/{step}/{received}")
+                    received += len(page["seconds"])
+                    for second in page["seconds"]:
+                        results.add(name, second)
+            except WorkloadError as error:
+                page["problem"] = str(error)
+            if page["problem"]:
+                results.problems.append(f"{name} did not send all requests: {page['problem']}")
+
+        await asyncio.gather(*(follow(*each) for each in self._pods.items()))
+
+    async def stop(self) -> None:
+        for pod in self._pods.values():
+            with contextlib.suppress(WorkloadError):  # `send` reports the lost pod.
+                await pod.call("stop")
+
+    def series(self, begun_s: float) -> Row:
+        joined: Row = {}
+        for step in self._steps:
+            for name, values in step.series(begun_s).items():
+                joined.setdefault(name, []).extend(values)
+        return joined

@@ -1,0 +1,161 @@
+"""Evaluates the measurements of a stress test against its objectives, and gives a verdict.
+
+This module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from cluster.lab.chaos.load.history import WRITES, Call
+from cluster.lab.chaos.verdict import Observations, Row, decide, objective, timeline
+from cluster.lab.stress import pod_tracker
+from cluster.lab.stress.latencies import RAYKUBE, p99, sampled_objective
+from cluster.lab.stress.pod_tracker import READY, PodTimes
+from cluster.lab.stress.profile import POD_START, PODS, ObjectSet
+
+GROWTH_PERCENT_MAX = 5.0
+CARDS = (
+    ("secondsUntilFull", "time to fill the cluster", " s"),
+    ("podsStarted", "pods started", ""),
+    ("podStartP99Seconds", "p99 pod startup latency", " s"),
+    ("writeP99Seconds", "p99 write latency", " s"),
+    ("readP99Seconds", "p99 read latency", " s"),
+    ("listP99Seconds", "p99 list latency", " s"),
+    ("requests", "requests", ""),
+    ("failedRequests", "requests failed", ""),
+    ("acknowledgedWrites", "writes of the experiment", ""),
+    ("lostWrites", "writes lost", ""),
+    ("longestOutageSeconds", "longest outage", " s"),
+)
+
+
+@dataclass
+class Findings:
+    """The observations of a run, other than its requests."""
+
+    objectives: list[Row] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
+    """The reasons why the evidence is incomplete."""
+    warnings: list[str] = field(default_factory=list)
+    pods: Sequence[PodTimes] = ()
+    steady_s: float | None = None
+    """The start of the steady state, from which latencies count. None if it was never reached."""
+
+
+def request_objective(
+    prefix: str, calls: Sequence[Call], verb: str, limit_s: float, ended_s: float
+) -> Row:
+    """Evaluate the latency of the requests with this verb.
+
+    A request that failed or did not finish is included only if it took longer than `limit_s`.
+    """
+    took = ((c, min(c.returned_s, ended_s) - c.invoked_s) for c in calls if c.verb == verb)
+    samples = [(c.invoked_s, took_s) for c, took_s in took if c.outcome == "ok" or took_s > limit_s]
+    return sampled_objective(f"{prefix}p99 {verb} latency", RAYKUBE, limit_s, samples)
+
+
+def set_objectives(
+    spec: ObjectSet, calls: Sequence[Call], found: Findings, ended_s: float
+) -> Iterator[Row]:
+    """Evaluate the latency objectives of one object set.
+
+    Kubernetes defines its objectives for the steady state, so requests made while the cluster was
+    being filled are excluded.
+    """
+    steady_s = ended_s if found.steady_s is None else found.steady_s
+    calls = [call for call in calls if call.invoked_s >= steady_s]
+    prefix = "" if spec.name == PODS else f"{spec.name}: "
+    for what, limit_s in spec.p99_s.items():
+        if what == POD_START:
+            samples = [
+                (pod.created_s, latency_s)
+                for pod in _steady_pods(found)
+                if pod.group == spec.name
+                for latency_s in pod_tracker.samples([pod], READY, limit_s, ended_s)
+            ]
+            yield sampled_objective(f"{prefix}p99 pod startup latency", RAYKUBE, limit_s, samples)
+        else:
+            yield request_objective(prefix, calls, what, limit_s, ended_s)
+
+
+def growing_backlogs(objectives: Sequence[Row]) -> Iterator[Row]:
+    """Yield a missed objective for each latency that grows so that a longer run would fail."""
+    for row in objectives:
+        if row["met"] and (row.get("growthPercent") or 0) > GROWTH_PERCENT_MAX:
+            name = f"{row['name'].replace('p99 ', '')} growth"
+            growth = objective(name, row["growthPercent"], GROWTH_PERCENT_MAX, "%")
+            yield growth | {"subject": row["subject"], "of": row.get("of")}
+
+
+def describe(row: Row) -> str:
+    """Describe the measurement and the limit of an objective."""
+    value = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']} "
+    error = f", first: {row['firstError']}" if row.get("firstError") else ""
+    return f"{row['name']}: {value}(limit: {row['limit']:g} {row['unit']}){error}"
+
+
+def _steady_pods(found: Findings) -> list[PodTimes]:
+    """Return the pods created in the steady state, and earlier pods that never became Ready."""
+    if (steady_s := found.steady_s) is None:
+        return []
+    pods = (pod for pod in found.pods if (pod.deleted_s or steady_s) >= steady_s)
+    return [pod for pod in pods if pod.created_s >= steady_s or READY not in pod.latencies_s]
+
+
+def failed(calls: Sequence[Call]) -> list[Call]:
+    return [call for call in calls if call.outcome in ("failed", "unknown")]
+
+
+def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
+    """Decide the verdict, and return a result in the same format as `chaos.verdict.judge`."""
+    broken = [describe(row) for row in found.objectives if row["met"] is False]
+    bad, objectives = failed(seen.calls), [*found.objectives]
+    percent = float(f"{100 * len(bad) / len(seen.calls):.3g}") if seen.calls else None
+    if seen.calls or not objectives:
+        objectives.append(objective("failed requests", percent, failed_percent, "%"))
+    if (percent or 0) > failed_percent:
+        first = f"{bad[0].verb} {bad[0].name}: {bad[0].detail}"
+        broken.append(f"{len(bad)} of {len(seen.calls)} requests failed, first {first}")
+    objectives = [{"subject": RAYKUBE, **row} for row in objectives]
+    doubts = [*seen.doubts(), *found.doubts]
+    if unmeasured := [row["name"] for row in objectives if row["measured"] is None]:
+        doubts.append(f"objectives without a sample: {', '.join(unmeasured)}")
+    return {
+        **decide([*found.failures, *broken], doubts),
+        "judged": sorted({row["subject"] for row in objectives if row["met"] is not None}),
+        "hasLoad": bool(seen.calls),
+        "warnings": found.warnings,
+        "figures": _figures(seen, found),
+        "objectives": objectives,
+        "fillSeconds": max(0, round((found.steady_s or seen.ended_s) - seen.begun_s, 1)),
+        "faults": [], "leaders": [], "checks": [], "timeline": timeline(seen),
+    }  # fmt: skip
+
+
+def cards(result: Row) -> list[tuple[str, str, str]]:
+    """Return the report's summary cards, omitting those that have no measurement."""
+    figures = result["figures"] if result.get("hasLoad", True) else {}
+    return [card for card in CARDS if figures.get(card[0]) is not None]
+
+
+def _figures(seen: Observations, found: Findings) -> Row:
+    steady_s = seen.ended_s if found.steady_s is None else found.steady_s
+    calls = [call for call in seen.calls if call.invoked_s >= steady_s and call.outcome == "ok"]
+
+    def p99_of(*verbs: str) -> float | None:
+        return p99([call.returned_s - call.invoked_s for call in calls if call.verb in verbs])
+
+    starts_s = [pod.latencies_s[READY] for pod in _steady_pods(found) if READY in pod.latencies_s]
+    return {
+        "seconds": round(max(seen.ended_s - seen.begun_s, 0.1), 1),
+        "requests": len(seen.calls),
+        "failedRequests": len(failed(seen.calls)),
+        "podsStarted": sum(READY in pod.latencies_s for pod in found.pods),
+        "podStartP99Seconds": p99(starts_s),
+        "writeP99Seconds": p99_of(*WRITES),
+        "readP99Seconds": p99_of("get"),
+        "listP99Seconds": p99_of("list"),
+    }

@@ -1,6 +1,0 @@
-"""Deterministic simulation of real controllers, schedulers and API servers in virtual time.
-
-This package holds the simulated environment that a seed generates: hosts, store, kubelets, users
-and faults. The invariants that must hold at every revision are in `cluster.verify`. Real clusters
-run no code from this package.
-"""

@@ -1,0 +1,157 @@
+"""Verdicts on checks follow from the bounds of outages, and are never wrong."""
+
+from __future__ import annotations
+
+import math
+import os
+import random
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from cluster.lab.chaos import coverage
+from cluster.lab.chaos.checks.check_history import CheckHistory
+from cluster.lab.chaos.spec.experiment import Check, read
+from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, Observations, judge
+
+HEAD = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment", "metadata": {"name": "x"}}
+BASELINE = read(HEAD | {"spec": {"load": {"clients": 0}, "faults": []}})
+
+
+def observe(
+    check: Check, outages: list[tuple[float, float, bool]], usual_s: float = 0.01, seed: int = 0
+) -> CheckHistory:
+    """Probe an application whose true outages are (start, end, whether requests hang)."""
+    history, now_s = CheckHistory(check), 0.0
+    history.usual_s, history.held_before, history.held_at_end = usual_s, True, True
+    travel_s = random.Random(seed).uniform(0, usual_s)
+    while (
+        now_s
+        < max([30, *(end_s for _, end_s, _ in outages)]) + 2 * check.period_s + 2 * check.timeout_s
+    ):
+        problem, took_s = "", usual_s
+        for start_s, end_s, hangs in outages:
+            if start_s <= now_s + travel_s < end_s:
+                problem = "" if hangs else "refused"
+                took_s += (end_s - now_s - travel_s) * hangs
+        if took_s > check.timeout_s:
+            problem, took_s = "timeout", check.timeout_s
+        history.record(problem, now_s, ended_s := now_s + took_s)
+        now_s += max(took_s, check.period_s)
+    history.close(ended_s)
+    return history
+
+
+def result(history: CheckHistory, *faults: dict[str, Any]) -> dict[str, Any]:
+    row = history.summary()
+    row["doubts"] += coverage.unprobed(history, faults)
+    seen = Observations(0, 60, workloads=(), whole_after_s=0, checks=[row], faults=[*faults])
+    return judge(BASELINE, seen)
+
+
+def fault(at_s: float, for_s: float, **more: Any) -> dict[str, Any]:
+    about = {"action": "Partition", "place": "spec.faults[0]", "targets": ["db"], "problem": ""}
+    return about | {"atSeconds": at_s, "forSeconds": for_s, "tookEffect": True} | more
+
+
+def test_no_outage_period_or_timeout_gives_a_wrong_verdict() -> None:
+    """Invariant: No outage, probe period or timeout gives a wrong Passed or Failed.
+
+    Implemented in `chaos.check_history`, `chaos.coverage`.
+    """
+    verdicts = Counter[str]()
+    for seed in range(int(os.environ.get("RAYKUBE_CASES", "400"))):
+        draw = random.Random(seed)
+        every_s, timeout_s, limit_s = (math.exp(draw.uniform(-1.5, 3)) for _ in range(3))
+        check = Check("db", every_s, timeout_s, limit_s * (draw.random() < 0.85))
+        usual_s, outages, now_s = draw.uniform(0, min(timeout_s, 2)) * draw.random() ** 3, [], 0.0
+        for _ in range(draw.randrange(4)):
+            # Outages with no probe between them are indistinguishable from a single outage.
+            start_s = now_s + check.period_s + 2 * usual_s + draw.uniform(0, 5)
+            now_s = start_s + limit_s * math.exp(draw.gauss(0, 0.7))
+            outages.append((start_s, now_s, bool(check.longest_outage_s) and draw.random() < 0.5))
+        longest_s = max((end_s - start_s for start_s, end_s, _ in outages), default=0)
+        faults = [fault(start_s, end_s - start_s) for start_s, end_s, _ in outages]
+        judged = result(observe(check, outages, usual_s, seed), *faults)
+        [row] = judged["checks"]
+        assert row["longestOutageSeconds"] - 0.01 <= longest_s, seed
+        assert longest_s <= row["longestOutageAtMostSeconds"] + 0.01, seed
+        assert judged["verdict"] != (PASSED if longest_s > check.longest_outage_s else FAILED), seed
+        verdicts[judged["verdict"]] += 1
+    assert 0 < verdicts[UNDECIDED] < min(verdicts[PASSED], verdicts[FAILED]), verdicts
+
+
+@pytest.mark.parametrize(
+    ("check", "outage", "verdict", "reason"),
+    [
+        (Check("db", 1, 5, 1), (1, 5, True), FAILED, "(limit: 1 s): a probe hung for 4.0 s"),
+        (Check("db", 5, 5, 3), (4.5, 5.5, False), PASSED, ""),
+        (Check("db", 1, 5, 4), (0.5, 4.4, False), UNDECIDED, "lower its `every` to 0.25s"),
+        (Check("db", 30, 5, 0), (3, 15, False), UNDECIDED, "set its `every` to 6s"),
+        (Check("db", 1, 5, 0, failure_threshold=3), (0.5, 2.5, False), PASSED, ""),
+        (Check("db", 1, 5, 0, failure_threshold=3), (0.5, 3.5, False), FAILED, "in 3 of"),
+        (Check("db", 0.1, 5, math.inf, success_percent=99), (1, 6.2, True), FAILED, "rate of 87"),
+        (Check("db", 0.1, 5, math.inf, success_percent=99), (1, 1.2, False), PASSED, ""),
+        (Check("db", 1, 5, math.inf, success_percent=99), (1, 2, True), UNDECIDED, "needs 100"),
+        (Check("db", 0.1, 5, 0, latency_s={99: 0.2}), (1, 3, True), FAILED, "p99 latency"),
+        (Check("db", 0.1, 5, 0, latency_s={90: 0.2}), (1, 3, True), PASSED, ""),
+    ],
+)
+def test_a_verdict_names_the_cause_or_the_setting_to_change(
+    check: Check, outage: tuple[float, float, bool], verdict: str, reason: str
+) -> None:
+    judged = result(observe(check, [outage]), fault(outage[0], outage[1] - outage[0]))
+    assert judged["verdict"] == verdict
+    assert reason in "".join(judged["reasons"])
+
+
+def test_a_probe_that_still_hangs_is_an_ongoing_outage() -> None:
+    history = CheckHistory(Check("db", 1, 60, 2))
+    history.record("", 0, 0.1)
+    history.waiting_since_s = 1
+    assert (history.summary(9)["failing"], history.summary(9)["healthy"]) == (True, [[0, 0.1]])
+    history.close(9)
+    assert history.exceeded
+
+
+@pytest.mark.parametrize(("gap_at_s", "verdict"), [(16, UNDECIDED), (8, PASSED)])
+def test_an_outage_that_a_gap_in_the_fault_interrupts_cannot_pass(
+    gap_at_s: float, verdict: str
+) -> None:
+    history = observe(Check("db", 1, 5, 20), [(1, 15.9, False), (16.5, 31, False)])
+    gap = {"atSeconds": gap_at_s, "forSeconds": 0.5, "targets": ["db"], "cause": "it was replaced"}
+    assert result(history, fault(1, 30, gaps=[gap]))["verdict"] == verdict
+
+
+@pytest.mark.parametrize(("since_s", "verdict"), [(1, UNDECIDED), (20, FAILED)])
+def test_only_failures_before_a_side_effect_are_the_applications(
+    since_s: float, verdict: str
+) -> None:
+    harmful = fault(1, 19, sideEffects=[{"atSeconds": since_s, "text": "mmap failed"}])
+    judged = result(observe(Check("db", 1, 5, 2), [(2, 12, False)]), harmful)
+    assert judged["verdict"] == verdict
+    assert "mmap failed" in judged["warnings"][0]
+
+
+def test_a_slow_recovery_from_a_disk_fault_warns_about_the_speed_of_prepared_volumes() -> None:
+    history = observe(Check("db", 1, 5, 2), [(2, 12, False)])
+    assert "prepared volume" in result(history, fault(1, 3, action="PowerOff"))["warnings"][0]
+    assert not result(history, fault(1, 3, action="KillContainer"))["warnings"]
+
+
+def test_a_pause_may_be_cut_short_by_the_application_but_not_by_another_fault() -> None:
+    history = observe(Check("db", 1, 5, 10), [(1, 6, True)])
+    pause = fault(1, 20, action="Pause", inForce={"db": [[1, 5]]})
+    assert result(history, pause)["verdict"] == PASSED
+    assert result(history, pause, fault(4, 0, action="DeletePod"))["verdict"] == UNDECIDED
+
+
+def test_traffic_that_a_paused_kubelet_holds_back_is_not_blamed_on_the_application() -> None:
+    history = observe(Check("db", 1, 5, 2), [(5, 15, True)])
+    delay = fault(1, 20, action="Network", pods=["shop/db"], components=["node-0"])
+    for node, verdict in (("node-0", UNDECIDED), ("node-1", FAILED)):
+        assert (
+            result(history, delay, fault(5, 10, action="Pause", targets=[node]))["verdict"]
+            == verdict
+        )

@@ -1,0 +1,125 @@
+"""How user-defined checks evaluate their responses."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from patience import seconds
+
+from cluster.lab.chaos.checks.monitor import CheckMonitor, not_holding
+from cluster.lab.chaos.checks.probes import Inconclusive, probe
+from cluster.lab.chaos.spec.experiment import Check
+
+QUERY = 'sum(rate(errors{job="a&b"}[1m])) < 1'
+
+
+class Prometheus(BaseHTTPRequestHandler):
+    status, body = 200, ""
+
+    def do_GET(self) -> None:
+        path, query = urlsplit(self.path)[2:4]
+        known = (path, parse_qs(query)) == ("/api/v1/query", {"query": [QUERY]})
+        self.send_response(self.status if known else 404)
+        self.end_headers()
+        self.wfile.write(self.body.encode())
+
+    def log_message(self, *_: object) -> None:
+        """Suppress request logging."""
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "told"),
+    [
+        (200, json.dumps({"data": {"result": [{"value": [1, "0"]}]}}), ""),
+        (200, json.dumps({"data": {"result": []}}), "the query has no result"),
+        (400, '{"error": "parse error"}', 'the response has status 400: {"error": "parse error"}'),
+        (200, "<html>", "is not a Prometheus query result"),
+    ],
+)
+def test_a_query_check_passes_while_it_has_a_result(status: int, body: str, told: str) -> None:
+    handler = type("Handler", (Prometheus,), {"status": status, "body": body})
+    with HTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
+        url = f"http://127.0.0.1:{server.server_port}/"
+        check = Check("few errors", 1, 5, 0, prometheus={"url": url, "query": QUERY})
+        problem = asyncio.run(probe(check))
+        server.shutdown()
+    assert told in problem
+    assert bool(told) == bool(problem)
+
+
+@pytest.mark.parametrize(
+    ("source", "told"),
+    [
+        ("def whole(): assert 1 + 1 == 2", ""),
+        ("def whole(): assert [], 'no orders'", "exit code 1: AssertionError('no orders')"),
+        ("async def whole(): return False", "exit code 1: whole returned False"),
+    ],
+)
+def test_a_function_check_passes_unless_it_raises_or_returns_false(
+    tmp_path: Path, source: str, told: str
+) -> None:
+    (tmp_path / "checks.py").write_text(source)
+    check = Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")
+    problem = asyncio.run(probe(check))
+    assert problem.endswith(told)
+    assert bool(told) == bool(problem)
+
+
+def test_a_non_http_response_fails_the_check() -> None:
+    handler = type("Handler", (Prometheus,), {"do_GET": lambda self: self.wfile.write(b"hi\n")})
+    with HTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.handle_request).start()
+        http = {"url": f"http://127.0.0.1:{server.server_port}/", "status": 200}
+        problem = asyncio.run(probe(Check("shop", 1, seconds(), 0, http=http)))
+    assert problem.startswith("no valid HTTP response")
+
+
+@pytest.mark.parametrize(
+    ("status", "expected", "problem"),
+    [
+        (404, {"status": 404, "contains": "gone"}, ""),
+        (301, {"status": 301}, ""),
+        (301, {"status": 200, "followRedirects": False}, "the response has status 301"),
+        (301, {"status": 200}, "unknown url type: ftp"),
+        (204, {"status": 200, "maxStatus": 299}, ""),
+    ],
+)
+def test_any_status_can_be_the_expected_one(status: int, expected: dict, problem: str) -> None:
+    def respond(self: Prometheus) -> None:
+        self.send_response(status)
+        self.send_header("Location", f"ftp://127.0.0.1:{server.server_port}/")
+        self.end_headers()
+        self.wfile.write(b"gone")
+
+    with HTTPServer(
+        ("127.0.0.1", 0), type("Handler", (Prometheus,), {"do_GET": respond})
+    ) as server:
+        threading.Thread(target=server.handle_request).start()
+        http = {"url": f"http://127.0.0.1:{server.server_port}/", **expected}
+        assert asyncio.run(probe(Check("shop", 1, seconds(), 0, http=http))) == problem
+
+
+def test_paths_are_relative_to_the_experiments_file(tmp_path: Path) -> None:
+    (tmp_path / "checks.py").write_text("def lazy(): yield")
+    check = Check("orders", 1, seconds(), 0, python="checks.py:lazy", directory=str(tmp_path))
+    assert "lazy is a generator" in asyncio.run(probe(check))
+
+
+@pytest.mark.parametrize("source", ["def hole(): pass", "import no_such_driver", "def whole(:"])
+def test_a_function_that_cannot_be_loaded_is_inconclusive(tmp_path: Path, source: str) -> None:
+    (tmp_path / "checks.py").write_text(source)
+    with pytest.raises(Inconclusive, match=r"has no function whole|no_such_driver|line 1"):
+        asyncio.run(probe(Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")))
+
+
+def test_a_failing_check_is_not_verified() -> None:
+    monitor = CheckMonitor(Check("never", 1, seconds(), 60, command=["false"]))
+    assert not asyncio.run(monitor.verify(0))
+    assert [*not_holding([monitor.history])] == ["check never does not hold: exit code 1"]

@@ -1,0 +1,269 @@
+"""Generated changes, and whole campaigns on a model of an operator with one bug at a time."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import secrets
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree
+
+import pytest
+from click.testing import CliRunner
+
+from cluster.cli.main import cli
+from cluster.lab.operator_tests import inputs, snapshots
+from cluster.lab.operator_tests.campaigns import oracles
+from cluster.lab.operator_tests.campaigns.changes import Generator
+from cluster.lab.operator_tests.good_runs import Outcome
+from cluster.lab.operator_tests.operator_log import Crash
+from cluster.lab.operator_tests.record import Record
+from cluster.lab.operator_tests.request import Impossible, Request
+from cluster.lab.operator_tests.running import runners
+from cluster.lab.operator_tests.snapshots import Snapshot
+from cluster.machinery.patch import merge_patch
+
+CRD = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: shops.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: shops, kind: Shop}
+  versions:
+  - name: v1
+    served: true
+    schema:
+      openAPIV3Schema:
+        type: object
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            required: [size]
+            x-kubernetes-validations: [{rule: self.size != 3}]
+            properties:
+              size: {type: integer, minimum: 1}
+              text: {type: string}
+              unused: {type: string, enum: [a, b], default: a}
+              tags: {type: array, items: {type: string}}
+              nodeSelector: {type: object, additionalProperties: {type: string}}
+              cache: {type: object, properties: {enabled: {type: boolean}, port: {type: integer}}}
+"""
+TEST = """
+apiVersion: testing.raykube.dev/v1alpha1
+kind: OperatorTest
+metadata: {name: shops}
+spec:
+  operator: {command: [./operator]}
+  install: [crd.yaml]
+  example: |
+    apiVersion: example.com/v1
+    kind: Shop
+    metadata: {name: a}
+    spec: {size: 2, text: <script>, tags: [x]}
+"""
+
+
+class ModelRunner:
+    """Computes the snapshots of an operator that keeps a ConfigMap and, on request, a Service."""
+
+    jobs = 3
+
+    def __init__(self) -> None:
+        self.bug, self.flakes = "", iter([True])
+
+    def abort(self) -> None:
+        pass
+
+    def run(self, request: Request) -> Outcome:
+        taken, password, steps = [Snapshot()], secrets.token_urlsafe(), request.test.steps
+        for number, step in enumerate(steps, 1):
+            is_waited_for = request.quiet_s > 5 or (request.is_patient and number == len(steps))
+            if step.verb == "delete":
+                left = {"ConfigMap /a": {}} if self.bug == "orphans" else {}
+                taken.append(Snapshot(left, exists=False))
+            elif self.bug == "slow updates" and taken[-1].objects and not is_waited_for:
+                taken.append(taken[-1])
+            else:
+                spec = merge_patch.apply(request.test.example, step.merge)["spec"]
+                taken.append(self._reconcile(spec | {"unused": password}, taken[-1]))
+            if taken[-1].crash:
+                break
+        if (
+            self.bug == "needs events"
+            and request.plan
+            and steps[request.plan.last - 1].verb == "delete"
+        ):
+            taken[-1] = replace(taken[-1], objects={})
+        pause_s = 5 * (self.bug == "slow updates" and len(steps) > 1)
+        return Outcome(Record(""), {}, snapshots=taken[1:], longest_pause_s=pause_s)
+
+    def _reconcile(self, spec: dict[str, Any], before: Snapshot) -> Snapshot:
+        if "text" not in spec and (
+            self.bug == "crash" or (self.bug == "flaky" and next(self.flakes, False))
+        ):
+            return Snapshot(crash=Crash("nil pointer", "main.go:7", "panic: <script>"))
+        if spec.get("text") == "":  # The operator refuses this spec, which is correct.
+            return before
+        kinds = ["ConfigMap"] + ["Service"] * spec.get("cache", {}).get("enabled", False)
+        objects = snapshots.content(
+            [{"kind": k, "metadata": {"name": "a"}, "data": spec} for k in kinds], ()
+        )
+        if self.bug == "leak":
+            objects = before.objects | objects
+        if self.bug == "merges":
+            objects["ConfigMap /a"] = (
+                before.objects.get("ConfigMap /a", {}) | objects["ConfigMap /a"]
+            )
+        is_unready = "absent" in spec.get("nodeSelector", {}).values()
+        is_stuck = self.bug == "stuck" and bool(before.unready)
+        return Snapshot(objects, frozenset(["StatefulSet /a"] * (is_unready or is_stuck)))
+
+
+@pytest.fixture(autouse=True)
+def model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModelRunner:
+    monkeypatch.chdir(tmp_path)
+    for name, text in {"crd.yaml": CRD, "test.yaml": TEST, "operator": "1"}.items():
+        Path(name).write_text(text)
+    runner = ModelRunner()
+    monkeypatch.setattr(runners, "start", lambda *_: contextlib.nullcontext(runner))
+    return runner
+
+
+def run(*words: str, file: str = "test.yaml") -> dict[str, Any]:
+    done = CliRunner().invoke(cli, ["test", "operator", file, "-o", "json", *words])
+    if not done.stdout:
+        raise done.exception
+    return json.loads(done.stdout)
+
+
+def test_changes_follow_the_schema_and_its_rules() -> None:
+    test = inputs.load(Path("test.yaml"))
+    changes = {c.name: c.patch["spec"] for c in Generator(test.definition, test.example).changes()}
+    assert sorted(patch["size"] for patch in changes.values() if "size" in patch) == [1, 4]
+    assert [patch["unused"] for patch in changes.values() if "unused" in patch] == ["b"]
+    assert changes["spec.text: remove"] == {"text": None}
+    assert changes["spec.tags: add an entry"] == {"tags": ["x", "x-b"]}
+    assert changes["spec.cache.port: set to 8123"] == {"cache": {"enabled": True, "port": 8123}}
+
+
+@pytest.mark.parametrize("trait", ["", "slow updates"])
+def test_a_correct_operator_passes_with_a_hint(model: ModelRunner, trait: str) -> None:
+    model.bug = trait
+    result = run("--limit=200")
+    assert (result["verdict"], len(result["trials"])) == ("Passed", 200)
+    assert result["fields"]["spec.unused"] == "changed nothing"
+
+
+@pytest.mark.parametrize(
+    ("bug", "oracle", "steps"),
+    [
+        ("crash", "crash", 1), ("leak", "leak", 2), ("merges", "route dependence", 2),
+        ("stuck", "no recovery", 2), ("orphans", "incomplete deletion", 2),
+        ("needs events", "unobserved state", 3),
+    ],
+)  # fmt: skip
+def test_a_bug_gives_one_minimal_finding_whose_file_passes_after_the_fix(
+    model: ModelRunner, bug: str, oracle: str, steps: int
+) -> None:
+    model.bug = bug
+    [finding] = run()["findings"]
+    assert (finding["oracle"], len(finding["steps"])) == (oracle, steps)
+    assert [each["name"] for each in run(file=finding["file"])["findings"]] == [finding["name"]]
+    model.bug = ""
+    assert run(file=finding["file"])["verdict"] == "Passed"
+
+
+def test_a_symptom_that_does_not_recur_is_undecided(model: ModelRunner) -> None:
+    model.bug = "flaky"
+    result = run("--field=spec.text")
+    assert (result["verdict"], result["findings"]) == ("Undecided", [])
+
+
+@pytest.mark.parametrize(("crashes", "verdict"), [(1, "Found"), (9, "Undecided")])
+def test_a_crash_that_hides_a_symptom_gets_a_retry_and_is_named(
+    model: ModelRunner, crashes: int, verdict: str
+) -> None:
+    model.bug, perform, remaining = "merges", model.run, iter([True] * crashes)
+
+    def crashing(request: Request) -> Outcome:
+        if request.is_patient and len(request.test.steps) > 1 and next(remaining, False):
+            return Outcome(Record(""), {}, snapshots=[Snapshot(crash=Crash("", "race.go:1", ""))])
+        return perform(request)
+
+    model.run = crashing
+    Path("test.yaml").write_text(TEST + "  steps: [{set: {}}, {set: {spec: {text: null}}}]")
+    [trial] = run()["trials"]
+    assert (trial["verdict"], "race.go:1" in str(trial["notes"])) == (verdict, crashes > 1)
+
+
+def test_outdated_pods_are_one_symptom_and_their_zone_is_none() -> None:
+    def pod(image: str, **labels: str) -> Snapshot:
+        obj = {"kind": "Pod", "metadata": {"name": "a", "labels": labels}, "spec": {"image": image}}
+        return Snapshot(snapshots.content([obj], ()))
+
+    moved, *outdated = (
+        oracles.after_change(each, pod("a"), pod("a"), oracles.Noise())
+        for each in (pod("a", **{"topology.kubernetes.io/zone": "b"}), pod("b"), pod("a", app="b"))
+    )
+    assert (moved, len({symptom.name for symptom in outdated})) == (None, 1)
+
+
+def test_a_leak_lists_the_leaked_object_first() -> None:
+    fresh, changed = Snapshot({"Pod /a": {"x": 1}}), Snapshot({"Pod /a": {"x": 2}, "Role /a": {}})
+    assert "Role /a" in oracles.after_change(changed, fresh, fresh, oracles.Noise()).lines[0]
+
+
+def test_a_campaign_without_trials_is_undecided() -> None:
+    assert run("--budget=0s")["verdict"] == "Undecided"
+
+
+def test_resuming_continues_unless_the_operator_has_changed() -> None:
+    first = run("--limit=3")["trials"]
+    with open("test-results/journal.jsonl", "a") as journal:
+        journal.write('{"trial": {"na')
+    second = run("--limit=2", "--resume")["trials"]
+    assert (second[:3], len(second)) == (first, 5)
+    Path("operator").write_text("2")
+    with pytest.raises(Exception, match="has changed"):
+        run("--resume")
+
+
+def test_reports_keep_the_operators_text_as_text(model: ModelRunner) -> None:
+    model.bug = "crash"
+    run("--field=spec.text", "--junit=junit.xml")
+    page = Path("test-results/report.html").read_text()
+    assert "panic: &lt;script&gt;" in page
+    assert "<script>" not in page
+    assert ElementTree.parse("junit.xml").getroot().get("failures") == "1"
+
+
+@pytest.mark.parametrize(
+    ("text", "option", "message"),
+    [
+        (TEST, "--field=spec.txet", "did you mean spec.text"),
+        (TEST, "--results=.", "has other files"),
+        (TEST, "--plan=miss:1-1", "a plan needs steps"),
+        (TEST.replace("tags", "tgas"), "-j1", 'unknown field "spec.tgas"'),
+        (TEST.replace("Shop", "Ship"), "-j1", "no CustomResourceDefinition"),
+        (TEST + "  steps: [{set: {spec: {tgas: []}}}]", "-j1", 'unknown field "spec.tgas"'),
+        (TEST + "  steps: [{set: {}}, {delete: {kind: shop, name: b}}]", "-j1", "another object"),
+    ],
+    ids=lambda value: value[-20:],
+)
+def test_a_mistake_is_refused(text: str, option: str, message: str) -> None:
+    Path("test.yaml").write_text(text)
+    with pytest.raises(Exception, match=message):
+        run(option)
+
+
+def test_hidden_and_outside_files_are_not_shipped() -> None:
+    Path(".env").write_text("my password")
+    archive = runners.pack(test := inputs.load(Path("test.yaml")))
+    assert (CRD.encode() in archive, b"my password" in archive) == (True, False)
+    with pytest.raises(Impossible, match="cannot ship"):
+        runners.pack(replace(test, files=["../other"]))

@@ -1,0 +1,42 @@
+"""Reports show what was probed, the settings of faults, and the log lines that matter."""
+
+from __future__ import annotations
+
+import re
+
+from cluster.lab.chaos import progress
+from cluster.lab.chaos.checks.check_history import CheckHistory
+from cluster.lab.chaos.observers.pod_logs import LINES_PER_CONTAINER_MAX, LogLines
+from cluster.lab.chaos.spec import fault_text
+from cluster.lab.chaos.spec.experiment import Check
+from cluster.lab.results import report, time_axis
+
+
+def spans(kind: str, page: str) -> list[tuple[float, float]]:
+    places = re.findall(rf'class="{kind}" style="left:([\d.]+)%;width:([\d.]+)%', page)
+    return [(float(left), float(left) + float(width)) for left, width in places]
+
+
+def test_only_probed_time_is_green_and_an_ongoing_outage_is_red_until_now() -> None:
+    history = CheckHistory(Check("db", 1, 5, 0))
+    for second in (0, 1, 2, 40, 41):
+        history.record("", second, second + 0.5)
+    history.record("refused", 80, 80.5)
+    checks = time_axis.shifted([history.summary(90)], 10)
+    page = report.progress_body(progress.observations("running", 100, checks=checks))
+    assert (spans("up", page), spans("outage", page)) == ([(10, 12.5), (50, 51.5)], [(90, 100)])
+
+
+def test_a_flood_of_log_lines_does_not_hide_a_panic() -> None:
+    lines = LogLines()
+    for number in range(10_000):
+        lines.add("db-0", number, f"request {number} took {number % 7} ms")
+    lines.add("db-0", 10_000, "PANIC: <could not fsync>")
+    assert len(lines.rows) == LINES_PER_CONTAINER_MAX + 1
+    page = report.progress_body(progress.observations("running", 10_000, logs=lines.rows))
+    assert "PANIC: &lt;could not fsync&gt;" in page.partition("<details>")[0]
+
+
+def test_settings_are_shown_as_written() -> None:
+    fault = {"action": "IO", "for": "5s", "io": {"methods": ["fsync"], "errno": 5}}
+    assert fault_text.settings(fault) == "methods: [fsync], errno: 5 (EIO)"
