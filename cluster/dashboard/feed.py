@@ -22,8 +22,8 @@ from cluster.compose import store_access
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
 from cluster.lab.chaos import progress
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.results import runs
+from cluster.machinery.meta import Object
 
 COMMAND = "dashboard-feed"
 ACCESS_FILES = (
@@ -50,10 +50,10 @@ def result(folder: str, run: str) -> bytes:
 class Producer:
     def __init__(self, folder: str) -> None:
         self._folder = folder
-        self._sent: Row = {}
-        self._finished: dict[Path, Row] = {}
+        self._sent: Object = {}
+        self._finished: dict[Path, Object] = {}
 
-    def changes(self, report: Row) -> Row:
+    def changes(self, report: Object) -> Object:
         """Return the dashboard data that has changed since the last call.
 
         The data covers the experiment runs and `report`, which is the supervisor's status report.
@@ -76,7 +76,7 @@ class Producer:
         self._sent = parts
         return changed
 
-    def _describe(self, path: Path) -> Row:
+    def _describe(self, path: Path) -> Object:
         run = runs.Run(path)
         row = {key: run.about[key] for key in ("experiment", "description", "started", "command")}
         row["id"] = f"{path.parent.name}/{path.name}"
@@ -89,7 +89,7 @@ class Producer:
         return self._finished[path]
 
 
-def apply(state: State, parts: Row, directory: Path) -> None:
+def apply(state: State, parts: Object, directory: Path) -> None:
     """Update the dashboard's state with one message from the supervisor's host.
 
     Credential files in the message are written to the private `directory`.

@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from cluster.dashboard.objects import Objects
 from cluster.lab.chaos.faults import active_faults, targets
-from cluster.lab.chaos.verdict import Row
+from cluster.lab.results.records import Progress, Timeline
+from cluster.machinery.meta import Object
 from raftstore.types import MemberStatus
 
 WINDOW_S = 120
@@ -97,7 +98,7 @@ class Probe:
             self._latency_ms.add(now_s, round(1000 * (now_s - begun_s), 1))
         self._outages.update({("", ""): problem} if problem else {}, now_s)
 
-    def as_check(self, start_s: float) -> Row:
+    def as_check(self, start_s: float) -> Object:
         """Return the probe's outages and latencies since `start_s`.
 
         The format is that of a health check in an experiment's result, so the same chart can show
@@ -116,7 +117,7 @@ class Probe:
         }
 
 
-def _period(span: Span, start_s: float) -> Row:
+def _period(span: Span, start_s: float) -> Object:
     length_s = round(span.end_s - span.start_s, 1)
     return {"atSeconds": span.start_s - start_s, "forSeconds": length_s, "problem": span.detail}
 
@@ -145,10 +146,10 @@ class State:
         """The address at which each member of the store listens for the others."""
         self.members: dict[str, Member] = {}
         self.objects = Objects()
-        self.host_warnings: list[Row] = []
+        self.host_warnings: list[Object] = []
         """The findings of the host check on the supervisor's host."""
-        self.runs: list[Row] = []
-        self.progress: dict[str, Row] = {}
+        self.runs: list[Object] = []
+        self.progress: dict[str, Progress] = {}
         self.elections: deque[Election] = deque(maxlen=ENTRIES_MAX)
         self.api_probe, self.store_probe = Probe("API server"), Probe("Store")
         self.writes, self.ready_pods = Series(), Series()
@@ -205,7 +206,7 @@ class State:
         term = max((status.term for status in current), default=0)
         return next((s for s in current if s.leader == s.name and s.term == term), None)
 
-    def timeline(self, now_s: float) -> Row:
+    def timeline(self, now_s: float) -> Timeline:
         """Return the recent history up to `now_s`, in the format of an experiment's result."""
         start_s = now_s - WINDOW_S
         leaders = [{"kind": kind, "name": "", "atSeconds": 0} for kind in targets.LED]
@@ -214,7 +215,7 @@ class State:
             for each in self.elections
             if each.at_s > start_s
         ]
-        return {
+        lanes = {
             "figures": {"seconds": WINDOW_S},
             "faults": [*self._disturbances_since(start_s)],
             "checks": [self.store_probe.as_check(start_s), self.api_probe.as_check(start_s)],
@@ -226,8 +227,9 @@ class State:
                 if each.at_s > start_s
             ],
         }  # fmt: skip
+        return cast(Timeline, lanes)  # The chart does not need the other keys of the records.
 
-    def _disturbances_since(self, start_s: float) -> Iterable[Row]:
+    def _disturbances_since(self, start_s: float) -> Iterable[Object]:
         spans = [each for each in self._disturbances.all if each[2].end_s > start_s]
         lanes = Counter(condition for condition, _ in {each[:2] for each in spans})
         for condition, name, span in spans:

@@ -26,8 +26,8 @@ from figures import tell
 
 from campaigns.smoke import NAMESPACE
 from cluster.lab.chaos.faults import targets
-from cluster.lab.chaos.verdict import percentile
 from cluster.lab.harness import hosts
+from cluster.lab.results.percentiles import percentile
 
 LONGEST_S = 900.0
 CUT_S = 10.0

@@ -15,8 +15,8 @@ import click
 
 from actors import discovery
 from campaigns.experiments import perform, print_line
-from cluster.lab.chaos.verdict import PASSED
 from cluster.lab.results.chart import leader_changes
+from cluster.lab.results.claims import PASSED
 
 
 def _restarts(folder: str) -> int:

@@ -13,7 +13,7 @@ from typing import Any
 
 from campaigns.experiments import kubectl, perform, print_line
 from cluster.kubelet.runtimes.images import HOST_NAME
-from cluster.lab.chaos.verdict import PASSED
+from cluster.lab.results.claims import PASSED
 
 NAMESPACE = "drain"
 CLIENTS = 4

@@ -10,14 +10,15 @@ from typing import Any
 
 from cluster.lab.chaos import execution
 from cluster.lab.chaos.spec import experiment
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.results import runs
+from cluster.lab.results.records import Result
 from cluster.machinery.codec import yaml_codec
+from cluster.machinery.meta import Object
 
 
 async def perform(
-    folder: str, name: str, spec: Row, observer: execution.Observer | None = None
-) -> Row:
+    folder: str, name: str, spec: Object, observer: execution.Observer | None = None
+) -> Result:
     """Run an experiment on the cluster in `folder`, which then lists it among its runs."""
     head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
     document = {**head, "metadata": {"name": name}, "spec": spec}
@@ -40,5 +41,5 @@ def kubectl(folder: str, *arguments: str, manifest: Any = None) -> str:
     return done.stdout
 
 
-def print_line(line: Row) -> None:
+def print_line(line: Object) -> None:
     print(json.dumps(line), flush=True)

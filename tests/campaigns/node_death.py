@@ -25,7 +25,8 @@ from cluster.client.rest import Client
 from cluster.kubelet.runtimes.images import HOST_NAME
 from cluster.lab.chaos.faults import targets
 from cluster.lab.chaos.runner import Runner
-from cluster.lab.chaos.verdict import PASSED, Row
+from cluster.lab.results.claims import PASSED
+from cluster.lab.results.records import Result
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
@@ -133,7 +134,7 @@ async def run(folder: str, grace_s: float, toleration_s: int) -> bool:
     return _tell(seen, grace_s, toleration_s)
 
 
-async def _power_off(folder: str, seen: Observed, at_most_s: float) -> Row:
+async def _power_off(folder: str, seen: Observed, at_most_s: float) -> Result:
     """Keep the pod's node off until the pod is replaced."""
 
     async def stop_when_replaced(runner: Runner) -> None:

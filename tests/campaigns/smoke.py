@@ -11,11 +11,13 @@ import sys
 from collections.abc import Sequence
 
 from campaigns.experiments import kubectl, perform, print_line
-from cluster.lab.chaos.verdict import PASSED, Row
+from cluster.lab.results.claims import PASSED
+from cluster.lab.results.records import Result
+from cluster.machinery.meta import Object
 
 NAMESPACE = "faults"
 FRONTEND = {"namespace": NAMESPACE, "selector": "app=guestbook,tier=frontend"}
-FAULTS: dict[str, Row] = {
+FAULTS: dict[str, Object] = {
     "a pod's process": {"action": "KillContainer", "target": {"pods": FRONTEND}},
     "the store's leader": {"action": "Kill", "target": {"kind": "store", "leader": True}},
     "the API server": {"action": "Kill", "target": {"name": "api-server-0"}},
@@ -45,7 +47,7 @@ async def run(folder: str, faults: Sequence[str]) -> bool:
     return all(result["verdict"] == PASSED for result in results)
 
 
-async def _kill(folder: str, name: str, check: Row) -> Row:
+async def _kill(folder: str, name: str, check: Object) -> Result:
     fault = {**FAULTS[name], "after": "500ms", "for": "0s"}
     load = {"clients": 2, "writesPerSecond": 20}
     spec = {"duration": "500ms", "load": load, "checks": [check], "faults": [fault]}

@@ -30,14 +30,15 @@ from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.client import ClientError
 from cluster.compose import ClusterSpec
-from cluster.lab.chaos import controller, execution, verdict
-from cluster.lab.chaos.faults import evidence
+from cluster.lab.chaos import controller, execution
 from cluster.lab.chaos.mesh import controller as mesh_controller
 from cluster.lab.chaos.runner import Runner
 from cluster.lab.chaos.spec import experiment as experiments
-from cluster.lab.chaos.verdict import PASSED, Row
-from cluster.lab.results import comparison, runs, summaries
+from cluster.lab.results import claims, comparison, effects, runs, summaries
+from cluster.lab.results import junit as junit_xml
 from cluster.lab.results import report as reports
+from cluster.lab.results.claims import PASSED, Claim, Counterexample, decide
+from cluster.lab.results.records import Result
 from cluster.lab.results.runs import REPORT, RESULT
 from cluster.lifecycle.directory import clusters, state
 from cluster.machinery import config_files
@@ -71,7 +72,7 @@ def run(
     command = ["raykube", "chaos", "run", experiment, *(["--baseline"] * baseline)]
     command += ["--writes", f"{writes:g}/s"] if writes else []
     command += ["--duration", duration] if duration else []
-    results: list[Row] = []
+    results: list[Result] = []
     with take_turn(cluster):
         volume_preparation.offer(cluster.folder, found, prepare_volumes)
         for each in range(first, first + repeat):
@@ -97,16 +98,16 @@ def _warn_about_services(cluster: ClusterSpec, found: experiments.Experiment) ->
 
 
 def _conclude(
-    results: list[Row], repeat: int, output: str, report: str | None, junit: str | None
+    results: list[Result], repeat: int, output: str, report: str | None, junit: str | None
 ) -> None:
-    overall = verdict.worst(result["verdict"] for result in results)
+    overall = claims.worst(result["verdict"] for result in results)
     worst = next(result for result in results if result["verdict"] == overall)
     passed = sum(result["verdict"] == PASSED for result in results)
     if report:
         Path(report).write_text(reports.page(worst), encoding="utf-8")
         click.echo(f"report: {report}", err=True)
     if junit:
-        Path(junit).write_bytes(summaries.junit(results))
+        Path(junit).write_bytes(junit_xml.of_results(results))
     if output == "json":
         shown = worst if repeat == 1 else {"verdict": overall, "passed": passed, "runs": results}
         click.echo(json.dumps(shown, indent=2))
@@ -117,7 +118,7 @@ def _conclude(
         raise CommandError(f"{worst['experiment']}: {overall.lower()}", hint=hint, code=FAILED)
 
 
-async def _perform(cluster: ClusterSpec, request: execution.Request) -> Row:
+async def _perform(cluster: ClusterSpec, request: execution.Request) -> Result:
     progress = Progress()
     with progress.step(f"{request.experiment.name} on {cluster.name}, seed {request.seed}"):
         display = partial(_display, progress)
@@ -167,7 +168,7 @@ def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -
     for fault, preview in zip(found.faults, previews, strict=True):
         times = len(experiments.moments(fault, found.duration_s))
         starts = f"{fault.after_s:g}s" + f", {times} times" * (times > 1)
-        chosen = f"{preview['chosen']} of: {evidence.listed(preview['candidates'], 10)}"
+        chosen = f"{preview['chosen']} of: {effects.listed(preview['candidates'], 10)}"
         lasts = f"{fault.for_s:g}s" if fault.for_s else "-"
         chosen = preview["problem"] or chosen
         rows.append((fault.place, fault.action, starts, lasts, chosen, fault.description))
@@ -196,7 +197,13 @@ def simulate(experiment: str, seeds: str, output: str) -> None:
                 if "failed" in line:
                     summary = line
                     continue
-                decision = verdict.decide(line["violations"], line["undecided"])
+                evidence = (
+                    f"{line['revisions']:,} revisions were checked, with {line['faults']} faults"
+                )
+                failures = [*map(Counterexample, line["violations"])]
+                decision = decide(
+                    [Claim("every invariant held", evidence, failures, line["undecided"])]
+                )
                 results.append({"seed": line["seed"], **decision})
                 if output == "text":
                     reasons = "; ".join(decision["reasons"])
@@ -271,7 +278,7 @@ def list_runs(name: str, output: str) -> None:
     click.echo(lines([columns, *rows]))
 
 
-def _count(value: int | None) -> str:
+def _count(value: float | None) -> str:
     return "-" if value is None else str(value)
 
 
@@ -286,20 +293,20 @@ def compare(name: str, one: str, other: str, report: str | None, output: str) ->
         _write_comparison(Path(report), *results)
 
 
-def _write_comparison(file: Path, one: Row, other: Row) -> None:
+def _write_comparison(file: Path, one: Result, other: Result) -> None:
     try:
         file.write_text(reports.comparison_page(one, other), encoding="utf-8")
     except KeyError as error:
         raise CommandError(f"no page: a result has no field {error}", code=USAGE) from None
 
 
-def read_result(name: str, run: str, directory: str = runs.DIRECTORY) -> Row:
+def read_result(name: str, run: str, directory: str = runs.DIRECTORY) -> Result:
     """Read a result from a file, or from the run of that name on the cluster."""
     path = Path(run)
     if not path.is_file():
         path = Path(clusters.load(name).path(directory, run, RESULT))
     try:
-        result: Row = json.loads(config_files.text(path.read_bytes(), run))
+        result: Result = json.loads(config_files.text(path.read_bytes(), run))
         if not result.keys() >= {"started", "verdict", "figures"}:
             raise ValueError("it has no verdict and measurements")
     except (OSError, ValueError, AttributeError) as error:

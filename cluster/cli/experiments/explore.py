@@ -29,8 +29,8 @@ from cluster.lab.chaos.consistency import client_options
 from cluster.lab.chaos.explore import schedules
 from cluster.lab.chaos.explore.application import Application
 from cluster.lab.chaos.spec import experiment as experiments
-from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
 from cluster.lab.results import runs
+from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED
 from cluster.lab.search.trials import Budget, Finding, Search, Stopped
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
@@ -130,7 +130,7 @@ class _Session:
     ) -> None:  # fmt: skip
         self._folder, self._application, self._document = folder, application, document
         self._directory, self._seed, self._command = str(file.absolute().parent), seed, command
-        self._progress, self._trials = Progress(), list[Row]()
+        self._progress, self._trials = Progress(), list[Object]()
         self._is_fresh, self._not_started, self._stopped = False, 0, ""
 
     def _request(self, faults: Sequence[Object]) -> execution.Request:
@@ -196,7 +196,7 @@ class _Session:
             self._stopped = result["reasons"][0]
         return failures
 
-    def summary(self) -> Row:
+    def summary(self) -> Object:
         has_passed = any(trial["verdict"] == PASSED for trial in self._trials)
         reasons = [*filter(None, [self._stopped, "no trial passed" * (not has_passed)])]
         return {
@@ -204,7 +204,7 @@ class _Session:
             "seconds": round(self._progress.elapsed_s), "trials": self._trials,
         }  # fmt: skip
 
-    def save(self, finding: Finding[Object], target: Path, report: str | None) -> Row:
+    def save(self, finding: Finding[Object], target: Path, report: str | None) -> Object:
         """Write the finding as an experiment file, and return its part of the summary."""
         trials = (each for each in self._trials if each["faults"] == finding.steps)
         last = [each for each in trials if finding.failure in each["failures"]][-1]
@@ -223,7 +223,7 @@ class _Session:
         }  # fmt: skip
 
 
-def _rows(summary: Row) -> Iterator[tuple[str, str]]:
+def _rows(summary: Object) -> Iterator[tuple[str, str]]:
     yield "verdict", summary["verdict"]
     yield from (("", reason) for reason in summary["reasons"])
     verdicts = [trial["verdict"] for trial in summary["trials"]]

@@ -30,8 +30,10 @@ from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
 from cluster.kubelet.simulated.nodes import Model
-from cluster.lab.chaos.verdict import PASSED, Row
-from cluster.lab.results import runs, summaries
+from cluster.lab.results import junit as junit_xml
+from cluster.lab.results import runs
+from cluster.lab.results.claims import PASSED
+from cluster.lab.results.records import Origin
 from cluster.lab.stress import baseline as baselines
 from cluster.lab.stress import profile as profiles
 from cluster.lab.stress import report as reports
@@ -42,6 +44,7 @@ from cluster.lab.stress.cleanup import Journal
 from cluster.lab.stress.limit import LimitSearch
 from cluster.lab.stress.load import Plan
 from cluster.lab.stress.manifests import NODE_LABEL, pod_templates
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.session import RUN_LABEL
 from cluster.lab.stress.steady import SteadyLoad
 from cluster.lifecycle.api_client import with_api
@@ -85,7 +88,7 @@ def run(
     earlier = None if baseline is None else _baseline(name, baseline, load["load"])
     options += ["--profile", profile] if profile else ()
     cluster = clusters.load(name)
-    about = {
+    about: Origin = {
         "experiment": "Stress test", "description": description,
         "command": shlex.join(["raykube", "stress", "--nodes", str(nodes), *options]),
         "cluster": cluster.name, "started": f"{datetime.now():%Y-%m-%d %H:%M:%S}",
@@ -117,7 +120,7 @@ def run(
         if report:
             Path(report).write_text(page, encoding="utf-8")
         if junit:
-            Path(junit).write_bytes(summaries.junit([result]))
+            Path(junit).write_bytes(junit_xml.of_results([result]))
     if result["verdict"] != PASSED:
         raise CommandError(f"stress test: {result['verdict'].lower()}", code=FAILED)
 

@@ -29,10 +29,10 @@ from cluster.compose import copies
 from cluster.dashboard import browser_redirect, feed
 from cluster.dashboard.commands import CommandFailed, Commands
 from cluster.dashboard.state import State
-from cluster.lab.chaos.verdict import Row
 from cluster.lifecycle import host_check, status
 from cluster.lifecycle.directory import clusters, state
 from cluster.lifecycle.hosts import reexec
+from cluster.machinery.meta import Object
 from cluster.rootless import access, namespaces
 from cluster.rootless.networks import CrossingNetwork
 
@@ -145,7 +145,7 @@ def print_feed(name: str, once: bool, run: str) -> None:
         time.sleep(FEED_PERIOD_S)
 
 
-def _report(name: str) -> Row:
+def _report(name: str) -> Object:
     """Return the component states that the supervisor last published, for the dashboard.
 
     Raises CommandError if the cluster directory no longer exists.

@@ -10,8 +10,10 @@ from html import escape
 from cluster.lab.operator_tests.comparison import WHOLE, Difference, shown
 from cluster.lab.operator_tests.results import NO_EFFECT, NOT_TRIED, SKIPPED, Row
 from cluster.lab.operator_tests.verdict import FOUND, UNDECIDED
-from cluster.lab.results import summaries
-from cluster.lab.results.report import card, document, soft, table
+from cluster.lab.results import junit as junit_xml
+from cluster.lab.results import markup
+from cluster.lab.results.markup import Html, soft
+from cluster.lab.results.report import document, table
 
 PAGE = "report.html"
 SHOWN = 8
@@ -106,12 +108,12 @@ def junit(result: Row) -> bytes:
     for trial in result["trials"]:
         if trial["verdict"] != FOUND:
             cases.append((trial["name"], tags.get(trial["verdict"], ""), "\n".join(trial["notes"])))
-    suite = summaries.junit_suite(result["name"], result["seconds"], cases, result["warnings"])
-    return summaries.junit_document([suite])
+    suite = junit_xml.suite(result["name"], result["seconds"], cases, result["warnings"])
+    return junit_xml.document([suite])
 
 
 def page(result: Row) -> str:
-    return document(f"Operator test {result['name']}", "\n".join(_sections(result)))
+    return document(f"Operator test {result['name']}", Html("\n".join(_sections(result))))
 
 
 def _sections(result: Row) -> Iterator[str]:
@@ -120,10 +122,10 @@ def _sections(result: Row) -> Iterator[str]:
     yield f'<p><span class="verdict {verdict}">{verdict}</span> {escape(_summary(result))}</p>'
     yield from (f"<pre>{escape(reason)}</pre>" for reason in result["reasons"])
     yield _list(f"Warning: {warning}" for warning in result["warnings"])
-    cards = [card(str(len(findings)), "confirmed findings"), card(str(len(trials)), "trials")]
-    cards += [card(_coverage(result), "CRD fields changed")] * bool(result["fields"])
-    cards.append(card(f"{result['seconds']:,} s", "duration"))
-    yield f'<div class="cards">{"".join(cards)}</div><ol>'
+    cards = [(str(len(findings)), "confirmed findings"), (str(len(trials)), "trials")]
+    cards += [(_coverage(result), "CRD fields changed")] * bool(result["fields"])
+    cards.append((f"{result['seconds']:,} s", "duration"))
+    yield markup.cards(*cards) + "<ol>"
     for number, finding in enumerate(findings, 1):
         yield f'<li><a href="#finding-{number}">{escape(finding["name"])}</a></li>'
     yield "</ol>"

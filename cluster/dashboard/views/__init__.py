@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator
 
 from cluster.dashboard.state import Freshness
 from cluster.dashboard.views import cluster, experiments, workloads
-from cluster.dashboard.views.markup import Content, Html, ago, badge, join, link, soft, tag
+from cluster.dashboard.views.markup import ago, badge, link
 from cluster.dashboard.views.page import Page
+from cluster.lab.results.markup import Content, Html, join, soft, tag
 
 TABS = ("cluster", "store", "workloads", "experiments")
 VIEWS: dict[str, tuple[str, Callable[[Page], Content]]] = {

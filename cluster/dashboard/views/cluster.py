@@ -9,23 +9,11 @@ from typing import Any
 from cluster.dashboard import actions
 from cluster.dashboard.state import WINDOW_S, Member
 from cluster.dashboard.views import drawings, experiments, workloads
-from cluster.dashboard.views.markup import (
-    Content,
-    Html,
-    ago,
-    badge,
-    cards,
-    join,
-    link,
-    meter,
-    size,
-    soft,
-    table,
-    tag,
-)  # fmt: skip
+from cluster.dashboard.views.markup import ago, badge, link, meter, size
 from cluster.dashboard.views.page import Page, facts, log
 from cluster.lab.chaos.faults import active_faults, targets
 from cluster.lab.results.chart import Chart, Series
+from cluster.lab.results.markup import Content, Html, cards, join, soft, table, tag
 
 ELECTIONS_SHOWN, FAULTS_SHOWN = 20, 6
 Entry = Mapping[str, Any]
@@ -69,7 +57,7 @@ def _summary(page: Page) -> Html:
 
 def _timeline(page: Page, plot: tuple[str, str, Series]) -> Html:
     lanes = Chart(page.state.timeline(page.now_s), ends_now=True).application(plot)
-    return page.section(f"The last {WINDOW_S // 60} minutes", Html(lanes))
+    return page.section(f"The last {WINDOW_S // 60} minutes", lanes)
 
 
 def _leaders(page: Page) -> set[str]:

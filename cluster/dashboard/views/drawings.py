@@ -8,7 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from cluster.dashboard.views.markup import Html, address, join, tag
+from cluster.dashboard.views.markup import address
+from cluster.lab.results.markup import Html, join, tag
 
 Components = Mapping[str, Mapping[str, Any]]
 Link = frozenset[str]

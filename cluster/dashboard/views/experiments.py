@@ -6,23 +6,13 @@ from collections.abc import Callable, Iterator
 
 from cluster.dashboard import actions
 from cluster.dashboard.details import CachedDetail
-from cluster.dashboard.views.markup import (
-    ROWS_MAX,
-    Content,
-    Html,
-    address,
-    badge,
-    button,
-    folded,
-    link,
-    soft,
-    table,
-    tag,
-)  # fmt: skip
+from cluster.dashboard.views.markup import ROWS_MAX, address, badge, button, link
 from cluster.dashboard.views.page import Page
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.results import report, runs
+from cluster.lab.results.markup import Content, Html, folded, soft, table, tag
+from cluster.lab.results.records import CheckRecord
 from cluster.lab.stress import report as stress_report
+from cluster.machinery.meta import Object
 
 RUN_S = 60
 BANNERS_MAX, RUNS_OPEN = 3, 10
@@ -56,11 +46,11 @@ def overview(page: Page) -> Content:
     )  # fmt: skip
 
 
-def _running(page: Page) -> list[Row]:
+def _running(page: Page) -> list[Object]:
     return [row for row in page.state.runs if row["verdict"] == "Running"]
 
 
-def _past_runs(past: list[Row]) -> Html:
+def _past_runs(past: list[Object]) -> Html:
     rows = (
         (
             link(row["experiment"], "run", id=row["id"]),
@@ -102,26 +92,27 @@ def failing_checks(page: Page) -> Iterator[Content]:
             yield "Check ", link(check["name"], "run", id=row["id"]), f" fails: {problem}"
 
 
-def _failing(page: Page, row: Row) -> list[Row]:
-    checks = (page.state.progress.get(row["id"]) or {}).get("checks", ())
+def _failing(page: Page, row: Object) -> list[CheckRecord]:
+    progress = page.state.progress.get(row["id"])
+    checks = progress["checks"] if progress else []
     return [check for check in checks if check.get("failing")]
 
 
-def _phase(page: Page, row: Row) -> str:
+def _phase(page: Page, row: Object) -> str:
     progress = page.state.progress.get(row["id"])
     return f"{progress['phase']}, {progress['figures']['seconds']:.0f} s " if progress else ""
 
 
-def _verdict(row: Row) -> Html:
+def _verdict(row: Object) -> Html:
     return badge(row["verdict"], _TONES.get(row["verdict"], "warn"))
 
 
-def _comparison_form(past: list[Row]) -> Content:
+def _comparison_form(past: list[Object]) -> Content:
     judged = [row for row in past if row["verdict"] != "Abandoned"]
     if len(judged) < 2:
         return None
 
-    def choice(name: str, label: str, chosen: Row) -> Html:
+    def choice(name: str, label: str, chosen: Object) -> Html:
         options = (
             tag("option", f"{row['started']} {row['experiment']}", value=row["id"],
                 selected=row is chosen)
@@ -133,12 +124,12 @@ def _comparison_form(past: list[Row]) -> Content:
     return tag("form.inline", fields, tag("button", "Compare"), data_view="compare")
 
 
-def _progress(page: Page, row: Row) -> Content:
+def _progress(page: Page, row: Object) -> Content:
     progress = page.state.progress.get(row["id"])
     is_experiment = row["id"].startswith(f"{runs.DIRECTORY}/")
     stop = page.action("Stop", "stop") if is_experiment else None
     phase = _phase(page, row)
-    lanes = Html(report.progress_body(progress)) if progress else None
+    lanes = report.progress_body(progress) if progress else None
     return soft(row["description"]), tag("p", _verdict(row), phase, stop), tag("div.report", lanes)
 
 
@@ -169,7 +160,7 @@ def run(page: Page) -> Content:
     return tag("h1", row["experiment"]), content
 
 
-def _find(page: Page, run_id: str) -> Row | None:
+def _find(page: Page, run_id: str) -> Object | None:
     return next((row for row in page.state.runs if row["id"] == run_id), None)
 
 

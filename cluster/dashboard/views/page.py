@@ -9,7 +9,8 @@ from typing import Any
 from cluster.dashboard.commands import Commands
 from cluster.dashboard.details import CachedDetail, Details
 from cluster.dashboard.state import Freshness, State
-from cluster.dashboard.views.markup import Content, Html, address, ago, badge, join, soft, tag
+from cluster.dashboard.views.markup import address, ago, badge
+from cluster.lab.results.markup import Content, Html, join, soft, tag
 
 
 @dataclass(frozen=True)

@@ -10,23 +10,9 @@ from functools import lru_cache
 from cluster.dashboard import objects
 from cluster.dashboard.objects import Event, Node, NodeRequests, Pod, Workload
 from cluster.dashboard.views import drawings
-from cluster.dashboard.views.markup import (
-    ROWS_MAX,
-    Content,
-    Html,
-    address,
-    ago,
-    badge,
-    folded,
-    join,
-    link,
-    meter,
-    size,
-    soft,
-    table,
-    tag,
-)  # fmt: skip
+from cluster.dashboard.views.markup import ROWS_MAX, address, ago, badge, link, meter, size
 from cluster.dashboard.views.page import Page, facts, log
+from cluster.lab.results.markup import Content, Html, folded, join, soft, table, tag
 from cluster.machinery.meta import Object
 
 NODES_LISTED, WARNINGS_SHOWN = 24, 30

@@ -15,7 +15,7 @@ def bucket(seconds: float) -> int:
 def percentile(counts: Mapping[int, int], percent: int) -> float:
     """Return a percentile in seconds, at most 1 % too high. An empty histogram gives 0."""
     total = sum(counts.values())
-    rank = min(total - 1, total * percent // 100)
+    rank = math.ceil(total * percent / 100) - 1  # The nearest rank, as in `results.percentiles`.
     for index in sorted(counts):
         rank -= counts[index]
         if rank < 0:

@@ -13,6 +13,8 @@ from cluster.client import Client, ClientError
 from cluster.lab.chaos.faults import draining
 from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.load.clients import NAMESPACE
+from cluster.lab.chaos.spec.action_types import InProcess
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.results.runs import Run
 from cluster.machinery import meta
 from cluster.machinery.status import ApiError
@@ -45,9 +47,9 @@ async def end_faults(run: Run, components: RunningComponents, client: Client) ->
     heal = Injection(HEAL, id=f"{run.about['id']}/")
 
     async def end(name: str) -> None:
-        if name in run.recorded("Pause"):
+        if name in _injected(run, InProcess("pause")):
             await components.resume(name)
-        if name in run.recorded("Kill", "PowerOff"):
+        if name in _injected(run, "kill"):
             await components.release(name)
         if components.picture().get(name, {}).get("pid"):  # Faults do not survive their component.
             await components.inject(name, heal)
@@ -59,8 +61,14 @@ async def end_faults(run: Run, components: RunningComponents, client: Client) ->
     problems = [await _retried("end the faults", wait_for_supervisor)]
     steps = (_retried(f"end the faults of {n}", partial(end, n)) for n in components.picture())
     problems += await asyncio.gather(*steps)
-    uncordon = partial(draining.undo, client, run.recorded("Drain"))
+    uncordon = partial(draining.undo, client, _injected(run, "drain"))
     return [*filter(None, [*problems, await _retried("uncordon the drained nodes", uncordon)])]
+
+
+def _injected(run: Run, injector: InProcess | str) -> set[str]:
+    """Return the components to which the run has applied this injector."""
+    actions = [name for name, a in ACTIONS.items() if any(v.injector == injector for v in a.on)]
+    return run.recorded(*actions)
 
 
 async def delete_objects(run: Run, client: Client) -> list[str]:

@@ -20,9 +20,9 @@ from cluster.lab.chaos import execution, experiment_objects
 from cluster.lab.chaos.execution import Request
 from cluster.lab.chaos.mesh.controller import MeshController
 from cluster.lab.chaos.runner import Tell, admin_client
-from cluster.lab.chaos.spec import experiment
-from cluster.lab.chaos.verdict import Row
+from cluster.lab.chaos.spec import schema
 from cluster.lab.results import runs
+from cluster.lab.results.records import Result
 from cluster.machinery.status import ApiError
 
 __all__ = ["NAME", "SERVING", "ExperimentController", "serve", "start", "state"]
@@ -64,7 +64,7 @@ class Controller:
             # After an error, the servers or certificates may have changed.
             client = admin_client(self._folder)
             try:
-                await experiment_objects.define(client, experiment.definition())
+                await experiment_objects.define(client, schema.definition())
                 while True:
                     await self._step(client)
                     await asyncio.sleep(POLL_S)
@@ -87,7 +87,7 @@ class Controller:
                     allowed = self._allow_commands
                     await experiment_objects.run(client, obj, self._perform, allow_commands=allowed)
 
-    async def _perform(self, request: Request, record_event: Tell) -> Row:
+    async def _perform(self, request: Request, record_event: Tell) -> Result:
         def tell(line: str) -> None:
             self._say(line)
             record_event(line)

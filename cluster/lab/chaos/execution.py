@@ -11,12 +11,12 @@ from actors.failures import Failures
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import alongside
 from cluster.lab.chaos import cleanup, progress, verdict
-from cluster.lab.chaos.faults.actions import Actions
+from cluster.lab.chaos.faults.actions import Actions, Preview
 from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.runner import Runner, Tell, admin_client
 from cluster.lab.chaos.spec.experiment import Experiment
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.results import report, runs
+from cluster.lab.results.records import Judgement, Origin, Result
 from cluster.lab.results.runs import Run
 
 ABANDONED = "the process that ran the experiment exited before the run was judged"
@@ -35,14 +35,14 @@ class Request:
 
 async def perform(
     folder: str, request: Request, tell: Tell, observer: Observer | None = None
-) -> Row:
+) -> Result:
     """Run an experiment and record its result. The caller must hold the lock `runs.turn`.
 
     `observer` runs concurrently with the experiment, for example to display its progress.
     """
     for name in await recover(folder):
         tell(f"cleaned up after the abandoned run {name}")
-    about = {
+    about: Origin = {
         "experiment": request.experiment.name, "description": request.experiment.description,
         "cluster": Path(folder).name, "seed": request.seed, "command": request.command,
         "version": f"raykube {metadata.version('raykube')}",
@@ -68,8 +68,8 @@ async def perform(
         return _record(run, found)
 
 
-def _record(run: Run, found: Row) -> Row:
-    result = found | run.about
+def _record(run: Run, found: Judgement) -> Result:
+    result: Result = {**found, **run.about}
     run.finish(result, report.page(result))
     return result
 
@@ -88,11 +88,11 @@ async def recover(folder: str) -> list[str]:
         finally:
             await client.close()
         if not (run.directory / runs.RESULT).exists():
-            _record(run, verdict.unjudged(ABANDONED) | {"warnings": problems})
+            _record(run, verdict.unjudged(ABANDONED, problems))
     return [run.name for run in abandoned]
 
 
-async def preview(folder: str, experiment: Experiment) -> list[Row]:
+async def preview(folder: str, experiment: Experiment) -> list[Preview]:
     """Return the current targets of each fault, and whether the fault can work on them."""
     client = admin_client(folder)
     try:

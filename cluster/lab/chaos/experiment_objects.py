@@ -16,7 +16,8 @@ from cluster.client.events import EventRecorder
 from cluster.lab.chaos.execution import Request
 from cluster.lab.chaos.runner import Tell
 from cluster.lab.chaos.spec import experiment as experiments
-from cluster.lab.chaos.verdict import PASSED, UNDECIDED, Row
+from cluster.lab.results.claims import PASSED, UNDECIDED
+from cluster.lab.results.records import Result
 from cluster.machinery import meta
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
@@ -39,14 +40,12 @@ NO_COMMANDS = (
     "`raykube chaos enable --allow-commands`"
 )
 
-Perform = Callable[[Request, Tell], Awaitable[Row]]
+Perform = Callable[[Request, Tell], Awaitable[Result]]
 """Runs an experiment and returns its result, also if it is cancelled."""
 
 
-async def define(client: Client, definition: bytes) -> None:
-    """Apply a CustomResourceDefinition that is given as YAML."""
-    obj = yaml_codec.decode(definition)
-    await client.patch(DEFINITIONS, meta.name(obj), obj, kind="apply", force=True)
+async def define(client: Client, crd: Object) -> None:
+    await client.patch(DEFINITIONS, meta.name(crd), crd, kind="apply", force=True)
 
 
 async def next_waiting(client: Client) -> Object | None:

@@ -10,10 +10,12 @@ import contextlib
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import cast
 
 from actors import state_files
 from cluster.lab.chaos.load.history import Call
-from cluster.lab.chaos.verdict import Observations, Row, timeline
+from cluster.lab.chaos.observations import Observations, timeline
+from cluster.lab.results.records import LoadSecond, Progress
 from cluster.lab.results.runs import Run
 
 FILE, REQUEST = "progress.json", "progress-requested"
@@ -28,11 +30,11 @@ def request(folder: str) -> None:
     Path(folder, REQUEST).touch()
 
 
-def read(run: Run) -> Row | None:
-    return state_files.read_disposable_json(run.directory / FILE, dict)
+def read(run: Run) -> Progress | None:
+    return cast(Progress | None, state_files.read_disposable_json(run.directory / FILE, dict))
 
 
-async def publish(run: Run, observe: Callable[[], Row]) -> None:
+async def publish(run: Run, observe: Callable[[], Progress]) -> None:
     """Write the run's progress to a file periodically until cancelled.
 
     Write errors are ignored, because a full disk must not fail the run.
@@ -50,12 +52,12 @@ async def publish(run: Run, observe: Callable[[], Row]) -> None:
 
 
 class LoadTimeline:
-    """Computes the rows of `verdict.timeline` incrementally, as the list of calls grows."""
+    """Computes the rows of `observations.timeline` incrementally, as the list of calls grows."""
 
     def __init__(self) -> None:
-        self._rows: list[Row] = []
+        self._rows: list[LoadSecond] = []
 
-    def until(self, now_s: float, begun_s: float, calls: Sequence[Call]) -> list[Row]:
+    def until(self, now_s: float, begun_s: float, calls: Sequence[Call]) -> list[LoadSecond]:
         """Return one timeline row for each second that is complete at `now_s`."""
         since_s = begun_s + len(self._rows)
         if seconds := int(now_s - since_s):
@@ -64,11 +66,14 @@ class LoadTimeline:
         return self._rows
 
 
-def observations(phase: str, seconds: float, **parts: object) -> Row:
-    """Build the progress report of a running experiment from the sections in `parts`.
-
-    `seconds` is the length of the time axis in the report's charts.
-    """
-    empty: Row = {"faults": [], "checks": [], "leaders": [], "events": [], "timeline": []}
-    common = {"phase": phase, "figures": {"seconds": seconds}, "hasLoad": "timeline" in parts}
-    return empty | common | parts
+def observations(phase: str, seconds: float, timeline: list[LoadSecond] | None = None) -> Progress:
+    """Begin a progress report. `seconds` is the length of the time axis in its charts."""
+    return {
+        "phase": phase,
+        "figures": {"seconds": seconds},
+        "hasLoad": timeline is not None,
+        "timeline": timeline or [],
+        "faults": [],
+        "checks": [],
+        "leaders": [],
+    }

@@ -27,13 +27,14 @@ from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.load import pods
 from cluster.lab.chaos.load.control_plane_load import USER_AGENT, ControlPlaneLoad
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.chaos.observers.events import EventLog
 from cluster.lab.chaos.observers.pod_logs import PodLogs
 from cluster.lab.chaos.observers.recovery import Recovery
 from cluster.lab.chaos.observers.workloads import WorkloadChecks
 from cluster.lab.chaos.spec.experiment import Experiment, moments
-from cluster.lab.chaos.verdict import Observations, Row
 from cluster.lab.results import summaries
+from cluster.lab.results.records import Judgement, LeaderRecord, Progress
 from cluster.lab.results.runs import Run
 from cluster.machinery.status import ApiError
 from raftstore.client import StoreClient
@@ -108,29 +109,27 @@ class Runner:
     def request_stop(self) -> None:
         self._run.request_stop()
 
-    def observations(self) -> Row:
+    def observations(self) -> Progress:
         """Return a progress report with the faults, check results and events observed so far."""
         if self.phase == "preparing" or self._events is None:
             return progress.observations(self.phase, 0)
         now_s = self.now()
         faults = [occurrence.summary() for occurrence in self.occurrences if occurrence.targets]
-        parts = {
-            "faults": [
-                fault
-                | {"forSeconds": min(fault["forSeconds"], round(now_s - fault["atSeconds"], 1))}
-                for fault in faults
-            ],
+        for fault in faults:
+            fault["forSeconds"] = min(fault["forSeconds"], round(now_s - fault["atSeconds"], 1))
+        begun_s, timeline = self._seen.begun_s, None
+        if self._load:
+            timeline = self._timeline.until(begun_s + now_s, begun_s, self._load.calls)
+        return {
+            **progress.observations(self.phase, now_s, timeline),
+            "faults": faults,
             "checks": [monitor.history.summary(now_s) for monitor in self.monitors],
             "leaders": self._seen.leaders,
             "events": self._events.rows,
             "logs": [row for row in self._logs.lines.rows if row["level"]],
         }
-        if self._load:
-            begun_s = self._seen.begun_s
-            parts["timeline"] = self._timeline.until(begun_s + now_s, begun_s, self._load.calls)
-        return progress.observations(self.phase, now_s, **parts)
 
-    async def run(self) -> Row:
+    async def run(self) -> Judgement:
         seen = self._seen
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(self._admin.close)
@@ -153,7 +152,9 @@ class Runner:
         return verdict.judge(self._experiment, seen) | {
             "begunUnixSeconds": round(time.time() - self.now(), 3),
             "events": self._events.rows if self._events else [],
-            **self._logs.summary(),
+            "logs": sorted(self._logs.lines.rows, key=lambda row: row["atSeconds"]),
+            "omittedLogLines": self._logs.lines.omitted,
+            "incompleteLogs": sorted(self._logs.incomplete),
             "omittedEvents": self._events.omitted if self._events else 0,
         }
 
@@ -263,6 +264,7 @@ class Runner:
         self.phase = "running"
         for monitor in self.monitors:
             self._tasks.run("check", monitor.watch(self.now, self._say), monitor.history.check.name)
+        self._tasks.run("host load", self._seen.host.run(self.now))
         self._tasks.run("leaders", self._follow_components())
         self._tasks.run("pod logs", self._logs.run())
         replacing = self._pods and self._tasks.run("pods", self._pods.keep_replacing())
@@ -314,7 +316,7 @@ class Runner:
     async def _inject(self, occurrence: Occurrence) -> None:
         fault, begun_s = occurrence.fault, time.monotonic()
         try:
-            disturbed = self.monitors if fault.action == "HTTP" else []
+            disturbed = self.monitors if fault.variant.injector == "http" else []
             for monitor in disturbed:
                 monitor.expects_reset = True
             await self._actions.do(occurrence)
@@ -323,10 +325,12 @@ class Runner:
             for each in self._unprepared:  # A kubelet that has lost its power cannot warn.
                 if each.fault is fault and each.node in occurrence.targets:
                     occurrence.incomplete.append(f"{each.node}: {each.warning}")
-            if occurrence.targets and fault.action not in ("Drain", "Restart"):
-                occurrence.at_s = self.now()  # The target may have been awaited, or been slow.
+            if occurrence.targets and fault.variant.injector not in ("drain", "restart"):
+                occurrence.injection_s = self.now() - occurrence.at_s
             # A drain has already spent its time on evictions.
-            end_s = (begun_s if fault.action == "Drain" else time.monotonic()) + fault.for_s
+            end_s = (
+                begun_s if fault.variant.injector == "drain" else time.monotonic()
+            ) + fault.for_s
             self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))
             self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
             await occurrence.follow(end_s - time.monotonic())
@@ -354,7 +358,7 @@ class Runner:
             for kind in targets.LED:
                 if name := targets.new_leader(picture, kind, known.get(kind)):
                     known[kind] = name
-                    row = {"kind": kind, "name": name, "atSeconds": round(self.now(), 2)}
+                    row = LeaderRecord(kind=kind, name=name, atSeconds=round(self.now(), 2))
                     self._seen.leaders.append(row)
             await asyncio.sleep(POLL_S)
 
@@ -383,9 +387,11 @@ class Runner:
             await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in monitors))
         faults = [occurrence.summary() for occurrence in self.occurrences if occurrence.targets]
         remaining_s = deadline_s - time.monotonic()
-        seen.histories = await asyncio.gather(
+        outcomes = await asyncio.gather(
             *(each.finish(remaining_s, self._run.directory, faults) for each in self._clients)
         )
+        seen.histories = [record for record, _ in outcomes]
+        seen.claims += (claim for _, claims in outcomes for claim in claims)
         await wait_until(lambda: not any(unsettled()))  # Readiness can lag behind a failover.
         if self._load:
             with contextlib.suppress(TimeoutError):
@@ -401,7 +407,8 @@ class Runner:
                 if self._load:
                     await self._load.report_store(seen)
                 await workloads.complete()
-                seen.workloads = [*workloads.broken, *unsettled(), *self._lost_pods(workloads)]
+                seen.unsettled = unsettled()
+                seen.workloads = [*workloads.broken, *self._lost_pods(workloads)]
         workloads.lives.end(seen.ended_s)
         seen.lives = workloads.lives
         seen.crashed = sorted({*self._tasks.failures.counts, *self._faults.failures.counts})

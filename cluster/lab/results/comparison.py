@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
-Row = dict[str, Any]
+from cluster.lab.results.records import Result
 
 
-def table(one: Row, other: Row) -> list[tuple[str, ...]]:
+def table(one: Result, other: Result) -> list[tuple[str, ...]]:
     """Return a row for each measurement in either result, with the ratio of `other` to `one`."""
     rows: list[tuple[str, ...]] = [("", one["started"], other["started"], "ratio")]
     rows.append(("verdict", one["verdict"], other["verdict"], ""))
@@ -18,11 +17,14 @@ def table(one: Row, other: Row) -> list[tuple[str, ...]]:
     return rows
 
 
-def document(one: Row, other: Row) -> Row:
+def document(one: Result, other: Result) -> dict[str, object]:
     """Return the start times, the verdicts and each measurement as a pair of values."""
     names = one["figures"] | other["figures"]
-    pairs = {name: [one["figures"].get(name), other["figures"].get(name)] for name in names}
-    return {key: [one[key], other[key]] for key in ("started", "verdict")} | {"figures": pairs}
+    return {
+        "started": [one["started"], other["started"]],
+        "verdict": [one["verdict"], other["verdict"]],
+        "figures": {name: [one["figures"].get(name), other["figures"].get(name)] for name in names},
+    }
 
 
 def _words(name: str) -> str:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from html import escape
+from collections.abc import Iterator
 
-from cluster.lab.chaos.consistency.results import Row
+from cluster.lab.results.markup import Content, Html, folded, soft, tag
+from cluster.lab.results.records import AnomalyRecord, WitnessRecord, WorkloadRecord
 
 _TITLES = {
     "lost-write": "Lost data",
@@ -20,49 +21,47 @@ _TITLES = {
 _OUTCOMES = {"ok": "", "failed": " (rejected)", "unknown": " (outcome unknown)"}
 
 
-def html(row: Row) -> str:
+def html(workload: WorkloadRecord) -> Iterator[Content]:
     """Draw the first anomaly of each kind. Further examples and client errors are collapsed."""
-    first: dict[str, str] = {}
-    more = []
-    for anomaly in row["anomalies"]:
-        if anomaly["kind"] in first:
+    yield tag("h2", f"Workload {workload['name']}")
+    if all(each["explanation"] != workload["summary"] for each in workload["anomalies"]):
+        yield tag("p", workload["summary"])
+    kinds, more = set[str](), []
+    for anomaly in workload["anomalies"]:
+        if anomaly["kind"] in kinds:
             more.append(_anomaly(anomaly))
         else:
-            first[anomaly["kind"]] = _anomaly(anomaly)
-    errors = [
-        f"<p class=soft>{each['count']:,} × from {each['atSeconds']:.1f} s: "
-        f"<code>{escape(each['error'])}</code></p>"
-        for each in row["errors"]
-    ]
+            yield _anomaly(anomaly)
+        kinds.add(anomaly["kind"])
     counts = "Operations: {ok:,} succeeded, {failed:,} had no effect, {unknown:,} unknown."
-    return (
-        f"{''.join(first.values())}"
-        f"<p class=soft>{counts.format_map(row['operations'])}</p>"
-        f"{_collapsed('More examples', more)}{_collapsed('First errors of the clients', errors)}"
+    yield soft(counts.format_map(workload["operations"]))
+    yield folded("More examples", len(more), more)
+    errors = [
+        soft(each["count"], f" × from {each['atSeconds']:.1f} s: ", tag("code", each["error"]))
+        for each in workload["errors"]
+    ]
+    yield folded("First errors of the clients", len(errors), errors)
+
+
+def _anomaly(anomaly: AnomalyRecord) -> Html:
+    kind, omitted = anomaly["kind"], anomaly["omittedOperations"]
+    title = _TITLES.get(kind, kind if kind[0] == "G" else kind.replace("-", " ").capitalize())
+    return tag(
+        "figure.proof",
+        tag("figcaption", tag("b", title, ":"), " ", anomaly["explanation"]),
+        _cycle(anomaly) if anomaly["cycle"] else _intervals(anomaly["operations"]),
+        soft(omitted, " more operations are not shown.") if omitted else None,
     )
 
 
-def _collapsed(title: str, parts: list[str]) -> str:
-    return f"<details><summary>{title}</summary>{''.join(parts)}</details>" if parts else ""
-
-
-def _anomaly(anomaly: Row) -> str:
-    kind, omitted = str(anomaly["kind"]), anomaly["omittedOperations"]
-    title = _TITLES.get(kind, kind if kind[0] == "G" else kind.replace("-", " ").capitalize())
-    body = _cycle(anomaly) if anomaly["cycle"] else _intervals(anomaly["operations"])
-    body += f"<p class=soft>{omitted:,} more operations are not shown.</p>" if omitted else ""
-    caption = f"<b>{escape(title)}:</b> {escape(anomaly['explanation'])}"
-    return f"<figure class=proof><figcaption>{caption}</figcaption>{body}</figure>"
-
-
-def _describe(operation: Row, name: str = "") -> str:
-    label = escape(operation["label"]) + _OUTCOMES[operation["outcome"]]
+def _describe(operation: WitnessRecord, name: Content = None) -> Html:
+    label = operation["label"] + _OUTCOMES[operation["outcome"]]
     times = f"{operation['invokedSeconds']:.3f} to {operation['returnedSeconds']:.3f} s"
-    client = f"client {operation['client']} at {escape(operation['endpoint'])}"
-    return f"<div>{name}{label}<small>{client}, {times}</small></div>"
+    client = f"client {operation['client']} at {operation['endpoint']}"
+    return tag("div", name, label, tag("small", f"{client}, {times}"))
 
 
-def _intervals(operations: list[Row]) -> str:
+def _intervals(operations: list[WitnessRecord]) -> Html:
     """Draw a bar for each operation.
 
     The axis shows only the order of events, because a proof can mix microseconds with minutes.
@@ -75,15 +74,14 @@ def _intervals(operations: list[Row]) -> str:
         left, right = (step * moments.index(moment) for moment in span)
         right = 100 if operation["outcome"] == "unknown" else right
         look = "wrong" if operation["wrong"] else operation["outcome"]
-        bar = f'<i class=is-{look} style="margin-left:{left:.1f}%;width:{right - left:.1f}%"></i>'
-        rows.append(f"{_describe(operation)}<div>{bar}</div>")
-    axis = "<span></span><small>order of events, not to scale →</small>"
-    return f"<div class=intervals>{''.join(rows)}{axis}</div>"
+        bar = tag(f"i.is-{look}", style=f"margin-left:{left:.1f}%;width:{right - left:.1f}%")
+        rows.append((_describe(operation), tag("div", bar)))
+    return tag("div.intervals", rows, tag("span"), tag("small", "order of events, not to scale →"))
 
 
-def _cycle(anomaly: Row) -> str:
+def _cycle(anomaly: AnomalyRecord) -> Html:
     rows = []
     for number, edge in enumerate(anomaly["cycle"]):
-        rows.append(_describe(anomaly["operations"][number], f"<b>T{number + 1}</b> "))
-        rows.append(f"<p><b>{edge['kind']}</b> {escape(edge['reason'])}</p>")
-    return f"<div class=cycle>{''.join(rows)}</div>"
+        rows.append(_describe(anomaly["operations"][number], tag("b", f"T{number + 1} ")))
+        rows.append(tag("p", tag("b", edge["kind"]), " ", edge["reason"]))
+    return tag("div.cycle", rows)

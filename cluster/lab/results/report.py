@@ -5,16 +5,24 @@ This module does no I/O.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
-from html import escape
 from importlib import resources
 from string import Template
-from typing import Any
 
-from cluster.lab.chaos.faults import evidence
-from cluster.lab.chaos.verdict import Row
-from cluster.lab.results import comparison, drawing, summaries
+from cluster.lab.results import comparison, drawing, effects, markup, summaries
 from cluster.lab.results.chart import Chart, leader_changes
+from cluster.lab.results.markup import Content, Html, bullets, cards, folded, join, soft, tag
+from cluster.lab.results.records import (
+    CheckRecord,
+    Decision,
+    EventRecord,
+    FaultRecord,
+    LogRecord,
+    Objective,
+    Result,
+    Timeline,
+)
 
 Cards = Sequence[tuple[str, str, str]]
 """The key of a measurement in the result, its label and its unit."""
@@ -27,7 +35,6 @@ CARDS: Cards = (
     ("wholeAgainAfterSeconds", "recovery time of components", " s"),
 )
 ROWS_MAX, ROWS_OPEN = 1000, 12
-COLLAPSED_ABOVE = {"Faults": ROWS_OPEN, "Events": ROWS_OPEN, "Log lines": 1}
 FILL = "Hatched periods, such as the filling of the cluster, do not count for latency limits."
 LEGEND = (
     "A check's strip is green while its probes succeed, red while they fail or hang, and grey "
@@ -40,48 +47,45 @@ LOAD = (
 )
 
 
-def page(result: Row) -> str:
+def page(result: Result) -> str:
     """Return the HTML report of an experiment."""
     return document(result["experiment"], body(result))
 
 
-def body(result: Row, cards: Cards | None = None, first: str = "") -> str:
+def body(result: Result, figures: Cards | None = None, first: Content = None) -> Html:
     """Return the report's HTML body, for embedding in a document that includes `style`.
 
-    A stress test passes its `cards`, and the HTML of the sections that come `first`.
+    A stress test passes the `figures` for its cards, and the sections that come `first`.
     """
-    if cards is None:
-        sections = [*_application(result), *_load(result, "Control-plane load", LOAD, CARDS)]
+    if figures is None:
+        sections = _application(result), _load(result, LOAD, CARDS)
     else:
-        sections = [
-            *_load(result, "Control-plane load", FILL * bool(result.get("fillSeconds")), cards),
-            *_application(result),
-        ]
-    origin = f"<h2>How to repeat it</h2>{_origin(result)}"
-    return "\n".join(filter(None, (_verdict(result), first, *sections, origin)))
+        note = FILL if result.get("fillSeconds") else ""
+        sections = _load(result, note, figures), _application(result)
+    return join(_verdict(result), first, sections, tag("h2", "How to repeat it"), _origin(result))
 
 
-def progress_body(progress: Row) -> str:
-    """Return the charts and tables of a run that is still in progress (see the module
-    `progress`).
-    """
-    load = f"<h2>Load</h2>{Chart(progress).load()}" if progress["hasLoad"] else ""
-    return "".join(_application(progress)) + load
+def progress_body(progress: Timeline) -> Html:
+    """Return the charts and tables of a run that is still in progress."""
+    load = (tag("h2", "Load"), Chart(progress).load()) if progress["hasLoad"] else None
+    return join(_application(progress), load)
 
 
-def comparison_page(one: Row, other: Row) -> str:
+def comparison_page(one: Result, other: Result) -> str:
     return document("Two runs compared", comparison_body(one, other))
 
 
-def comparison_body(one: Row, other: Row) -> str:
-    def run(result: Row) -> str:
-        chart = Chart(result)
-        lanes = chart.application() * bool(result["faults"] or result["checks"])
-        lanes += chart.load() * result.get("hasLoad", True)
-        return f"<h2>{escape(result['experiment'])}</h2>{_verdict(result)}{lanes}{_origin(result)}"
+def comparison_body(one: Result, other: Result) -> Html:
+    def run(result: Result) -> Iterator[Content]:
+        yield tag("h2", result["experiment"]), _verdict(result)
+        if result["faults"] or result["checks"]:
+            yield Chart(result).application()
+        if result.get("hasLoad", True):
+            yield Chart(result).load()
+        yield _origin(result)
 
     head, *rows = comparison.table(one, other)
-    return "\n".join((table("Measurements", head, rows), run(one), run(other)))
+    return join(table("Measurements", head, rows), run(one), run(other))
 
 
 def style() -> str:
@@ -89,25 +93,19 @@ def style() -> str:
     return "".join(file.read_text(encoding="utf-8") for file in files)
 
 
-def _application(result: Row) -> Iterator[str]:
-    checks, faults = result["checks"], result["faults"]
+def _application(result: Timeline) -> Iterator[Content]:
+    checks, faults, histories = result["checks"], result["faults"], result.get("histories", [])
     probed = [check for check in checks if check["answers"]]
-    for history in (histories := result.get("histories", ())):
-        yield f"<h2>Workload {escape(history['name'])}</h2>"
-        if all(each["explanation"] != history["summary"] for each in history["anomalies"]):
-            yield f"<p>{escape(history['summary'])}</p>"
-        yield drawing.html(history)
+    yield map(drawing.html, histories)
     if probed or faults or histories:
-        yield "<h2>Application and faults</h2>" if checks or histories else "<h2>Faults</h2>"
-        yield f'<div class="cards">{"".join(_application_cards(probed, faults))}</div>' * bool(
-            probed
-        )
+        yield tag("h2", "Application and faults" if checks or histories else "Faults")
+        if probed:
+            yield cards(*_application_cards(probed, faults))
         yield Chart(result).application()
-        yield soft(
-            LEGEND * bool(probed)
-            if checks or histories
-            else "The experiment has no checks of an application."
-        )
+        if probed:
+            yield soft(LEGEND)
+        elif not (checks or histories):
+            yield soft("The experiment has no checks of an application.")
     head = ("Check", "Result", "Longest outage", "Limit", "Failed probes", "Last problem")
     yield table("Checks", head, map(_check, checks))
     goals = ((c["name"], *objective_cells(row)) for c in checks for row in c.get("objectives", ()))
@@ -115,115 +113,119 @@ def _application(result: Row) -> Iterator[str]:
         "Objectives of checks", ("Check", "Objective", "Result", "Measured", "Limit"), goals
     )
     head = ("At", "Action", "Targets", "Settings", "For", "Evidence")
-    yield table("Faults", head, map(_fault, faults))
+    yield table("Faults", head, map(_fault, faults), ROWS_OPEN)
     yield from _logs(result)
     leaders = (
-        {"atSeconds": row["atSeconds"], "object": row["name"], "reason": "NewLeader", "message": ""}
+        EventRecord(
+            atSeconds=row["atSeconds"],
+            object=row["name"],
+            reason="NewLeader",
+            message="",
+            type="Normal",
+            namespace="",
+        )
         for row in leader_changes(result)
     )
     events = sorted([*result.get("events", ()), *leaders], key=lambda row: row["atSeconds"])
-    yield table("Events", ("At", "Object", "Reason", "Message"), map(_event, events))
+    yield table("Events", ("At", "Object", "Reason", "Message"), map(_event, events), ROWS_OPEN)
     if omitted := result.get("omittedEvents"):
         yield soft(f"{omitted:,} later events were not recorded.")
 
 
-def _logs(result: Row) -> Iterator[str]:
+def _logs(result: Timeline) -> Iterator[Content]:
     lines, head = result.get("logs", ()), ("At", "Container", "Line")
     notable = [line for line in lines if line["level"] in ("error", "change")][:ROWS_OPEN]
     yield table("First fatal errors and role changes in the logs", head, map(_log_line, notable))
-    yield table("Log lines", head, map(_log_line, lines))
+    yield table("Log lines", head, map(_log_line, lines), 1)
     if omitted := result.get("omittedLogLines"):
         yield soft(f"{omitted:,} later log lines were not recorded.")
     if incomplete := result.get("incompleteLogs"):
-        yield soft(f"Too many or too large logs. Not fully read: {evidence.listed(incomplete)}.")
+        yield soft(f"Too many or too large logs. Not fully read: {effects.listed(incomplete)}.")
 
 
-def _log_line(line: Row) -> Sequence[str]:
+def _log_line(line: LogRecord) -> Sequence[str]:
     repeats = f" (and {line['times'] - 1:,} similar)" * (line["times"] > 1)
     return f"{line['atSeconds']:.1f} s", line["source"], line["text"] + repeats
 
 
-def _application_cards(checks: Sequence[Row], faults: Sequence[Row]) -> Iterator[str]:
+def _application_cards(
+    checks: Sequence[CheckRecord], faults: Sequence[FaultRecord]
+) -> Iterator[tuple[str, str]]:
     if checks:
         held = sum(summaries.check_result(check) == "held" for check in checks)
-        yield card(f"{held} of {len(checks)}", "checks held")
+        yield f"{held} of {len(checks)}", "checks held"
     if lost := [check["name"] for check in checks if check.get("heldAtEnd") is False]:
-        yield card(evidence.listed(lost, 1), "does not hold at the end")
+        yield effects.listed(lost, 1), "does not hold at the end"
     elif measured := [*filter(summaries.longest_outage, checks)]:
         longest = max(measured, key=lambda check: check["longestOutageSeconds"])
-        yield card(summaries.longest_outage(longest), "longest outage of a check")
+        yield summaries.longest_outage(longest), "longest outage of a check"
     if faults:
         proven = sum(fault.get("tookEffect", False) for fault in faults)
-        yield card(f"{proven:,} of {len(faults):,}", "faults took full effect")
+        yield f"{proven:,} of {len(faults):,}", "faults took full effect"
 
 
-def _load(result: Row, title: str, text: str, cards: Cards) -> Iterator[str]:
+def _load(result: Result, note: str, shown: Cards) -> Iterator[Content]:
     if result.get("hasLoad", True):
         figures = {**result["figures"], "wrongAnswers": result.get("wrongAnswers")}
-        shown = "".join(card(_amount(figures[key], unit), label) for key, label, unit in cards)
-        yield f'<h2>{title}</h2>{soft(text)}<div class="cards">{shown}</div>{Chart(result).load()}'
+        yield tag("h2", "Control-plane load"), soft(note)
+        yield cards(*((_amount(figures[key], unit), label) for key, label, unit in shown))
+        yield Chart(result).load()
     head = ("Objective", "Result", "Measured", "Limit")
     yield table("Objectives", head, map(objective_cells, result["objectives"]))
 
 
-def document(title: str, content: str) -> str:
+def document(title: str, content: Content) -> str:
     template = resources.files(__package__).joinpath("report.html").read_text(encoding="utf-8")
-    return Template(template).substitute(title=escape(title), style=style(), body=content)
+    return Template(template).substitute(title=join(title), style=style(), body=join(content))
 
 
-def _verdict(result: Row) -> str:
-    verdict = escape(result["verdict"])
+def _verdict(result: Result) -> Html:
     note = " A baseline, without faults." if result.get("baseline") else ""
-    texts = [*result["reasons"], *(f"Warning: {text}" for text in result.get("warnings", ()))]
-    reasons = "".join(f"<li>{escape(text)}</li>" for text in texts)
-    badge = f'<p><span class="verdict {verdict}">{verdict}</span>{note}</p>'
-    return soft(result["description"]) + badge + f"<ul>{reasons}</ul>" * bool(reasons)
+    return join(soft(result["description"]), verdict(result, result.get("warnings", ()), note))
 
 
-def _origin(result: Row) -> str:
+def verdict(decision: Decision, warnings: Iterable[str] = (), note: str = "") -> Html:
+    """Render a verdict and its claims. The results of older releases have only reasons."""
+    order = ("refuted", "unproved", "proved")
+    claims = sorted(decision.get("claims", ()), key=lambda claim: order.index(claim["state"]))
+    rows = (
+        (tag(f"b.{c['state']}", c["state"]), c["claim"], [tag("div", e) for e in c["evidence"]])
+        for c in claims
+    )
+    return join(
+        tag("p", tag(f"span.verdict.{decision['verdict']}", decision["verdict"]), note),
+        markup.table(("State", "Claim", "Evidence"), rows) or bullets(decision["reasons"]),
+        bullets(f"Warning: {text}" for text in warnings),
+    )
+
+
+def _origin(result: Result) -> str:
     where = f"Cluster {result['cluster']}, {result['started']}, {result['version']}"
-    return f"<p><code>{escape(result['command'])}</code></p>{soft(where)}"
+    return join(tag("p", tag("code", result["command"])), soft(where))
 
 
-def soft(text: str) -> str:
-    return f'<p class="soft">{escape(text)}</p>' if text else ""
-
-
-def _amount(value: Any, unit: str) -> str:
+def _amount(value: float | None, unit: str) -> str:
     return "unknown" if value is None else f"{value:,}{unit}"
 
 
-def card(value: str, label: str) -> str:
-    return f"<div><b>{escape(value)}</b><span>{escape(label)}</span></div>"
+def table(
+    title: str, head: Sequence[str], rows: Iterable[Sequence[Content]], open_max: float = math.inf
+) -> Html:
+    """Render a table with a title, collapsed above `open_max` rows, or nothing without rows."""
+    if not (lines := [*rows]):
+        return Html()
+    content = markup.table(head, lines[:ROWS_MAX], len(lines))
+    if len(lines) > open_max:
+        content = folded(f"Show {title.lower()}", len(lines), content)
+    return join(tag("h3", title), content)
 
 
-def table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Render a table, or nothing if it has no rows. A long table is collapsed by default."""
-    if not (found := [*rows]):
-        return ""
-    lines = "".join(
-        "<tr>"
-        + "".join(
-            f'<td data-name="{escape(name)}">{escape(cell)}</td>'
-            for name, cell in zip(head, row, strict=True)
-        )
-        + "</tr>"
-        for row in found[:ROWS_MAX]
-    )
-    names = "".join(f"<th>{escape(name)}</th>" for name in head)
-    html = f"<table><thead><tr>{names}</tr></thead>{lines}</table>"
-    if len(found) > COLLAPSED_ABOVE.get(title, len(found)):
-        count = f"the first {ROWS_MAX:,} of " * (len(found) > ROWS_MAX) + f"{len(found):,}"
-        html = f"<details><summary>Show {count} {title.lower()}</summary>{html}</details>"
-    return f"<h3>{title}</h3>{html}"
-
-
-def objective_cells(row: Row) -> Sequence[str]:
+def objective_cells(row: Objective) -> Sequence[str]:
     measured = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']}"
     return row["name"], summaries.objective_result(row), measured, f"{row['limit']:g} {row['unit']}"
 
 
-def _fault(fault: Row) -> Sequence[str]:
+def _fault(fault: FaultRecord) -> Sequence[str]:
     lasted = f"{fault['forSeconds']:g} s" if fault["forSeconds"] else ""
     action = ": ".join(filter(None, (fault["action"], fault.get("name"))))
     hit, settings = summaries.fault_scope(fault, 20), fault.get("settings", "")
@@ -237,7 +239,7 @@ def _fault(fault: Row) -> Sequence[str]:
     )
 
 
-def _check(check: Row) -> Sequence[str]:
+def _check(check: CheckRecord) -> Sequence[str]:
     limit_s, is_probed = check.get("limitSeconds"), bool(check["answers"])
     return (
         check["name"],
@@ -249,7 +251,7 @@ def _check(check: Row) -> Sequence[str]:
     )
 
 
-def _event(event: Row) -> Sequence[str]:
+def _event(event: EventRecord) -> Sequence[str]:
     reason = event["reason"] + " (warning)" * (event.get("type") == "Warning")
     name = " ".join(filter(None, (event.get("namespace"), event["object"])))
     return f"{event['atSeconds']:.1f} s", name, reason, event["message"]

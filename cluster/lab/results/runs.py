@@ -15,16 +15,16 @@ from collections.abc import Iterator
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 from actors import state_files
 from actors.state_files import DamagedFile
+from cluster.lab.results.records import About, Origin, Result
 
 DIRECTORY, RESULT, REPORT = "experiments", "result.json", "report.html"
 STRESS_DIRECTORY = "stress-tests"
 """Has the runs of stress tests, in the same form. They do not count as experiments."""
 _REMEDY = "remove the directory of this run"
-Row = dict[str, Any]
 
 
 class Busy(Exception):
@@ -36,19 +36,17 @@ class Run:
         self.directory, self.name = directory, directory.name
 
     @cached_property
-    def about(self) -> Row:
-        """The metadata that was written to `run.json` when the experiment run started.
-
-        Its `id` is the label value of the objects that the run creates.
-        """
+    def about(self) -> About:
+        """The metadata that was written to `run.json` when the run started."""
         about = state_files.read_record(self.directory / "run.json", dict, _REMEDY)
         if about is None:
             raise DamagedFile(f"{self.directory / 'run.json'} is missing: {_REMEDY}")
-        return about
+        return cast(About, about)
 
-    def result(self) -> Row:
+    def result(self) -> Result:
         """Read the result of a finished run. Raises DamagedFile."""
-        return dict(state_files.read_durable(self.directory / RESULT, json.loads, _REMEDY))
+        result = dict(state_files.read_durable(self.directory / RESULT, json.loads, _REMEDY))
+        return cast(Result, result)
 
     @property
     def end_file(self) -> Path:
@@ -79,7 +77,7 @@ class Run:
     def is_alive(self) -> bool:
         return is_locked(self.directory / "lock")
 
-    def finish(self, result: Row, page: str) -> None:
+    def finish(self, result: Result, page: str) -> None:
         state_files.write_durable(self.directory / REPORT, page.encode())
         state_files.write_durable(self.directory / RESULT, json.dumps(result).encode())
 
@@ -140,7 +138,7 @@ def try_lock(path: Path, *, shared: bool = False) -> Iterator[bool]:
 
 
 @contextlib.contextmanager
-def begin(folder: str, about: Row, source: bytes, kind: str = DIRECTORY) -> Iterator[Run]:
+def begin(folder: str, about: Origin, source: bytes, kind: str = DIRECTORY) -> Iterator[Run]:
     """Create the directory of a run, and mark the run as alive until the context exits."""
     started = datetime.now()
     name = f"{started:%Y%m%d-%H%M%S}-{_file_name(about['experiment'])}"
@@ -153,7 +151,7 @@ def begin(folder: str, about: Row, source: bytes, kind: str = DIRECTORY) -> Iter
         if source:
             (path / "experiment.yaml").write_bytes(source)
         own = {"id": secrets.token_hex(6), "run": path.name, "started": f"{started:%F %T}"}
-        state_files.write_record(path / "run.json", about | own)
+        state_files.write_record(path / "run.json", {**about, **own})
         yield Run(path)
 
 

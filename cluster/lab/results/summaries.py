@@ -1,19 +1,17 @@
-"""Formats results as rows for a terminal and as JUnit XML. This module does no I/O."""
+"""Formats results as rows for a terminal. This module does no I/O."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
-from xml.etree import ElementTree
+from collections.abc import Iterator
 
-from cluster.lab.chaos.faults import evidence
-from cluster.lab.chaos.verdict import FAILED, UNDECIDED, Row
+from cluster.lab.results import effects
+from cluster.lab.results.claims import PASSED
+from cluster.lab.results.records import CheckRecord, Decision, FaultRecord, Judgement, Objective
 
-_NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 FAULTS_SHOWN = 20
 
 
-def check_result(check: Row) -> str:
+def check_result(check: CheckRecord) -> str:
     """Summarize a check's result in a few words. Results from older releases lack some keys."""
     if not check.get("heldBefore", True):
         return "did not hold before the faults"
@@ -28,7 +26,7 @@ def check_result(check: Row) -> str:
     return "held" if check["answers"] else "not probed"
 
 
-def longest_outage(check: Row) -> str:
+def longest_outage(check: CheckRecord) -> str:
     """Format the bounds of a check's longest outage, unless the check never recovered."""
     if (
         check["failures"] == check["answers"]
@@ -43,7 +41,20 @@ def longest_outage(check: Row) -> str:
     return f"{least_s:g} to {most_s:g} s" if least_s else f"at most {most_s:g} s"
 
 
-def fault_scope(fault: Row, most: int) -> str:
+def probe_counts(check: CheckRecord) -> str:
+    parts = [f"{check['failures']} of {check['answers']} probes failed"]
+    if outage := longest_outage(check):
+        parts.append(f"longest outage {outage}")
+    parts += (f"{row['name']} {row['measured']:g} {row['unit']}" for row in check["objectives"])
+    return "; ".join(parts)
+
+
+def fault_summary(fault: FaultRecord) -> str:
+    what = f"{fault['action']} {fault_scope(fault, 3)}".rstrip()
+    return f"{what} at {fault['atSeconds']:.1f} s ({fault_result(fault)})"
+
+
+def fault_scope(fault: FaultRecord, most: int) -> str:
     """Name a fault's targets, and the other side of a partition."""
     sides: dict[tuple[str, ...], list[str]] = {}
     for name, others in sorted(fault.get("cuts", {}).items()):
@@ -53,50 +64,55 @@ def fault_scope(fault: Row, most: int) -> str:
     ]
     word = " from " if fault["action"] == "Partition" else " to "
     return "; ".join(
-        word.join(evidence.listed(names, most) for names in pair if names)
+        word.join(effects.listed(names, most) for names in pair if names)
         for pair in pairs or [(fault["targets"], fault.get("peers", []))]
     )
 
 
-def fault_result(fault: Row) -> str:
+def fault_result(fault: FaultRecord) -> str:
     """Describe a fault's observed effects, or the reason why there were none."""
-    parts = [evidence.describe(fault), fault["problem"], *evidence.shortcomings(fault)]
-    if early := [f"{name} at {s:.1f} s" for name, s in evidence.early_ends(fault).items()]:
-        parts.append(f"last in force on {evidence.listed(early, 3)}")
+    parts = [effects.describe(fault), fault["problem"], *effects.shortcomings(fault)]
+    if early := [f"{name} at {s:.1f} s" for name, s in effects.early_ends(fault).items()]:
+        parts.append(f"last in force on {effects.listed(early, 3)}")
     return "; ".join(filter(None, parts))
 
 
-def objective_result(row: Row) -> str:
+def objective_result(row: Objective) -> str:
     unknown = "not measured" if row["measured"] is None else "undecided"
     return {True: "met", False: "missed", None: unknown}[row["met"]]
 
 
-def rows(result: Row) -> Iterator[tuple[str, str]]:
+def verdict_rows(decision: Decision, note: str = "") -> Iterator[tuple[str, str]]:
+    """Yield a verdict with its reasons, or with its evidence if it is Passed."""
+    yield "verdict", decision["verdict"] + note
+    yield from (("", reason) for reason in decision["reasons"])
+    for claim in decision["claims"] if decision["verdict"] == PASSED else ():
+        yield "proved", f"{claim['claim']}: {claim['evidence'][0]}"
+
+
+def rows(result: Judgement) -> Iterator[tuple[str, str]]:
     """Yield the summary of a run as pairs of a label and a value."""
-    yield "verdict", result["verdict"] + (" (baseline, no faults)" * bool(result.get("baseline")))
-    yield from (("", reason) for reason in result["reasons"])
+    yield from verdict_rows(result, " (baseline, no faults)" if result.get("baseline") else "")
     yield from (("warning", text) for text in result["warnings"])
     for history in result.get("histories", ()):
         yield "workload", f"{history['name']}: {history['summary']}"
-    for check in result["checks"]:
-        text = check_result(check)
-        if check["answers"]:
-            text += f"; {check['failures']} of {check['answers']} probes failed"
-        if outage := longest_outage(check):
-            text += f"; longest outage {outage}"
-        for row in check.get("objectives", ()):
-            text += f"; {row['name']} {row['measured']:g} {row['unit']}"
-        yield "check", f"{check['name']}: {text}"
-    for fault in result["faults"][:FAULTS_SHOWN]:
-        what = f"{fault['action']} {fault_scope(fault, 3)}".rstrip()
-        yield "fault", f"{what} at {fault['atSeconds']:.1f} s ({fault_result(fault)})"
-    if (more := len(result["faults"]) - FAULTS_SHOWN) > 0:
-        yield "", f"and {more} more faults"
+    if result["verdict"] != PASSED:  # Otherwise, the evidence has these details.
+        yield from _details(result)
     if result["hasLoad"]:
         yield from _load_rows(result)
 
 
-def _load_rows(result: Row) -> Iterator[tuple[str, str]]:
+def _details(result: Judgement) -> Iterator[tuple[str, str]]:
+    for check in result["checks"]:
+        counts = f"; {probe_counts(check)}" if check["answers"] else ""
+        yield "check", f"{check['name']}: {check_result(check)}{counts}"
+    for fault in result["faults"][:FAULTS_SHOWN]:
+        yield "fault", fault_summary(fault)
+    if (more := len(result["faults"]) - FAULTS_SHOWN) > 0:
+        yield "", f"and {more} more faults"
+
+
+def _load_rows(result: Judgement) -> Iterator[tuple[str, str]]:
     figures = result["figures"]
     lost, recovery_s = figures["lostWrites"], figures["wholeAgainAfterSeconds"]
     yield "control plane", ""
@@ -110,79 +126,3 @@ def _load_rows(result: Row) -> Iterator[tuple[str, str]]:
     yield "  longest outage", f"{figures['longestOutageSeconds']} s"
     yield "  latency p50, p99", f"{figures['p50Milliseconds']} ms, {figures['p99Milliseconds']} ms"
     yield "  recovery time", "unknown" if recovery_s is None else f"{recovery_s} s"
-
-
-def junit(results: Sequence[Row]) -> bytes:
-    """Return JUnit XML with one test suite per run.
-
-    Failed maps to a failure, Undecided to an error.
-    """
-    suites = []
-    for result in results:
-        seconds, warnings = result["figures"].get("seconds") or 0, result.get("warnings", ())
-        suites.append(suite := junit_suite(result["experiment"], seconds, _cases(result), warnings))
-        suite.set("timestamp", result["started"].replace(" ", "T"))
-        suite.insert(0, properties := ElementTree.Element("properties"))
-        ElementTree.SubElement(
-            properties, "property", name="command", value=_text(result["command"])
-        )
-    return junit_document(suites)
-
-
-def junit_suite(
-    name: str, seconds: float, cases: Iterable[tuple[str, str, str]], warnings: Sequence[str]
-) -> ElementTree.Element:
-    """Return a test suite, from the title, outcome tag and message of each test case."""
-    suite = ElementTree.Element("testsuite", name=_text(name), time=str(seconds))
-    for title, outcome, message in cases:
-        case = ElementTree.SubElement(suite, "testcase", classname=_text(name), name=_text(title))
-        if outcome:
-            ElementTree.SubElement(case, outcome, message=_text(message)).text = _text(message)
-    if warnings:
-        ElementTree.SubElement(suite, "system-err").text = _text("\n".join(warnings))
-    return suite
-
-
-def junit_document(suites: Sequence[ElementTree.Element]) -> bytes:
-    root = ElementTree.Element("testsuites", name="raykube")
-    root.extend(suites)
-    for element in [root, *root]:
-        for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
-            element.set(count, str(len(element.findall(f".//{tag}"))))
-    ElementTree.indent(root)
-    content: bytes = ElementTree.tostring(root, "utf-8", xml_declaration=True)
-    return content
-
-
-def _cases(result: Row) -> Iterator[tuple[str, str, str]]:
-    """Yield the title, XML outcome tag and message of each test case.
-
-    The tag is empty for a pass.
-    """
-    tags = {FAILED: "failure", UNDECIDED: "error"}
-    yield "verdict", tags.get(result["verdict"], ""), "\n".join(result["reasons"])
-    for row in result.get("histories", ()):
-        yield f"workload {row['name']}", tags.get(row["verdict"], ""), "\n".join(row["reasons"])
-    for check in result["checks"]:
-        outcome = "error" if check.get("doubts") or not check["answers"] else ""
-        if check["broken"]:
-            outcome = "failure" if result["verdict"] == FAILED else "error"
-        details = "; ".join(filter(None, (check["lastProblem"], *check.get("doubts", ()))))
-        yield f"check {check['name']}", outcome, f"{check_result(check)}: {details}"
-    for row in result["objectives"]:
-        outcome = {True: "", False: "failure", None: "error"}[row["met"]]
-        message = (
-            f"{objective_result(row)}: {row['measured']} (limit: {row['limit']} {row['unit']})"
-        )
-        yield f"objective {row['name']}", outcome, message
-    doubts: dict[str, list[str]] = {}
-    for fault in result["faults"]:
-        title = f"fault {fault['place']} ({fault['action']}) took effect"
-        doubts.setdefault(title, []).extend(filter(None, [evidence.doubt(fault)]))
-    for title, found in doubts.items():
-        yield title, "error" if found else "", "\n".join(found[:FAULTS_SHOWN])
-
-
-def _text(text: str) -> str:
-    """Replace the characters that XML cannot contain, such as the escape codes of a command."""
-    return _NOT_XML.sub("\ufffd", text)

@@ -12,12 +12,14 @@ from actors.injection.inject import EVIDENCE
 from actors.seams.randomness import seeded_randomness
 from actors.simulation.machine import Machine
 from cluster.client import Client
-from cluster.lab.chaos.faults import evidence, targets
+from cluster.lab.chaos.faults import targets
 from cluster.lab.chaos.faults.actions import Actions
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.faults.targets import Picture
+from cluster.lab.chaos.spec.action_types import OnComponents, OnPods
 from cluster.lab.chaos.spec.experiment import Experiment, moments, not_simulated
 from cluster.lab.chaos.spec.experiment import Fault as Planned
+from cluster.lab.results import effects
 from cluster.lab.simulation.nemesis import Fault, Nemesis
 from cluster.lab.simulation.whole_cluster import WholeCluster
 from cluster.lab.simulation.world import MANAGER, World
@@ -35,22 +37,19 @@ DISK = {"full": "disk_full", "torn": "torn_power", "flipped_bits": "bit_flip"}
 """Maps disk faults to their names in store simulations."""
 RESTART_S = 0.5
 SAMPLES = 4
-ACTIONS = (
-    "Kill", "Restart", "PowerOff", "Pause", "Partition", "Network", "Disk", "Clock", "API",
-    "DeletePod", "EvictPod", "Drain",
-)  # fmt: skip
 
 
 def refusals(experiment: Experiment) -> Iterator[str]:
     """Yield the reasons why the experiment's faults cannot be simulated."""
     for number, fault in enumerate(experiment.faults):
         where, settings = f"spec.faults[{number}]", fault.settings
-        if fault.action not in ACTIONS:
-            yield f"{where}: {fault.action} is not simulated"
-        elif fault.of_links and fault.target.of_pods:
+        variant = fault.variant
+        if fault.of_links and fault.target.of_pods:
             yield f"{where}: links of pods are not simulated"
-        elif fault.target.of_pods and fault.action not in ("DeletePod", "EvictPod"):
+        elif isinstance(variant, OnPods) and not variant.is_simulated:
             yield f"{where}: {fault.action} of pods is not simulated"
+        elif not (isinstance(variant, OnPods | OnComponents) and variant.is_simulated):
+            yield f"{where}: {fault.action} is not simulated"
         elif fault.action == "Network" and settings["bytes_per_s"]:
             yield f"{where}.network.bandwidth is not simulated"
         elif fault.action == "Clock" and settings["drift"]:
@@ -78,9 +77,16 @@ class OfExperiment:
         choice = seeded_randomness(f"{world.seed}/targets")
         occurrences: list[Occurrence] = []
 
+        begun_s = world.loop.time()
+
+        def now() -> float:
+            return world.loop.time() - begun_s
+
         async def inject_at(moment_s: float, fault: Planned) -> None:
             await asyncio.sleep(moment_s)
-            occurrences.append(occurrence := Occurrence(fault, str(len(occurrences)), moment_s))
+            occurrences.append(
+                occurrence := Occurrence(fault, str(len(occurrences)), moment_s, now)
+            )
             await actions.do(occurrence)
             await occurrence.follow(fault.for_s)
 
@@ -96,7 +102,7 @@ class OfExperiment:
             f"{each.at_s:6.1f} s  {each.fault.action} {targets.told(each.targets, each.problem)}"
             for each in occurrences
         ]
-        undecided = [*filter(None, (evidence.doubt(each.summary()) for each in occurrences))]
+        undecided = [*filter(None, (effects.doubt(each.summary()) for each in occurrences))]
         ignored = not_simulated(self._experiment)
         return told, undecided + [f"{place} cannot be simulated" for place in ignored]
 

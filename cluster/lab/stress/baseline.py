@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from statistics import median
 
-from cluster.lab.chaos.verdict import FAILED, UNDECIDED, Row, worst
+from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED, worst
+from cluster.lab.results.records import Verdict
 from cluster.lab.stress.latencies import RAYKUBE
+from cluster.lab.stress.records import Row
 
 MARGIN, MARGIN_S, WINDOWS_MIN = 1.25, 0.005, 3
 LIMIT_MARGIN = 0.95
@@ -36,7 +38,7 @@ def compared(result: Row, baseline: Row) -> Row:
         for row in rows
         if row["result"] == REGRESSED
     ]
-    verdicts = [result["verdict"], *[FAILED] * bool(reasons)]
+    verdicts: list[Verdict] = [result["verdict"], FAILED if reasons else PASSED]
     if not any(row["result"] in (REGRESSED, HELD) for row in rows):
         verdicts.append(UNDECIDED)
         reasons.append("the comparison with the baseline is inconclusive; raise --duration")

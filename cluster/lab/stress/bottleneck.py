@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from operator import itemgetter
 
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.stress.latencies import APPLICATION, OPERATOR, RAYKUBE
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.usage_records import SATURATED
 
 SUBJECT, COMPONENT, HOST = "subject", "component", "host"

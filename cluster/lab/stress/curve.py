@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from html import escape
 from itertools import pairwise
 
-from cluster.lab.chaos.verdict import Row
+from cluster.lab.stress.records import Row
 
 _SMALLEST_S = 1e-4
 

@@ -11,8 +11,9 @@ import json
 import signal
 from collections.abc import Sequence
 
-from cluster.lab.chaos.verdict import PASSED, UNDECIDED, Row, worst
+from cluster.lab.results.claims import PASSED, UNDECIDED, worst
 from cluster.lab.results.time_axis import shifted
+from cluster.lab.stress.records import Row
 
 FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 TIMED = ("checks", "faults", "leaders", "histories", "logs")

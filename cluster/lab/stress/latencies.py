@@ -7,7 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 
 from cluster.lab.agent import histogram
-from cluster.lab.chaos.verdict import Row, objective, percentile
+from cluster.lab.results.claims import objective
+from cluster.lab.results.percentiles import percentile
+from cluster.lab.stress.records import Row
 
 RAYKUBE, OPERATOR, APPLICATION = "raykube", "operator", "application"
 """The subjects that an objective can judge."""

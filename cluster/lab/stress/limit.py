@@ -6,10 +6,12 @@ import time
 from dataclasses import replace
 
 from actors.tasks import Tasks, end
-from cluster.lab.chaos.verdict import FAILED, PASSED, Observations, Row, decide, timeline
+from cluster.lab.chaos.observations import Observations, timeline
+from cluster.lab.results.claims import FAILED, PASSED
 from cluster.lab.search import limits
 from cluster.lab.stress.load import Plan
 from cluster.lab.stress.profile import Profile
+from cluster.lab.stress.records import Row, decide
 from cluster.lab.stress.runner import Say
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.steady import SETTLE_S, SteadyLoad

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 from cluster.client import Client, Informer
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.stress.latencies import OPERATOR, p99, sampled_objective
+from cluster.lab.stress.records import Row
 from cluster.machinery.cel import CelError, Environment, Program
 from cluster.machinery.cel.types import DYN
 from cluster.machinery.meta import Object

@@ -9,13 +9,15 @@ from collections.abc import Iterator, Sequence
 from html import escape
 from operator import itemgetter
 
-from cluster.lab.chaos.verdict import FAILED, Row
-from cluster.lab.results import report, summaries
+from cluster.lab.results import markup, report, summaries
 from cluster.lab.results.chart import Chart
-from cluster.lab.results.report import card, soft, table
+from cluster.lab.results.claims import FAILED
+from cluster.lab.results.markup import Html, soft
+from cluster.lab.results.report import table
 from cluster.lab.stress import verdict
 from cluster.lab.stress.curve import Curve, duration
 from cluster.lab.stress.latencies import APPLICATION, OPERATOR, RAYKUBE
+from cluster.lab.stress.records import Row
 
 CURVES_MAX, COMPONENTS_SHOWN = 3, 5
 _SUBJECTS = {
@@ -78,7 +80,7 @@ def body(result: Row) -> str:
         parts += _subject(result, subject)
     parts += _usage(result)
     others = [row for row in result["objectives"] if not row.get("of")]
-    return report.body(result | {"objectives": others}, verdict.cards(result), "".join(parts))
+    return report.body(result | {"objectives": others}, verdict.cards(result), Html("".join(parts)))
 
 
 def _findings(result: Row) -> Iterator[tuple[str, str]]:
@@ -143,16 +145,12 @@ def _subject(result: Row, subject: Row) -> Iterator[str]:
     cards = [*_counts(subject)]
     cards += [(duration(value), label) for key, label in latencies if (value := objectives[0][key])]
     yield f"<h2>{escape(subject['subject'].capitalize())}: {escape(name)}</h2>"
-    yield soft(subject["about"]) + _cards(cards)
+    yield soft(subject["about"]) + markup.cards(*cards)
     yield Chart(result).plots(
         *((title, unit, series[key], kind) for key, title, unit, kind in _LANES if series.get(key))
     )
     head = ("Objective", "Result", "Measured", "Limit")
     yield table("Objectives", head, map(report.objective_cells, objectives))
-
-
-def _cards(cards: Sequence[tuple[str, str]]) -> str:
-    return f'<div class="cards">{"".join(card(*each) for each in cards)}</div>' * bool(cards)
 
 
 def _usage(result: Row) -> Iterator[str]:
@@ -161,7 +159,7 @@ def _usage(result: Row) -> Iterator[str]:
     if not usage or not (usage["subjects"] or usage["components"]):
         return
     yield "<h2>Resource usage</h2>"
-    yield _cards([(value, f"operator: {label}") for value, label in _costs(result)])
+    yield markup.cards(*[(value, f"operator: {label}") for value, label in _costs(result)])
     busiest = sorted(usage["components"], key=itemgetter("cores"), reverse=True)[:COMPONENTS_SHOWN]
     cells = [
         (each["name"], each.get("of", RAYKUBE), f"{each['cores']:.2f}", f"{each['megabytes']:g} MB")
@@ -169,4 +167,4 @@ def _usage(result: Row) -> Iterator[str]:
     ]
     cells += [(f"host {h['name']}", "", f"{h['busyPercent']} % busy", "") for h in usage["hosts"]]
     title = f"At {limit['failed']:g} {limit['unit']}" if limit.get("usage") else "Under load"
-    yield table(escape(title), ("Name", "Part of", "CPUs", "Peak memory"), cells)
+    yield table(title, ("Name", "Part of", "CPUs", "Peak memory"), cells)

@@ -13,10 +13,11 @@ from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, ClientError, Informer
 from cluster.lab.chaos import progress
 from cluster.lab.chaos.load.history import Call
-from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.results.runs import Run
 from cluster.lab.stress import verdict
 from cluster.lab.stress.pod_tracker import PodTracker, essentials
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.session import Aborted, Session
 from cluster.machinery.status import ApiError
 

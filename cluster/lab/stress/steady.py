@@ -13,11 +13,12 @@ from actors.errors import ActorError
 from actors.tasks import Tasks, end
 from cluster.client.paths import resource_of
 from cluster.lab.chaos.load.history import Call
-from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.stress import faults, reconciliation, remote_watchers, verdict
 from cluster.lab.stress.load import NAMESPACE, SET_LABEL, Plan, Population
 from cluster.lab.stress.pod_tracker import PodTracker
 from cluster.lab.stress.profile import ObjectSet, Profile
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.runner import PROGRESS_S, Say
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.step import Step

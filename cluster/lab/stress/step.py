@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from statistics import median
 
 from cluster.lab.chaos.load.history import WRITES
-from cluster.lab.chaos.verdict import Observations, Row
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.stress import bottleneck, verdict
 from cluster.lab.stress.latencies import APPLICATION, OPERATOR
 from cluster.lab.stress.load import Population
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.traffic_results import TrafficResults
 from cluster.lab.stress.usage_records import SATURATED
 

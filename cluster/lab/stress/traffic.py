@@ -18,9 +18,9 @@ from cluster.lab.chaos.consistency import manifests
 from cluster.lab.chaos.consistency.client_pod import RETRY_S, ClientPod, WorkloadError
 from cluster.lab.chaos.consistency.spec import LABEL
 from cluster.lab.chaos.consistency.workload_run import CONNECT_S
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.stress.load import NAMESPACE
 from cluster.lab.stress.profile import Traffic
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.traffic_results import TrafficResults
 from cluster.machinery import meta

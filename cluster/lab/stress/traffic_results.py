@@ -8,9 +8,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from cluster.lab.agent import histogram
-from cluster.lab.chaos.verdict import Row, objective
+from cluster.lab.results.claims import objective
 from cluster.lab.stress.latencies import APPLICATION, Latencies
 from cluster.lab.stress.profile import CONNECTIONS_MAX, Traffic
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.usage_records import SATURATED
 
 SLOTS_MAX = 300
@@ -58,7 +59,9 @@ class TrafficResults:
         spec, requests = self.spec, self.requests.total()
         percent = float(f"{100 * self.failed.total() / requests:.3g}") if requests else None
         latency = self._latencies.objective(f"{spec.name}: p99 latency", APPLICATION, spec.p99_s)
-        failures = objective(f"{spec.name}: failed requests", percent, spec.failed_percent, "%")
+        failures: Row = objective(
+            f"{spec.name}: failed requests", percent, spec.failed_percent, "%"
+        )
         failures |= {"subject": APPLICATION, "firstError": self._error}
         return [row | {"of": spec.name} for row in (latency, failures)]
 

@@ -13,10 +13,10 @@ from actors.tasks import wait_for
 from cluster.apiserver.metrics import USER_REQUESTS
 from cluster.client import Client, ClientError
 from cluster.kubelet.runtimes import process_usage
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.operator_tests.process import OperatorProcess
 from cluster.lab.stress.latencies import OPERATOR
 from cluster.lab.stress.profile import Profile
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.usage_records import UsageRecord
 from cluster.machinery import meta, quantity, selectors

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from statistics import fmean
 
-from cluster.lab.chaos.verdict import Row
+from cluster.lab.stress.records import Row
 
 SATURATED = 0.85
 """The utilization from which a resource counts as saturated."""

@@ -9,11 +9,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.lab.chaos.load.history import WRITES, Call
-from cluster.lab.chaos.verdict import Observations, Row, decide, objective, timeline
+from cluster.lab.chaos.observations import Observations, timeline
+from cluster.lab.results.claims import objective
 from cluster.lab.stress import pod_tracker
 from cluster.lab.stress.latencies import RAYKUBE, p99, sampled_objective
 from cluster.lab.stress.pod_tracker import READY, PodTimes
 from cluster.lab.stress.profile import POD_START, PODS, ObjectSet
+from cluster.lab.stress.records import Row, decide
 
 GROWTH_PERCENT_MAX = 5.0
 CARDS = (

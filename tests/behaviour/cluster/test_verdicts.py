@@ -26,6 +26,8 @@ from cluster.lab.chaos import execution, runner
 from cluster.lab.chaos.faults import actions, evidence, pod_actions
 from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.spec import experiment
+from cluster.lab.chaos.spec.actions import ACTIONS
+from cluster.lab.results import effects
 
 SHOP = "verdicts"
 SERVER = """
@@ -245,11 +247,7 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
     monkeypatch.setattr(evidence, "SLOW_S", 1.0)
     monkeypatch.setattr(evidence, "LATE_S", 1.0)
     faults = [*EVERY_ACTION, *({**fault, "target": pods("web")} for fault in IN_PODS.values())]
-    schema = yaml.safe_load(experiment.definition())["spec"]["versions"][0]["schema"]
-    spec = schema["openAPIV3Schema"]["properties"]["spec"]["properties"]
-    assert {f["action"] for f in faults} == {
-        *spec["faults"]["items"]["properties"]["action"]["enum"]
-    }
+    assert {fault["action"] for fault in faults} == {*ACTIONS}
     [result] = perform(shop, document(*({**fault, "for": "1s"} for fault in faults)))
     assert result["verdict"] == "Undecided", result["reasons"]
     assert len(result["faults"]) == len(faults)
@@ -257,7 +255,7 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
         assert (bool(fault["targets"]), fault["problem"], fault["evidence"]) == (True, "", {}), (
             fault
         )
-        assert "had no observed effect" in evidence.doubt(fault)
+        assert "had no observed effect" in effects.doubt(fault)
 
 
 @pytest.mark.more

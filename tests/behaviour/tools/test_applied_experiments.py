@@ -14,6 +14,7 @@ from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.lab.chaos import experiment_objects
 from cluster.lab.chaos.runner import Tell
+from cluster.lab.chaos.spec import schema
 from raykube.testing import dev_cluster
 
 pytestmark = pytest.mark.needs("control-plane", "kubectl")
@@ -25,7 +26,7 @@ PLURAL = "experiments.chaos.raykube.dev"
 @pytest.fixture(scope="module")
 def kube() -> Iterator[Any]:
     with dev_cluster() as cluster:
-        cluster.apply(FILES.joinpath("spec/definition.yaml").read_text())
+        cluster.apply(schema.definition())
         cluster.kubectl("wait", "crd", "--all", "--for=condition=Established")
         yield cluster
 

@@ -17,9 +17,10 @@ from pathlib import Path
 from actors.hosts import ray_head
 from campaigns.planted.bugs import EXPERIMENTS, VARIABLE
 from cluster.lab.chaos.spec.experiment import read
-from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
+from cluster.machinery.meta import Object
 
 CLUSTER = ("--api-servers", "2", "--nodes", "2", "--no-metrics", "--no-ingress", "--wait", "5m")
 DURATION_S = 25.0
@@ -57,7 +58,7 @@ def _finds_bug(experiment: str, seed: int) -> bool:
     return found
 
 
-def _run(home: Path, experiment: str, bug: str, seed: int) -> Row:
+def _run(home: Path, experiment: str, bug: str, seed: int) -> Object:
     """Run an experiment on its own cluster with the bug planted, and return the result."""
     file = home / f"{experiment}.yaml"
     file.write_bytes(_shortened(experiment))
@@ -93,9 +94,9 @@ def _shortened(experiment: str) -> bytes:
     return yaml_codec.encode(document)
 
 
-def _result(run: subprocess.CompletedProcess[str]) -> Row:
+def _result(run: subprocess.CompletedProcess[str]) -> Object:
     try:
-        found: Row = json.loads(run.stdout)
+        found: Object = json.loads(run.stdout)
     except ValueError:
         return _unknown(f"no result: {run.stderr.strip()}")
     if found["verdict"] == PASSED:
@@ -103,7 +104,7 @@ def _result(run: subprocess.CompletedProcess[str]) -> Row:
     return found
 
 
-def _unknown(reason: str) -> Row:
+def _unknown(reason: str) -> Object:
     return {"verdict": UNDECIDED, "reasons": [reason]}
 
 

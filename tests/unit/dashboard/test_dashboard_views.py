@@ -18,8 +18,8 @@ from cluster.dashboard.views import drawings
 from cluster.dashboard.views.page import Page, Settings
 from cluster.lab.chaos import progress
 from cluster.lab.chaos.load.history import Call
+from cluster.lab.chaos.observations import Observations, timeline
 from cluster.lab.chaos.spec import experiment
-from cluster.lab.chaos.verdict import Observations, timeline
 from cluster.lab.results import runs
 from raftstore.types import MemberStatus
 
@@ -139,7 +139,7 @@ def test_a_warning_about_the_host_is_shown_until_it_is_over(state: State, tmp_pa
 def test_a_running_experiment_has_a_banner_and_its_failing_check_is_a_problem(state: State) -> None:
     check = {"name": "db", "failing": True, "outages": [{"problem": "refused"}]}
     state.runs = [{"id": "experiments/x", "experiment": "mine", "verdict": "Running"}]
-    state.progress = {"experiments/x": progress.observations("running", 3, checks=[check])}
+    state.progress = {"experiments/x": progress.observations("running", 3) | {"checks": [check]}}
     banner, _, main = render(state, view="cluster").partition("<main")
     assert "mine</a> running, 3 s" in banner
     assert "db</a> fails: refused" in main

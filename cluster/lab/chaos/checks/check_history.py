@@ -12,9 +12,11 @@ import math
 from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import Any
 
 from cluster.lab.chaos.spec.experiment import Check
+from cluster.lab.results.claims import objective
+from cluster.lab.results.percentiles import weighted_percentile
+from cluster.lab.results.records import CheckObjective, CheckRecord, OutageRecord
 
 PERIODS_MAX = 1000
 """The number of outages, and of healthy periods, that a result lists."""
@@ -22,7 +24,6 @@ HANG_S = 1.0
 """A slow success is listed as an outage if it exceeds the usual latency by this or by the limit."""
 UNPROBED_S = 1.5
 """A report shows a longer pause between two probes as unprobed time."""
-Row = dict[str, Any]
 
 
 @dataclass(frozen=True)
@@ -44,7 +45,7 @@ class Outage:
     def at_most_s(self) -> float:
         return self.latest_s - self.earliest_s
 
-    def summary(self) -> Row:
+    def summary(self) -> OutageRecord:
         return {
             "atSeconds": round(self.start_s, 2), "forSeconds": round(self.at_least_s, 2),
             "atMostSeconds": round(self.at_most_s, 2), "untilSeconds": round(self.latest_s, 2),
@@ -59,7 +60,7 @@ class CheckHistory:
         self.check = check
         self.usual_s = 0.0
         """How long a probe takes without faults. This part of its duration is not an outage."""
-        self.failures = 0
+        self.failures = self.timeouts = 0
         self.last_problem = ""
         self.inconclusive = ""
         """Why a probe could not be run, through no fault of the application."""
@@ -91,6 +92,7 @@ class CheckHistory:
         self._ended_s.append(ended_s)
         self._succeeded.append(not problem)
         self.failures += bool(problem)
+        self.timeouts += bool(problem) and ended_s - begun_s >= 0.99 * self.check.timeout_s
         self.last_problem, self.waiting_since_s = problem or self.last_problem, None
         if self.check.at_end:
             return
@@ -170,7 +172,7 @@ class CheckHistory:
             self._ended_s[last] >= start_s and not self._succeeded[last]
         )
 
-    def summary(self, now_s: float | None = None) -> Row:
+    def summary(self, now_s: float | None = None) -> CheckRecord:
         """Return the check's entry in a result, or in a progress report at `now_s`."""
         check, limit_s = self.check, self.check.longest_outage_s
         current = None if now_s is None else self._current(now_s)
@@ -182,6 +184,7 @@ class CheckHistory:
             "name": check.name,
             "answers": self.probes,
             "failures": self.failures,
+            "timeouts": self.timeouts,
             "longestOutageSeconds": round(at_least_s, 2),
             "longestOutageAtMostSeconds": round(self._at_most_s, 2),
             "limitSeconds": None if math.isinf(limit_s) or check.at_end else limit_s,
@@ -190,7 +193,7 @@ class CheckHistory:
             "heldAtEnd": self.held_at_end,
             "failing": len(outages) > len(self._outages),
             "exceeded": self.exceeded,
-            "violation": self.violation and self.violation.summary(),
+            "violation": self.violation.summary() if self.violation else None,
             "broken": is_broken or any(row["met"] is False for row in objectives),
             "doubts": [] if is_broken or now_s is not None else [*self._doubts(objectives)],
             "objectives": objectives,
@@ -203,7 +206,7 @@ class CheckHistory:
             "slowestMilliseconds": [[*entry] for entry in self._slowest_ms.items()],
         }  # fmt: skip
 
-    def _doubts(self, objectives: list[Row]) -> Iterator[str]:
+    def _doubts(self, objectives: list[CheckObjective]) -> Iterator[str]:
         if self.inconclusive:
             yield f"could not be probed: {self.inconclusive}"
         if outage := self._uncertain:
@@ -223,7 +226,7 @@ class CheckHistory:
                     "lower its `every` or raise the `duration`"
                 )
 
-    def _objectives(self) -> Iterator[Row]:
+    def _objectives(self) -> Iterator[CheckObjective]:
         """Measure the success rate and the latency percentiles.
 
         A slow probe also counts for the probes that it displaced. Otherwise, a hang of a minute
@@ -241,23 +244,14 @@ class CheckHistory:
         for rank, limit_s in check.latency_s.items():
             # A quick error says nothing about latency, but a timeout does.
             timed = [(took_s, weight) for took_s, weight, ok in samples if ok or took_s > limit_s]
-            took_s = round(_percentile(timed or [(check.timeout_s, 1.0)], rank), 4)
+            took_s = round(weighted_percentile(timed or [(check.timeout_s, 1.0)], rank), 4)
             yield self._objective(
                 f"p{rank:g} latency", took_s, limit_s, "s", took_s <= limit_s, rank
             )
 
     def _objective(
         self, name: str, measured: float, limit: float, unit: str, is_met: bool, percent: float
-    ) -> Row:
+    ) -> CheckObjective:
         probes_min = round(100 / (100 - percent)) if percent < 100 else 1
         met = None if is_met and self.probes < probes_min else is_met
-        row = {"name": name, "measured": measured, "limit": limit, "unit": unit, "met": met}
-        return row | {"probesMin": probes_min}
-
-
-def _percentile(weighted: list[tuple[float, float]], rank: float) -> float:
-    remaining = sum(weight for _, weight in weighted) * rank / 100
-    for value, weight in weighted:
-        if (remaining := remaining - weight) <= 1e-9:
-            return value
-    return weighted[-1][0]
+        return {**objective(name, measured, limit, unit), "met": met, "probesMin": probes_min}

@@ -2,23 +2,24 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 from cluster.lab.agent.sessions import INVALID_RESULT
 from cluster.lab.chaos.consistency.spec import Workload
+from cluster.lab.results.claims import Claim, Counterexample, decide
+from cluster.lab.results.records import AnomalyRecord, ErrorCount, FaultRecord, WorkloadRecord
 from cluster.lab.verify.consistency.operations import Anomaly, Findings, Operation, Witness
 
-Row = dict[str, Any]
 _OUTCOMES = ("ok", "failed", "unknown")
 _ERRORS_MAX, _WITNESSES_MAX = 8, 40
 
 
 def judge(
     workload: Workload, history: Sequence[Operation], probes: Sequence[Operation],
-    findings: Findings, faults: Sequence[Row] = (),
-) -> Row:  # fmt: skip
+    findings: Findings, faults: Sequence[FaultRecord] = (),
+) -> tuple[WorkloadRecord, list[Claim]]:  # fmt: skip
     """Combine the checker's findings with the outcomes of the operations and the final probes."""
     outages = [*_availability(workload, history, probes)]
     failures = [findings.summary] * bool(findings.anomalies) + [a.explanation for a in outages]
@@ -27,17 +28,27 @@ def judge(
         (max(0, int(each.returned_s)), each.outcome) for each in history
     )
     length = max((second + 1 for second, _ in seconds), default=0)
-    return {
+    anomalies = [_anomaly(workload, each) for each in (*findings.anomalies, *outages)]
+    at_s = min((anomaly["atSeconds"] for anomaly in anomalies), default=math.inf)
+    name = f"workload {workload.name}"
+    claim = Claim(
+        f"{name} kept its guarantees",
+        findings.summary,
+        [Counterexample(f"{name}: {text}", end_s=at_s) for text in failures],
+        [] if failures else [f"{name}: {text}" for text in doubts],
+    )
+    record: WorkloadRecord = {
+        **decide([claim]),
         "name": workload.name,
         "kind": workload.kind,
-        "verdict": "Failed" if failures else "Undecided" if doubts else "Passed",
         "reasons": failures or doubts,
         "summary": findings.summary,
         "operations": {name: sum(each.outcome == name for each in history) for name in _OUTCOMES},
         "errors": _errors(history),
-        "anomalies": [_anomaly(workload, each) for each in (*findings.anomalies, *outages)],
+        "anomalies": anomalies,
         "timeline": [{name: seconds[n, name] for name in _OUTCOMES} for n in range(length)],
     }
+    return record, [claim]
 
 
 def _application_errors(operations: Sequence[Operation]) -> list[Operation]:
@@ -60,7 +71,7 @@ def _availability(
         yield Anomaly("errors", text, [Witness(first, first.function, is_wrong=True)])
 
 
-def _doubts(history: Sequence[Operation], faults: Sequence[Row]) -> Iterator[str]:
+def _doubts(history: Sequence[Operation], faults: Sequence[FaultRecord]) -> Iterator[str]:
     if invalid := next((each for each in history if each.error.startswith(INVALID_RESULT)), None):
         yield f"the client returned an {invalid.error}"
     succeeded = {each.function for each in history if each.outcome == "ok"}
@@ -77,9 +88,9 @@ def _doubts(history: Sequence[Operation], faults: Sequence[Row]) -> Iterator[str
             return
 
 
-def _errors(history: Sequence[Operation]) -> list[Row]:
+def _errors(history: Sequence[Operation]) -> list[ErrorCount]:
     """Count the first few distinct errors."""
-    rows: dict[str, Row] = {}
+    rows: dict[str, ErrorCount] = {}
     for each in sorted(history, key=lambda each: each.returned_s):
         if each.error in rows:
             rows[each.error]["count"] += 1
@@ -89,7 +100,7 @@ def _errors(history: Sequence[Operation]) -> list[Row]:
     return [*rows.values()]
 
 
-def _anomaly(workload: Workload, anomaly: Anomaly) -> Row:
+def _anomaly(workload: Workload, anomaly: Anomaly) -> AnomalyRecord:
     wrong = [each for each in anomaly.witnesses if each.is_wrong and workload.kind != "set"]
     return {
         "kind": anomaly.kind,

@@ -11,8 +11,9 @@ from pathlib import Path
 from cluster.client import Client
 from cluster.lab.chaos.consistency import checker_process, manifests, results
 from cluster.lab.chaos.consistency.client_pod import RETRY_S, ClientPod, WorkloadError
-from cluster.lab.chaos.consistency.results import Row
 from cluster.lab.chaos.consistency.spec import Workload
+from cluster.lab.results.claims import Claim
+from cluster.lab.results.records import FaultRecord, WorkloadRecord
 from cluster.lab.verify.consistency.operations import Findings, Operation
 from cluster.machinery.status import ApiError
 
@@ -58,7 +59,9 @@ class WorkloadRun:
         for pod in self._pods:
             await pod.call("start")
 
-    async def finish(self, recovery_s: float, directory: Path, faults: Sequence[Row]) -> Row:
+    async def finish(
+        self, recovery_s: float, directory: Path, faults: Sequence[FaultRecord]
+    ) -> tuple[WorkloadRecord, list[Claim]]:
         """Stop the clients, wait for the application, and save and judge the history."""
         workload = self.workload
         try:

@@ -8,9 +8,10 @@ from collections.abc import Iterator, Sequence
 
 from actors.seams import Randomness
 from cluster.lab.chaos.faults import partitions
-from cluster.lab.chaos.spec.experiment import INSTANT
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.fault_settings import seconds
-from cluster.lab.chaos.verdict import FAILED, Row
+from cluster.lab.results.claims import FAILED
+from cluster.lab.results.records import Result
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
@@ -94,7 +95,7 @@ def _deal(deck: Sequence[Object], randomness: Randomness) -> Iterator[Object]:
 def _timed(fault: Object, after_s: float, for_s: float) -> Object:
     timed = {name: value for name, value in fault.items() if name not in _DRAWN}
     timed["after"] = f"{math.floor(after_s)}s"
-    if fault["action"] not in INSTANT:
+    if ACTIONS[fault["action"]].duration != "ignored":
         timed.setdefault("for", f"{max(1, math.floor(for_s))}s")
     return timed
 
@@ -103,7 +104,7 @@ def with_faults(document: Object, faults: Sequence[Object], seed: int) -> Object
     return document | {"spec": document["spec"] | {"seed": seed, "faults": [*faults]}}
 
 
-def failures(result: Row) -> list[str]:
+def failures(result: Result) -> list[str]:
     """Name the kinds of failure in a result, anomalies of data first."""
     if result["verdict"] != FAILED:
         return []

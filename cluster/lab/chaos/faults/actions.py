@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable
-from typing import Any
+from typing import TypedDict
 
 from actors.errors import ActorError
 from actors.seams import Randomness
@@ -13,12 +13,13 @@ from actors.seams.randomness import seeded_randomness
 from cluster.client import Client, ClientError
 from cluster.client.errors import Unreachable
 from cluster.lab.chaos.faults import targets
-from cluster.lab.chaos.faults.component_actions import ComponentActions
+from cluster.lab.chaos.faults.component_actions import RAY_HEAD, ComponentActions, kill_ray_head
 from cluster.lab.chaos.faults.components import Components
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.faults.injector import Injector, NoTarget
 from cluster.lab.chaos.faults.pod_actions import PodActions
 from cluster.lab.chaos.faults.selection import Selection
+from cluster.lab.chaos.spec.action_types import Untargeted
 from cluster.lab.chaos.spec.experiment import SEEDS, Fault
 from cluster.machinery.status import ApiError
 
@@ -30,6 +31,17 @@ ERRORS = (ActorError, ApiError, ClientError, OSError)
 TEMPORARY = (NoTarget, Unreachable)
 Journal = Callable[[str, str], None]
 """Records an action and a component's name before the action is taken: see `cleanup`."""
+
+
+class Preview(TypedDict):
+    place: str
+    action: str
+    settings: str
+    candidates: list[str]
+    chosen: int
+    problem: str
+    unmatched: bool
+    """Whether the problem is only that the target matches nothing now."""
 
 
 class Actions:
@@ -64,7 +76,7 @@ class Actions:
                 occurrence.problem = ""
                 return
 
-    async def preview(self, fault: Fault) -> dict[str, Any]:
+    async def preview(self, fault: Fault) -> Preview:
         """Report a fault's current targets and whether it can be injected, without changing
         anything.
         """
@@ -86,6 +98,10 @@ class Actions:
         fault = occurrence.fault
         injector = Injector(self._components, occurrence, dry_run)
         randomness = self._randomness_for(fault)
+        if isinstance(fault.variant, Untargeted):
+            self._choose([RAY_HEAD], injector, randomness)
+            await kill_ray_head(injector, self._end_file)
+            return [RAY_HEAD]
         if fault.target.of_pods:
             pods = PodActions(injector, self._client, self.selection, randomness)
             found = await pods.candidates()
@@ -121,4 +137,5 @@ class Actions:
             raise NoTarget(f"{target.percent}% of {len(found)} matches rounds down to no target")
         if injector.dry_run:
             return found[:CHECKED_MAX]
+        injector.occurrence.at_s = injector.occurrence.now()  # The target may have been awaited.
         return targets.choose(found, target, randomness)

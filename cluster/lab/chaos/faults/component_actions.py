@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
+from typing import assert_never
 
 from actors.errors import ActorError, HostUnavailable
 from actors.injection import Evidence
@@ -15,13 +16,8 @@ from cluster.lab.chaos.faults import draining, partitions, targets
 from cluster.lab.chaos.faults.injector import Injector, NoTarget
 from cluster.lab.chaos.faults.selection import Selection
 from cluster.lab.chaos.faults.targets import Picture
+from cluster.lab.chaos.spec.action_types import InProcess, OnComponents, OnHost
 
-INJECTED = {
-    "Pause": "pause", "Disk": "disk", "Clock": "clock", "CPU": "cpu", "Memory": "memory",
-    "FileDescriptors": "descriptors", "PIDs": "pids", "API": "api", "DNS": "dns",
-}  # fmt: skip
-"""The actions that are faults inside the component's process: see `actors.injection`."""
-OF_HOSTS = {"KillRaylet": "raylet", "SwitchOffHost": "host-off", "UnplugHost": "host-unplug"}
 RAY_HEAD = "Ray's head"
 
 
@@ -38,18 +34,21 @@ class ComponentActions:
         self._injector, self._components = injector, injector.components
         self._fault, self._client, self._selection = injector.fault, client, selection
         self._randomness, self._journal, self._end_file = randomness, journal, end_file
+        variant = self._fault.variant
+        assert isinstance(variant, OnComponents)
+        self._variant = variant
 
     async def candidates(self) -> list[str]:
-        if self._fault.action == "KillRayHead":
-            return [RAY_HEAD]
-        found = await self._selection.components(self._fault.target)
-        if self._fault.action in ("SwitchOffHost", "UnplugHost") and found:
-            return self._on_other_hosts(found)
+        names = await self._selection.components(self._fault.target)
+        method = self._variant.injector
+        if method == "drain" or not names:
+            return names
+        if isinstance(method, OnHost) and method.spares_own_host:
+            return self._on_other_hosts(names)
         picture = self._components.picture()
-        running = [name for name in found if picture.get(name, {}).get("pid")]
-        if found and not running and self._fault.action != "Drain":
+        if not (running := [name for name in names if picture.get(name, {}).get("pid")]):
             raise NoTarget("no component that its target matches is running")
-        return found if self._fault.action == "Drain" else running
+        return running
 
     def _on_other_hosts(self, names: list[str]) -> list[str]:
         picture = self._components.picture()
@@ -62,45 +61,51 @@ class ComponentActions:
         return found
 
     async def apply(self, names: list[str]) -> None:
-        fault = self._fault
-        if fault.action == "KillRayHead":
-            await self._kill_ray_head()
-        elif fault.action in OF_HOSTS:
-            await self._break_hosts(names)
-        elif fault.shape:
-            await self._cut_among(names)
-        elif fault.of_links:
-            await self._break_links(names)
-        else:
-            for name in names:
-                await self._break(name)
-                self._injector.hit(name)
+        match self._variant.injector:
+            case InProcess(fault):
+                await self._for_each(names, partial(self._inject, fault))
+            case OnHost(fault):
+                await self._break_hosts(fault, names)
+            case "links":
+                await (self._cut_among(names) if self._fault.shape else self._break_links(names))
+            case "drain":
+                await self._for_each(names, self._drain)
+            case "kill" | "restart":
+                await self._for_each(names, self._stop)
+            case unknown:
+                assert_never(unknown)
 
-    async def _break(self, name: str) -> None:
-        fault, injector = self._fault, self._injector
-        if not injector.dry_run:
-            self._journal(fault.action, name)
-        if fault.action in INJECTED:
-            before = self._components.picture()
-            await injector.inject(
-                name, injector.injection(INJECTED[fault.action], name, {}), [name]
-            )
-            if fault.action == "Pause" or fault.settings.get("torn"):
-                self._observe_processes([name], before, silence=fault.action == "Pause")
-        elif injector.dry_run:
-            if fault.action == "Drain":
-                await self._client.get("nodes", name)
-        elif fault.action == "Drain":
-            now_s = self._client.seams.clock.wall()
-            injector.observed(name, await draining.drain(self._client, name, fault.for_s, now_s))
+    async def _for_each(self, names: list[str], act: Callable[[str], Awaitable[None]]) -> None:
+        for name in names:
+            if not self._injector.dry_run:
+                self._journal(self._fault.action, name)
+            await act(name)
+            self._injector.hit(name)
+
+    async def _inject(self, fault: str, name: str) -> None:
+        before, hangs = self._components.picture(), self._variant.process == "hangs"
+        await self._injector.inject(name, self._injector.injection(fault, name, {}), [name])
+        if hangs or self._fault.settings.get("torn"):
+            self._observe_processes([name], before, silence=hangs)
+
+    async def _drain(self, name: str) -> None:
+        if self._injector.dry_run:
+            await self._client.get("nodes", name)
+            return
+        now_s = self._client.seams.clock.wall()
+        evidence = await draining.drain(self._client, name, self._fault.for_s, now_s)
+        self._injector.observed(name, evidence)
+
+    async def _stop(self, name: str) -> None:
+        if self._injector.dry_run:
+            return
+        before = self._components.picture()
+        if self._variant.injector == "restart":
+            await self._components.restart(name)
         else:
-            before = self._components.picture()
-            if fault.action == "Restart":
-                await self._components.restart(name)
-            else:
-                unsynced = fault.settings.get("unsynced", "")
-                await self._components.kill(name, fault.for_s, power_off=unsynced)
-            self._observe_processes([name], before)
+            unsynced = self._fault.settings.get("unsynced", "")
+            await self._components.kill(name, self._fault.for_s, power_off=unsynced)
+        self._observe_processes([name], before)
 
     def _observe_processes(
         self, names: Collection[str], before: Picture, *, silence: bool = False
@@ -149,37 +154,36 @@ class ComponentActions:
                 injector.track(holder, injection, [name], again)
         injector.hit(name)
 
-    async def _break_hosts(self, names: list[str]) -> None:
+    async def _break_hosts(self, fault: str, names: list[str]) -> None:
         """Inject a fault into all target hosts concurrently, because one of them may run the
         supervisor.
         """
         injector, before = self._injector, self._components.picture()
         hosts = [each for each in targets.by_machine(before) if not each.isdisjoint(names)]
-        injection = injector.injection(
-            OF_HOSTS[self._fault.action], "", {"end_file": self._end_file}
-        )
+        injection = injector.injection(fault, "", {"end_file": self._end_file})
         await asyncio.gather(
             *(self._components.inject(_running(host, before), injection) for host in hosts)
         )
         affected = sorted(name for host in hosts for name in host if before[name]["pid"])
         injector.hit(*affected)
-        self._observe_processes(affected, before, silence=self._fault.action == "UnplugHost")
+        self._observe_processes(affected, before, silence=self._variant.process == "hangs")
 
-    async def _kill_ray_head(self) -> None:
-        """Kill the Ray head process.
 
-        Its host is not known, so one component on each host is asked in turn to kill it.
-        """
-        problems, picture = [], self._components.picture()
-        for host in targets.by_machine(picture):
-            try:
-                settings = {"end_file": self._end_file}
-                injection = self._injector.injection("ray-head", RAY_HEAD, settings)
-                await self._injector.inject(_running(host, picture), injection, [RAY_HEAD])
-                return self._injector.hit(RAY_HEAD)
-            except ActorError as error:
-                problems.append(str(error))
-        raise ActorError("; ".join(problems) or "no component is running")
+async def kill_ray_head(injector: Injector, end_file: str) -> None:
+    """Kill the Ray head process.
+
+    Its host is not known, so one component on each host is asked in turn to kill it.
+    """
+    problems, picture = [], injector.components.picture()
+    for host in targets.by_machine(picture):
+        try:
+            settings = {"end_file": end_file}
+            injection = injector.injection("ray-head", RAY_HEAD, settings)
+            await injector.inject(_running(host, picture), injection, [RAY_HEAD])
+            return injector.hit(RAY_HEAD)
+        except ActorError as error:
+            problems.append(str(error))
+    raise ActorError("; ".join(problems) or "no component is running")
 
 
 def _running(names: Collection[str], picture: Picture) -> str:

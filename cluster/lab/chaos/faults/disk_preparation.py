@@ -53,7 +53,7 @@ async def find(experiment: Experiment, components: Components, client: Client) -
 async def _affected_pods(
     experiment: Experiment, fault: Fault, selection: Selection, client: Client
 ) -> list[Object]:
-    if fault.action not in ("IO", "PowerOff") or fault.settings.get("unsynced") == "Keep":
+    if not fault.needs_prepared_volumes:
         return []
     if selector := fault.target.pods:  # A pod's role may change before the fault starts.
         target = replace(fault.target, pods=replace(selector, where=None))

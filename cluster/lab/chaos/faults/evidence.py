@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
 from actors.errors import ActorError
 from actors.injection import Evidence
@@ -13,18 +12,17 @@ from actors.tasks import alongside
 from cluster.client import ClientError
 from cluster.lab.chaos.faults import placements
 from cluster.lab.chaos.faults.placements import Placement
+from cluster.lab.chaos.spec.action_types import OnComponents
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Fault
+from cluster.lab.results.effects import GAP_S
+from cluster.lab.results.records import FaultRecord
 from cluster.machinery.status import ApiError
 
 POLL_S = 0.5
 LATE_S, SLOW_S = 4.0, 60.0
 """How long after the end of a fault its effect may show: normally, and if an observer is
 unreachable or the supervisor must notice an exit."""
-GAP_S = 3.0
-"""The time in which a fault must reach a new pod or process. See also `coverage.leaks`."""
-TRAFFIC = frozenset({"Partition", "Network", "API", "DNS", "HTTP", "IO", "Disk"})
-"""Actions that affect only traffic or I/O. An idle target shows no effect, so one is enough."""
-EXITS = frozenset({"Kill", "PowerOff", "Restart", "KillRaylet", "SwitchOffHost"})
 
 Observer = Callable[[], Awaitable[Mapping[str, Evidence]]]
 """Returns the effects so far, by target."""
@@ -43,6 +41,8 @@ class Occurrence:
     at_s: float = 0.0
     now: Callable[[], float] = _loop_time
     """The run's clock."""
+    injection_s: float = 0.0
+    """The time from `at_s` until all targets had the fault."""
     targets: list[str] = field(default_factory=list)
     pod_uids: list[str] = field(default_factory=list)
     pods: set[str] = field(default_factory=set)
@@ -101,11 +101,12 @@ class Occurrence:
             placement.end_s = min(placement.end_s, self.now())
 
     async def _observe_until(self, end_s: float) -> None:
-        now = self.now
+        now, variant = self.now, self.fault.variant
+        exits = isinstance(variant, OnComponents) and variant.process.startswith("exits")
         while self.observers:
             late_s = now() - end_s
             responded = await self.observe()
-            patience_s = LATE_S if responded and self.fault.action not in EXITS else SLOW_S
+            patience_s = LATE_S if responded and not exits else SLOW_S
             is_unconfirmed = any(p.error and p.unconfirmed_s > GAP_S for p in self.placements)
             if late_s >= (patience_s if self.unaffected or is_unconfirmed else 0):
                 return
@@ -118,11 +119,11 @@ class Occurrence:
         For a fault that affects network traffic, an effect on any one target is sufficient.
         """
         affected = {target for _, target, _ in self._seen}
-        if self.fault.action in TRAFFIC:
+        if ACTIONS[self.fault.action].evidence_from == "any target":
             return [] if affected else self.targets
         return [target for target in self.targets if target not in affected]
 
-    def summary(self) -> dict[str, Any]:
+    def summary(self) -> FaultRecord:
         totals: Evidence = {}
         for (_, _, effect), amount in self._seen.items():
             totals[effect] = round(totals.get(effect, 0) + amount, 3)
@@ -148,6 +149,7 @@ class Occurrence:
             "sideEffects": [{"atSeconds": round(s, 2), "text": t} for t, s in side_effects.items()],
             "problem": self.problem,
             "atSeconds": round(self.at_s, 2),
+            "injectionSeconds": round(self.injection_s, 2),
             "forSeconds": for_s,
             "evidence": totals,
             "unaffected": self.unaffected,
@@ -155,51 +157,3 @@ class Occurrence:
             and is_complete
             and not (self.problem or self.unaffected),
         }
-
-
-def title(fault: Mapping[str, Any]) -> str:
-    return f"{fault['place']} ({fault['action']} at {fault['atSeconds']:.1f} s)"
-
-
-def doubt(fault: Mapping[str, Any]) -> str:
-    """Return why there is no evidence that a fault took effect, or "" if there is evidence."""
-    if fault["tookEffect"]:
-        return ""
-    what = title(fault)
-    if fault["problem"]:
-        extent = "was not injected into all targets" if fault["targets"] else "was not injected"
-        return f"{what} {extent}: {fault['problem']}"
-    return f"{what} {'; it '.join(shortcomings(fault))}"
-
-
-def shortcomings(fault: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the ways in which an injected fault fell short, as predicates of a sentence."""
-    if fault.get("unaffected"):
-        yield f"had no observed effect on {listed(fault['unaffected'])}"
-    if fault.get("incomplete"):
-        yield f"was incomplete in {listed(fault['incomplete'], 1)}"
-    if (gaps := fault.get("gaps")) and gaps[0]["forSeconds"] > GAP_S:
-        yield describe_gap(gaps[0])
-
-
-def early_ends(fault: Mapping[str, Any]) -> dict[str, float]:
-    """Return when the fault was last in force on each target, if earlier than planned."""
-    planned_s = fault["atSeconds"] + fault["forSeconds"]
-    last_s = {name: periods[-1][1] for name, periods in fault.get("inForce", {}).items()}
-    return {name: end_s for name, end_s in last_s.items() if end_s < planned_s - GAP_S}
-
-
-def describe_gap(gap: Mapping[str, Any]) -> str:
-    period = f"for up to {gap['forSeconds']:.1f} s from {gap['atSeconds']:.1f} s"
-    return f"was not in force on {listed(gap['targets'])} {period}, because {gap['cause']}"
-
-
-def describe(fault: Mapping[str, Any]) -> str:
-    """Format a fault's observed effects as text, such as `packets dropped: 12`."""
-    effects = fault.get("evidence", {}).items()
-    return ", ".join(f"{effect}: {amount:,.10g}" for effect, amount in effects)
-
-
-def listed(names: Sequence[str], most: int = 5) -> str:
-    more = f" and {len(names) - most} more" if len(names) > most else ""
-    return ", ".join(names[:most]) + more

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-Row = dict[str, Any]
+from cluster.lab.results.effects import union
+from cluster.lab.results.records import Gap
 
 
 @dataclass(eq=False)
@@ -49,17 +49,7 @@ def intervals(placements: Iterable[Placement]) -> dict[str, list[list[float]]]:
     return {target: union(periods) for target, periods in by_target.items()}
 
 
-def union(periods: Iterable[Sequence[float]]) -> list[list[float]]:
-    merged: list[list[float]] = []
-    for start_s, end_s in sorted(map(tuple, periods)):
-        if merged and start_s <= merged[-1][1]:
-            merged[-1][1] = max(merged[-1][1], end_s)
-        else:
-            merged.append([start_s, end_s])
-    return merged
-
-
-def gaps(placements: Iterable[Placement]) -> Iterator[Row]:
+def gaps(placements: Iterable[Placement]) -> Iterator[Gap]:
     """Yield the periods in which a target may have escaped the fault."""
     for each in placements:
         cause = ", and ".join(filter(None, (each.cause, each.error)))
@@ -69,5 +59,9 @@ def gaps(placements: Iterable[Placement]) -> Iterator[Row]:
             periods.append((each.confirmed_s, each.unconfirmed_s, each.error))
         for at_s, for_s, why in periods:
             if for_s > 0:
-                times = {"atSeconds": round(at_s, 2), "forSeconds": round(for_s, 2)}
-                yield times | {"targets": [*each.targets], "cause": why}
+                yield Gap(
+                    atSeconds=round(at_s, 2),
+                    forSeconds=round(for_s, 2),
+                    targets=[*each.targets],
+                    cause=why,
+                )

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import assert_never
 
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection
@@ -18,17 +19,11 @@ from cluster.lab.chaos.faults.placements import Placement
 from cluster.lab.chaos.faults.pod_groups import Member, PodGroup
 from cluster.lab.chaos.faults.pod_links import addresses, has_own_network
 from cluster.lab.chaos.faults.selection import Selection, external_addresses
+from cluster.lab.chaos.spec.action_types import InKubelet, OnPods
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
-OF_CONTAINERS = {
-    "KillContainer": "container-kill", "FailPod": "pod-failure", "Pause": "pod-pause",
-    "CPU": "pod-cpu", "Memory": "pod-memory", "Clock": "pod-clock", "IO": "pod-io",
-    "PowerOff": "pod-power-off",
-}  # fmt: skip
-"""The actions that a kubelet executes for each pod: see `cluster.kubelet.faults`."""
-OF_TRAFFIC = ("Partition", "Network", "DNS", "HTTP")
 FOLLOW_S = 0.3
 """How often a lasting fault looks for replacements of its pods."""
 REQUESTS_AT_ONCE = 8
@@ -67,6 +62,10 @@ class PodActions:
         self._injector, self._fault = injector, injector.fault
         self._client, self._selection, self._randomness = client, selection, randomness
         self._occurrence = injector.occurrence
+        variant = self._fault.variant
+        assert isinstance(variant, OnPods)
+        self._variant = variant
+        self._of_traffic = variant.scope in ("traffic", "relayed traffic")
         self._groups: list[PodGroup] = []
         """The targets, and then the pods of `to`."""
         self._external: list[str] = []
@@ -77,15 +76,15 @@ class PodActions:
         pods = await self._selection.pods(self._fault.target)
         eligible = {name: pod for name, pod in pods.items() if self._is_eligible(pod)}
         if pods and not eligible:
-            if self._fault.action in OF_TRAFFIC:
+            if self._of_traffic:
                 raise NoTarget("every matching pod uses the host's network or has no address yet")
             raise NoTarget("no selected container of a matching pod is running")
         return eligible
 
     def _is_eligible(self, pod: Object) -> bool:
-        if self._fault.action in OF_TRAFFIC:
+        if self._of_traffic:
             return has_own_network(pod)
-        needs_container = self._fault.action in OF_CONTAINERS
+        needs_container = isinstance(self._variant.injector, InKubelet)
         return not needs_container or targets.may_be_running(pod, self._containers(pod))
 
     def _containers(self, pod: Object) -> list[str]:
@@ -96,15 +95,13 @@ class PodActions:
         return [*selector.containers]
 
     async def apply(self, pods: Pods) -> None:
-        fault = self._fault
-        if fault.action in ("DeletePod", "EvictPod"):
+        if self._variant.injector in ("delete", "evict"):
             for name, pod in {} if self._injector.dry_run else pods.items():
                 await self._remove(name, pod)
                 self._hit([Member(name, pod, name)])
             return
         await self._prepare(pods)
-        # A restart is the remedy for a hung pod, so its replacement is not frozen.
-        follows = fault.is_renewed and fault.action != "Pause" and not self._injector.dry_run
+        follows = self._variant.persistence == "follows replacements" and not self._injector.dry_run
         for group in self._groups if follows else ():
             await group.exclude_existing()
         await self._inject_all()
@@ -121,7 +118,7 @@ class PodActions:
                 raise ActorError(
                     f"pod {name} is on the simulated node {node}, where no process runs"
                 )
-        grows = fault.action in OF_TRAFFIC and not fault.shape
+        grows = self._of_traffic and not fault.shape
         self._groups = [
             PodGroup(fault.target, pods, self._selection, self._is_eligible, may_grow=grows)
         ]
@@ -131,7 +128,7 @@ class PodActions:
                     f"the shape {fault.shape} needs {fewest} pods, but {len(pods)} match"
                 )
             self._occurrence.cuts = partitions.cuts(fault.shape, [*pods])
-        if fault.action == "DNS":  # The DNS servers on one host share an address.
+        if self._variant.injector == "dns":  # The DNS servers on one host share an address.
             self._name_servers = {n for n, e in picture.items() if e["kind"] == "node" and e["pid"]}
         if fault.to:
             self._external = await external_addresses(fault.to.external)
@@ -159,7 +156,7 @@ class PodActions:
         metadata = pod["metadata"]
         where = metadata["name"], metadata["namespace"]
         try:
-            if self._fault.action == "EvictPod":
+            if self._variant.injector == "evict":
                 await evict(self._client, *where)
             else:
                 grace_s = self._fault.settings.get("grace_period_s")
@@ -232,26 +229,26 @@ class PodActions:
             await self._injector.withdraw(self._held.pop(key))
 
     def _requests(self) -> Iterator[_Request]:
-        action, members = self._fault.action, self._groups[0].members
-        if action in OF_TRAFFIC:
+        members = self._groups[0].members
+        if self._of_traffic:
             members = [member for member in members if has_own_network(member.pod)]
-        if self._fault.of_links:
-            yield from self._link_requests(members)
-        elif action != "DNS":
-            yield from map(self._pod_request, members)
-        elif members:
-            clients = {"clients": addresses(member.pod for member in members)}
-            for node in sorted(self._name_servers | _by_node(members).keys()):
-                yield _Request(node, "dns", members, clients)
-
-    def _pod_request(self, member: Member) -> _Request:
-        pod, action = member.pod, self._fault.action
-        identity = {key: pod["metadata"][key] for key in ("namespace", "name", "uid")}
-        if action == "HTTP":
-            fault, settings = "pod-http", {"addresses": addresses([pod])}
-        else:
-            fault, settings = OF_CONTAINERS[action], {"containers": self._containers(pod)}
-        return _Request(pod["spec"]["nodeName"], fault, [member], {"pod": identity, **settings})
+        match self._variant.injector:
+            case InKubelet(fault):
+                for member in members:
+                    yield _pod_request(member, fault, containers=self._containers(member.pod))
+            case "http":
+                for member in members:
+                    yield _pod_request(member, "pod-http", addresses=addresses([member.pod]))
+            case "links":
+                yield from self._link_requests(members)
+            case "dns":
+                clients = {"clients": addresses(member.pod for member in members)}
+                nodes = sorted(self._name_servers | _by_node(members).keys()) if members else []
+                yield from (_Request(node, "dns", members, clients) for node in nodes)
+            case "delete" | "evict":  # These use only the API.
+                return
+            case unknown:
+                assert_never(unknown)
 
     def _link_requests(self, members: Sequence[Member]) -> Iterator[_Request]:
         if self._fault.shape:
@@ -270,3 +267,8 @@ def _by_node(members: Sequence[Member]) -> dict[str, list[Member]]:
     for member in members:
         by_node.setdefault(member.pod["spec"]["nodeName"], []).append(member)
     return by_node
+
+
+def _pod_request(member: Member, fault: str, **settings: object) -> _Request:
+    identity = {key: member.pod["metadata"][key] for key in ("namespace", "name", "uid")}
+    return _Request(member.pod["spec"]["nodeName"], fault, [member], {"pod": identity, **settings})

@@ -18,9 +18,9 @@ from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.load.clients import NAMES, Load
 from cluster.lab.chaos.load.history import Call, Write
 from cluster.lab.chaos.load.members import Members
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.chaos.observers.store_watch import StoreWatch
 from cluster.lab.chaos.spec import experiment
-from cluster.lab.chaos.verdict import Observations
 from raftstore.client import StoreClient
 from raftstore.types import WatchBatch
 

@@ -13,8 +13,8 @@ from cluster.lab.chaos.faults.actions import TARGET_RETRY_S, TARGET_TRIES
 from cluster.lab.chaos.mesh.definitions import CHAOS
 from cluster.lab.chaos.mesh.faults import is_one_shot
 from cluster.lab.chaos.runner import Runner, Tell
-from cluster.lab.chaos.verdict import Row
 from cluster.lab.results import runs
+from cluster.lab.results.records import Result
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
@@ -38,7 +38,7 @@ class ObjectRun:
     is_partial: bool
     """Whether the object lasts longer than this run may."""
     runner: Runner | None = None
-    result: Row | None = None
+    result: Result | None = None
     task: asyncio.Task[None] | None = None
     is_suspended: bool = False
     _is_stopping: bool = False

@@ -18,8 +18,8 @@ from cluster.lab.chaos.mesh.object_run import ObjectRun, is_resumable
 from cluster.lab.chaos.mesh.statuses import INVALID, PAUSED, RUNNING, WAITING, Status
 from cluster.lab.chaos.runner import Tell
 from cluster.lab.chaos.spec.experiment import SEEDS, Experiment
-from cluster.lab.chaos.verdict import FAILED, UNDECIDED
 from cluster.lab.results import runs
+from cluster.lab.results.claims import FAILED, UNDECIDED
 from cluster.machinery import meta
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object

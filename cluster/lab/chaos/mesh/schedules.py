@@ -11,7 +11,7 @@ from cluster.lab.chaos.mesh.activations import Activations
 from cluster.lab.chaos.mesh.statuses import PAUSED, RUNNING, WAITING, Status
 from cluster.lab.chaos.mesh.timeline import Step, embedded
 from cluster.lab.chaos.mesh.translation import PAUSE, is_paused
-from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, worst
+from cluster.lab.results.claims import VERDICTS, worst
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -84,7 +84,7 @@ def _summarize(
 
     If no child has a verdict yet, the state of the newest child is used.
     """
-    judged = [s.verdict for s in statuses if s.verdict in (PASSED, FAILED, UNDECIDED)]
+    judged = [v for v in VERDICTS if any(each.verdict == v for each in statuses)]
     verdict = worst(judged) if judged else next((s.verdict for s in statuses[::-1]), "")
     for obj, each in reversed([*zip(children, statuses, strict=True)]):
         if verdict and each.verdict == verdict:

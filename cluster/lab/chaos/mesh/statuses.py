@@ -13,7 +13,7 @@ from cluster.lab.chaos.mesh.definitions import CHAOS
 from cluster.lab.chaos.mesh.faults import is_one_shot
 from cluster.lab.chaos.mesh.object_run import ObjectRun, is_resumable
 from cluster.lab.chaos.mesh.translation import is_paused
-from cluster.lab.chaos.verdict import UNDECIDED
+from cluster.lab.results.claims import UNDECIDED
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from cluster.lab.chaos.observers.store_watch import StoreWatch
+from cluster.lab.results.records import EventRecord
 from raftstore.client import StoreClient
 from raftstore.types import WatchBatch
 
@@ -27,7 +28,7 @@ class EventLog:
     ) -> None:
         self._followed = StoreWatch(store, PREFIX, self._record)
         self._namespaces, self._own, self._now = namespaces, own, now
-        self.rows: list[dict[str, Any]] = []
+        self.rows: list[EventRecord] = []
         self.omitted = 0
 
     async def start(self) -> None:

@@ -11,11 +11,11 @@ import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
-from typing import Any
 
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
 from cluster.client.paths import path, resource_of, with_query
+from cluster.lab.results.records import LogRecord
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -36,16 +36,15 @@ _LEVELS = {
     "warning": re.compile(r"\b(?:error|exception|warn|warning|failed|failover)\b", re.I),
 }
 _NUMBER = re.compile(r"[0-9a-f]*[0-9][0-9a-f]*")
-Row = dict[str, Any]
 
 
 class LogLines:
     """A bounded selection of log lines."""
 
     def __init__(self) -> None:
-        self.rows: list[Row] = []
+        self.rows: list[LogRecord] = []
         self.omitted = 0
-        self._latest: dict[tuple[str, str], Row] = {}
+        self._latest: dict[tuple[str, str], LogRecord] = {}
         self._counts = Counter[tuple[str, str]]()
 
     def add(self, source: str, at_s: float, text: str) -> None:
@@ -132,14 +131,6 @@ class PodLogs:
                 self._read_bytes[key] += len(chunk)
                 if self._read_bytes[key] > STREAM_BYTES_MAX:
                     return
-
-    def summary(self) -> Row:
-        rows = sorted(self.lines.rows, key=lambda row: row["atSeconds"])
-        return {
-            "logs": rows,
-            "omittedLogLines": self.lines.omitted,
-            "incompleteLogs": sorted(self.incomplete),
-        }
 
 
 def _sources(pod: Object) -> Iterator[tuple[str, str]]:

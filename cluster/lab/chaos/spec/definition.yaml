@@ -1,4 +1,5 @@
 # The schema of an Experiment, for the API server and for files given to `raykube chaos run`.
+# schema.py adds the list of actions, and the rules that follow from their definitions.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -254,7 +255,6 @@ spec:
                   properties:
                     action:
                       type: string
-                      enum: [Kill, Restart, Pause, Partition, Network, Disk, Clock, CPU, Memory, FileDescriptors, PIDs, PowerOff, Drain, KillRaylet, KillRayHead, DeletePod, EvictPod, API, DNS, KillContainer, FailPod, IO, HTTP, SwitchOffHost, UnplugHost]
                     target:
                       type: object
                       properties:
@@ -531,46 +531,16 @@ spec:
                     memory: {type: string, default: 256Mi, description: "For Memory: a quantity, or in pods a percentage of the container's limit. Without a limit, the percentage refers to the node's allocatable memory."}
                     oomScoreAdj: {type: integer, minimum: -1000, maximum: 1000, description: "For Memory in pods: with 1000 the stress processes are killed first, and with -1000 last."}
                   x-kubernetes-validations:
-                  - rule: "(self.action == 'KillRayHead') != has(self.target)"
-                    message: every action needs a target, except KillRayHead, which has none
                   - rule: "self.after >= duration('0s') && self.__for__ >= duration('0s') && (!has(self.every) || self.every >= duration('0s'))"
                     message: after, every and for must not be negative
-                  - rule: "self.__for__ > duration('0s') || self.action in ['Kill', 'Restart', 'PowerOff', 'KillRaylet', 'KillRayHead', 'DeletePod', 'EvictPod', 'KillContainer']"
-                    message: for must be positive for this action
                   - rule: "!has(self.times) || has(self.every)"
                     message: times belongs to every
-                  - rule: "!has(self.to) || self.action in ['Partition', 'Network']"
-                    message: to belongs to the actions Partition and Network
-                  - rule: "!has(self.shape) || (self.action == 'Partition' && !has(self.to) && !self.oneWay)"
-                    message: shape belongs to the action Partition, without to and oneWay
-                  - rule: "(self.action == 'Network') == has(self.network)"
-                    message: network belongs to the action Network
-                  - rule: "(self.action == 'Disk') == has(self.disk)"
-                    message: disk belongs to the action Disk
-                  - rule: "(self.action == 'Clock') == has(self.clock)"
-                    message: clock belongs to the action Clock
-                  - rule: "(self.action == 'DNS') == has(self.dns)"
-                    message: dns belongs to the action DNS
-                  - rule: "(self.action == 'API') == has(self.api)"
-                    message: api belongs to the action API
-                  - rule: "!has(self.powerOff) || self.action == 'PowerOff'"
-                    message: powerOff belongs to the action PowerOff
-                  - rule: "(self.action == 'IO') == has(self.io)"
-                    message: io belongs to the action IO
-                  - rule: "(self.action == 'HTTP') == has(self.http)"
-                    message: http belongs to the action HTTP
-                  - rule: "!has(self.gracePeriodSeconds) || self.action == 'DeletePod'"
-                    message: gracePeriodSeconds belongs to the action DeletePod
+                  - rule: "!has(self.shape) || (!has(self.to) && !self.oneWay)"
+                    message: a shape takes no to or oneWay
                   - rule: "!has(self.loadPercent) || (self.action == 'CPU' && has(self.target.pods))"
                     message: loadPercent belongs to the action CPU with target.pods
                   - rule: "!has(self.oomScoreAdj) || (self.action == 'Memory' && has(self.target.pods))"
                     message: oomScoreAdj belongs to the action Memory with target.pods
-                  - rule: "!has(self.target) || has(self.target.pods) || !(self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP'])"
-                    message: this action needs target.pods
-                  - rule: "!has(self.target) || !has(self.target.pods) || self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP', 'Partition', 'Network', 'Pause', 'CPU', 'Memory', 'Clock', 'DNS', 'PowerOff']"
-                    message: this action is for components. For pods there are DeletePod, KillContainer, FailPod and IO, among others
-                  - rule: "!has(self.target) || !has(self.target.pods) || !has(self.target.pods.containers) || self.action in ['KillContainer', 'FailPod', 'IO', 'Pause', 'CPU', 'Memory', 'Clock']"
-                    message: this action affects the whole pod, so it takes no containers
                   - rule: "!has(self.to) || !has(self.target) || (has(self.to.pods) || has(self.to.external)) == has(self.target.pods)"
                     message: target and to are both pods, or both components
                   - rule: "!has(self.shape) || !has(self.direction)"
@@ -589,9 +559,3 @@ spec:
                     message: reorderPercent needs a delay, which these packets skip
                   - rule: "!has(self.clock) || !has(self.target) || (has(self.target.pods) ? self.clock.driftPercent == 0.0 : !has(self.clock.clockIds))"
                     message: driftPercent is for components, and clockIds is for pods
-                  - rule: "!(self.action in ['Drain', 'PIDs']) || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"
-                    message: this action needs nodes as its target
-                  - rule: "self.action != 'DNS' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name) || has(self.target.pods)"
-                    message: the action DNS needs nodes or pods as its target
-                  - rule: "self.action != 'API' || (has(self.target.kind) && self.target.kind == 'api-server') || (has(self.target.name) && self.target.name.startsWith('api-server-'))"
-                    message: the action API needs API servers as its target

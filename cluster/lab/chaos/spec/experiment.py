@@ -9,13 +9,14 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
-from importlib import resources
 from typing import Any
 
 from cluster.lab.chaos.consistency import client_options
 from cluster.lab.chaos.consistency import spec as workloads
 from cluster.lab.chaos.consistency.spec import Workload
-from cluster.lab.chaos.spec import fault_settings, fault_text
+from cluster.lab.chaos.spec import fault_text, schema
+from cluster.lab.chaos.spec.action_types import OnComponents, OnPods, Variant
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.fault_settings import seconds
 from cluster.machinery import meta, selectors
 from cluster.machinery.customresources.documents import Documents
@@ -24,8 +25,6 @@ from cluster.machinery.meta import Object
 
 SEEDS = 1 << 31
 MOST_TIMES = 100_000
-INSTANT = frozenset({"DeletePod", "EvictPod", "KillContainer", "Restart"})
-"""Actions that ignore `for`."""
 PROBES_PER_LIMIT, PERIOD_MIN_S = 4, 0.02
 PERCENTILES = {"p50": 50.0, "p90": 90.0, "p95": 95.0, "p99": 99.0, "p999": 99.9}
 
@@ -100,16 +99,26 @@ class Fault:
     """The settings as the user wrote them, for reports."""
 
     @property
+    def variant(self) -> Variant:
+        """The definition of the action for this kind of target."""
+        action = ACTIONS[self.action]
+        variant = action.variant(OnPods) if self.target.of_pods else action.variant(OnComponents)
+        return variant or action.on[0]
+
+    @property
     def is_renewed(self) -> bool:
         """Whether the fault is injected again if the component that applies it restarts.
 
         Some faults are over once their process has exited, and may even be the cause.
         """
-        if self.target.of_pods:
-            return self.for_s > 0 and self.action != "PowerOff"
-        if self.action == "Disk":
-            return not any(self.settings[n] for n in ("full", "failing", "torn", "flipped_bits"))
-        return self.action not in ("Pause", "KillRayHead")
+        match self.variant:
+            case OnPods(persistence=persistence):
+                return persistence != "once"
+            case OnComponents(process="may exit"):  # A mere delay does not stop a process.
+                return not any(value for name, value in self.settings.items() if name != "delay_s")
+            case OnComponents(process="runs"):
+                return True
+        return False
 
     @property
     def hazard(self) -> str:
@@ -123,8 +132,12 @@ class Fault:
         )
 
     @property
+    def needs_prepared_volumes(self) -> bool:
+        return "volume_path" in self.settings or self.settings.get("unsynced", "Keep") != "Keep"
+
+    @property
     def of_links(self) -> bool:
-        return self.action in ("Partition", "Network")
+        return self.variant.injector == "links"
 
 
 @dataclass(frozen=True)
@@ -209,6 +222,12 @@ class Experiment:
     """The namespaces whose workloads are checked, besides that of the load. None for all."""
 
     @property
+    def tests_application(self) -> bool:
+        """Whether the subject is the user's application, and not raykube."""
+        of_own_pods = [f for f in self.faults if f.target.pods and not f.target.pods.of_load]
+        return bool(self.checks or self.workloads or of_own_pods)
+
+    @property
     def runs_code_in_pods(self) -> bool:
         ends = (end for fault in self.faults for end in (fault.target, fault.to) if end)
         return bool(self.workloads) or any(e.pods and "exec" in (e.pods.where or ()) for e in ends)
@@ -275,14 +294,9 @@ def not_simulated(experiment: Experiment) -> list[str]:
     return [place for place, value in given.items() if value is not None]
 
 
-def definition() -> bytes:
-    """Return the CustomResourceDefinition of Experiments, as YAML."""
-    return resources.files(__package__).joinpath("definition.yaml").read_bytes()
-
-
 @cache
 def _documents() -> Documents:
-    return Documents(definition())
+    return Documents(schema.definition())
 
 
 def _load(found: Object) -> Load:
@@ -292,7 +306,7 @@ def _load(found: Object) -> Load:
 
 
 def _fault(found: Object, written: Object, place: str) -> Fault:
-    target = found.get("target") or {}
+    action, target = ACTIONS[found["action"]], found.get("target") or {}
     if "shape" in found and "count" not in target:
         target = {"percent": 100, **target}
     if (to := found.get("to")) is not None and "count" not in to:
@@ -303,10 +317,10 @@ def _fault(found: Object, written: Object, place: str) -> Fault:
             target=_target(target, "target"),
             after_s=seconds(found["after"]),
             every_s=seconds(found.get("every", "0s")),
-            for_s=0.0 if found["action"] in INSTANT else seconds(found["for"]),
+            for_s=0.0 if action.duration == "ignored" else seconds(found["for"]),
             to=None if to is None else _target(to, "to"),
             one_way=found["oneWay"],
-            settings=fault_settings.settings(found, of_pods="pods" in target),
+            settings=action.settings(found),
             shape=found.get("shape", ""),
             name=found.get("name", ""),
             place=place,

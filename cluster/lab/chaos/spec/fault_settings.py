@@ -16,32 +16,53 @@ def seconds(text: str) -> float:
     return parse_duration(text).seconds
 
 
-def settings(fault: Object, *, of_pods: bool) -> Object:
-    """Convert a fault to the injection settings that all its targets share. Raises ValueError."""
-    match fault["action"]:
-        case "Partition":
-            return {"cut": True} | (_packet_filter(fault) if of_pods else {})
-        case "Network":
-            return _network(fault["network"]) | (_packet_filter(fault) if of_pods else {})
-        case "Disk":
-            disk = fault["disk"]
-            state = {name: disk[name] for name in ("full", "failing", "torn")}
-            return {"delay_s": seconds(disk["delay"]), "flipped_bits": disk["flippedBits"], **state}
-        case "PowerOff":
-            return {"unsynced": fault.get("powerOff", {}).get("unsynced", "Discard")}
-        case "Clock":
-            return _clock(fault["clock"], of_pods)
-        case "CPU":
-            load = {"load": fault.get("loadPercent", 100) / 100} if of_pods else {}
-            return {"processes": fault.get("processes", 2), **load}
-        case "Memory":
-            return (
-                _pod_memory(fault) if of_pods else {"bytes": size_bytes(fault["memory"], "memory")}
-            )
-        case "DeletePod" if "gracePeriodSeconds" in fault:
-            return {"grace_period_s": fault["gracePeriodSeconds"]}
-    block = fault["action"].lower()
-    return _BLOCKS[block](fault[block]) if block in _BLOCKS else {}
+def none(_fault: Object) -> Object:
+    return {}
+
+
+def partition(fault: Object) -> Object:
+    return {"cut": True} | _packet_filter(fault)
+
+
+def network(fault: Object) -> Object:
+    return _impairments(fault["network"]) | _packet_filter(fault)
+
+
+def disk(fault: Object) -> Object:
+    block = fault["disk"]
+    state = {name: block[name] for name in ("full", "failing", "torn")}
+    return {"delay_s": seconds(block["delay"]), "flipped_bits": block["flippedBits"], **state}
+
+
+def power_off(fault: Object) -> Object:
+    return {"unsynced": fault.get("powerOff", {}).get("unsynced", "Discard")}
+
+
+def clock(fault: Object) -> Object:
+    block = fault["clock"]
+    ahead = {"ahead_s": seconds(block["ahead"])}
+    if _of_pods(fault):
+        return ahead | {"clock_ids": block.get("clockIds", ["CLOCK_REALTIME"])}
+    return ahead | {"drift": block["driftPercent"] / 100}
+
+
+def cpu(fault: Object) -> Object:
+    load = {"load": fault.get("loadPercent", 100) / 100} if _of_pods(fault) else {}
+    return {"processes": fault.get("processes", 2), **load}
+
+
+def memory(fault: Object) -> Object:
+    if _of_pods(fault):
+        return _pod_memory(fault)
+    return {"bytes": size_bytes(fault["memory"], "memory")}
+
+
+def deletion(fault: Object) -> Object:
+    return {"grace_period_s": fault["gracePeriodSeconds"]} if "gracePeriodSeconds" in fault else {}
+
+
+def _of_pods(fault: Object) -> bool:
+    return "pods" in fault["target"]
 
 
 def size_bytes(text: str, field: str, *, may_be_zero: bool = False) -> int:
@@ -55,11 +76,13 @@ def size_bytes(text: str, field: str, *, may_be_zero: bool = False) -> int:
 
 
 def _packet_filter(fault: Object) -> Object:
+    if not _of_pods(fault):
+        return {}
     direction = fault.get("direction", "Out" if fault["oneWay"] else "Both").lower()
     return {"direction": direction} | {n: fault[n] for n in ("ports", "protocol") if n in fault}
 
 
-def _network(network: Object) -> Object:
+def _impairments(network: Object) -> Object:
     bandwidth = network.get("bandwidth", "0")
     found: Object = {
         "delay_s": seconds(network["delay"]),
@@ -75,13 +98,6 @@ def _network(network: Object) -> Object:
     if correlations := network.get("correlationPercent"):
         found["correlation"] = {name: percent / 100 for name, percent in correlations.items()}
     return found
-
-
-def _clock(clock: Object, of_pods: bool) -> Object:
-    ahead = {"ahead_s": seconds(clock["ahead"])}
-    if of_pods:
-        return ahead | {"clock_ids": clock.get("clockIds", ["CLOCK_REALTIME"])}
-    return ahead | {"drift": clock["driftPercent"] / 100}
 
 
 def _pod_memory(fault: Object) -> Object:
@@ -102,49 +118,50 @@ def _share_and_delay(block: Object) -> Object:
     return {"share": block["percent"] / 100, "delay_s": seconds(block["delay"])}
 
 
-def _api(api: Object) -> Object:
-    requests = dict(api["requests"])
-    return _share_and_delay(api) | {
-        "effect": api["effect"],
+def api(fault: Object) -> Object:
+    block = fault["api"]
+    requests = dict(block["requests"])
+    return _share_and_delay(block) | {
+        "effect": block["effect"],
         "requests": {"user_agent": requests.pop("userAgent"), **requests},
-        "code": api["code"],
-        "retry_after_s": api["retryAfterSeconds"],
+        "code": block["code"],
+        "retry_after_s": block["retryAfterSeconds"],
     }
 
 
-def _dns(dns: Object) -> Object:
-    return _share_and_delay(dns) | {"effect": dns["effect"], "names": dns["names"]}
+def dns(fault: Object) -> Object:
+    block = fault["dns"]
+    return _share_and_delay(block) | {"effect": block["effect"], "names": block["names"]}
 
 
-def _io(io: Object) -> Object:
-    if mistake := io.get("mistake"):
+def io(fault: Object) -> Object:
+    block = fault["io"]
+    if mistake := block.get("mistake"):
         mistake = {
             "filling": mistake["filling"],
             "max_occurrences": mistake["maxOccurrences"],
             "max_length": mistake["maxLength"],
         }
-    same = {name: io.get(name) for name in ("path", "methods", "errno", "attributes")}
-    if (free := io.get("freeSpace")) is not None:
+    same = {name: block.get(name) for name in ("path", "methods", "errno", "attributes")}
+    if (free := block.get("freeSpace")) is not None:
         same["free_bytes"] = size_bytes(str(free), "io.freeSpace", may_be_zero=True)
-    return _share_and_delay(io) | same | {"volume_path": io["volumePath"], "mistake": mistake}
+    return _share_and_delay(block) | same | {"volume_path": block["volumePath"], "mistake": mistake}
 
 
-def _http(http: Object) -> Object:
-    replace = dict(http.get("replace", {}))
+def http(fault: Object) -> Object:
+    block = fault["http"]
+    replace = dict(block.get("replace", {}))
     if "body" in replace:
         if "bodyBase64" in replace:
             raise ValueError("http.replace: give either body or bodyBase64")
         replace["body"] = base64.b64encode(replace["body"].encode()).decode()
     elif "bodyBase64" in replace:
         replace["body"] = replace.pop("bodyBase64")
-    same = {name: http[name] for name in ("port", "phase", "method", "path", "abort")}
-    return _share_and_delay(http) | same | {
-        "code": http.get("code", 0),
-        "request_headers": http.get("requestHeaders", {}),
-        "response_headers": http.get("responseHeaders", {}),
+    same = {name: block[name] for name in ("port", "phase", "method", "path", "abort")}
+    return _share_and_delay(block) | same | {
+        "code": block.get("code", 0),
+        "request_headers": block.get("requestHeaders", {}),
+        "response_headers": block.get("responseHeaders", {}),
         "replace": replace,
-        "patch": http.get("patch", {}),
+        "patch": block.get("patch", {}),
     }  # fmt: skip
-
-
-_BLOCKS = {"api": _api, "dns": _dns, "io": _io, "http": _http}

@@ -10,7 +10,9 @@ from functools import partial
 
 from actors.tasks import Tasks, alongside
 from cluster.lab.chaos.load.history import Call
-from cluster.lab.chaos.verdict import Observations, Row, objective, percentile
+from cluster.lab.chaos.observations import Observations
+from cluster.lab.results.claims import objective
+from cluster.lab.results.percentiles import percentile
 from cluster.lab.stress import pod_tracker, verdict
 from cluster.lab.stress.burner import selecting
 from cluster.lab.stress.burner.config import Config, Job, selector
@@ -18,6 +20,7 @@ from cluster.lab.stress.burner.creation import Creation
 from cluster.lab.stress.burner.execution import POLL_S, Execution, JobFailed
 from cluster.lab.stress.pod_tracker import PodTracker
 from cluster.lab.stress.profile import Profile
+from cluster.lab.stress.records import Row
 from cluster.lab.stress.runner import Say
 from cluster.lab.stress.session import Session
 from cluster.machinery.meta import Object

@@ -21,6 +21,7 @@ from cluster.lab.chaos.consistency.client_pod import parse_journal
 from cluster.lab.chaos.consistency.spec import Workload
 from cluster.lab.chaos.spec import experiment
 from cluster.lab.results import drawing
+from cluster.lab.results.markup import join
 from cluster.lab.verify.consistency import registers, sets
 from cluster.lab.verify.consistency.operations import Findings, Operation
 
@@ -122,7 +123,9 @@ def test_an_uncertain_clock_does_not_make_a_read_stale() -> None:
 def test_a_workload_passes_only_with_successful_operations_during_the_faults() -> None:
     def verdict(history: Any, probe: Operation = READ, at_s: float = 0, **fields: Any) -> str:
         fault = {"action": "Pause", "place": "", "atSeconds": at_s, "forSeconds": 3}
-        return results.judge(workload(**fields), history, [probe], Findings(""), [fault])["verdict"]
+        return results.judge(workload(**fields), history, [probe], Findings(""), [fault])[0][
+            "verdict"
+        ]
 
     error = replace(ADD, outcome="unknown", error="timeout")
     assert verdict([ADD, error]) == verdict([ADD, error], successPercent=50) == "Passed"
@@ -135,7 +138,9 @@ def test_a_workload_passes_only_with_successful_operations_during_the_faults() -
 def test_the_drawing_names_lost_data_and_shows_no_markup_or_password_of_the_user() -> None:
     history = [ADD, Operation(0, "add", ["set", 2], 3, 4, "unknown", None, "<script>")]
     empty, secret = replace(READ, result=[]), workload(endpoints=["postgresql://me:hunter2@db"])
-    html = drawing.html(results.judge(secret, history, [empty], sets.check([*history, empty])))
+    html = join(
+        drawing.html(results.judge(secret, history, [empty], sets.check([*history, empty]))[0])
+    )
     assert "Lost data:</b> 1 of 1 acknowledged writes were lost" in html
     assert "<script>" not in html
     assert "hunter2" not in html

@@ -13,15 +13,15 @@ import pytest
 from actors.errors import ActorError
 from actors.seams.randomness import seeded_randomness
 from cluster.apiserver.injection import rules
-from cluster.lab.chaos import verdict
 from cluster.lab.chaos.faults import partitions, targets
 from cluster.lab.chaos.faults.actions import Actions
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.load.history import Call, Write
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.chaos.observers.pod_lives import PodLives
 from cluster.lab.chaos.spec.experiment import Experiment, Target, moments, read
-from cluster.lab.chaos.verdict import Observations, judge
-from cluster.lab.results import report
+from cluster.lab.chaos.verdict import judge
+from cluster.lab.results import claims, report
 from cluster.machinery import config_files
 
 CATALOGUE = [
@@ -231,7 +231,7 @@ def experiment() -> Experiment:
 
 def test_an_experiment_passes_if_every_response_was_correct(experiment: Experiment) -> None:
     result = judge(experiment, observed())
-    assert (result["verdict"], result["reasons"]) == (verdict.PASSED, [])
+    assert (result["verdict"], result["reasons"]) == (claims.PASSED, [])
 
 
 @pytest.mark.parametrize("writes", [[], [Write(7, "object-0", "value-2")]], ids=["none", "another"])
@@ -242,7 +242,7 @@ def test_a_lost_write_fails_the_experiment(experiment: Experiment, writes: list[
     Implemented in `verdict.judge`.
     """
     result = judge(experiment, observed(writes=writes))
-    assert result["verdict"] == verdict.FAILED
+    assert result["verdict"] == claims.FAILED
     told = "1 acknowledged writes are lost, first create object-0 (1.000 to 1.100 s)"
     assert told in result["reasons"]
 
@@ -274,14 +274,14 @@ def test_a_stale_read_is_reported_with_the_preceding_write_and_run_relative_time
     ids=str,
 )
 def test_an_unknown_result_is_undecided(experiment: Experiment, unknown: dict[str, Any]) -> None:
-    assert judge(experiment, observed(**unknown))["verdict"] == verdict.UNDECIDED
+    assert judge(experiment, observed(**unknown))["verdict"] == claims.UNDECIDED
 
 
 @pytest.mark.parametrize("took_s", [None, 121.0])
 def test_a_cluster_that_does_not_recover_fails_the_experiment(
     experiment: Experiment, took_s: float | None
 ) -> None:
-    assert judge(experiment, observed(whole_after_s=took_s))["verdict"] == verdict.FAILED
+    assert judge(experiment, observed(whole_after_s=took_s))["verdict"] == claims.FAILED
 
 
 def test_an_outage_longer_than_allowed_fails_the_experiment() -> None:
@@ -313,7 +313,7 @@ def test_an_objective_without_a_measurement_is_undecided() -> None:
     given = written()
     given["spec"]["objectives"] = {"longestPodStart": "5s"}
     result = judge(read(given), observed())
-    assert result["verdict"] == verdict.UNDECIDED
+    assert result["verdict"] == claims.UNDECIDED
     assert result["reasons"] == ["objective slowest pod start was not measured"]
 
 

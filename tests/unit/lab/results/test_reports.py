@@ -23,7 +23,7 @@ def test_only_probed_time_is_green_and_an_ongoing_outage_is_red_until_now() -> N
         history.record("", second, second + 0.5)
     history.record("refused", 80, 80.5)
     checks = time_axis.shifted([history.summary(90)], 10)
-    page = report.progress_body(progress.observations("running", 100, checks=checks))
+    page = report.progress_body(progress.observations("running", 100) | {"checks": checks})
     assert (spans("up", page), spans("outage", page)) == ([(10, 12.5), (50, 51.5)], [(90, 100)])
 
 
@@ -33,7 +33,7 @@ def test_a_flood_of_log_lines_does_not_hide_a_panic() -> None:
         lines.add("db-0", number, f"request {number} took {number % 7} ms")
     lines.add("db-0", 10_000, "PANIC: <could not fsync>")
     assert len(lines.rows) == LINES_PER_CONTAINER_MAX + 1
-    page = report.progress_body(progress.observations("running", 10_000, logs=lines.rows))
+    page = report.progress_body(progress.observations("running", 10_000) | {"logs": lines.rows})
     assert "PANIC: &lt;could not fsync&gt;" in page.partition("<details>")[0]
 
 

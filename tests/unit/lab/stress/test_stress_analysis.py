@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.lab.chaos.verdict import Observations
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.stress import baseline, bottleneck, reconciliation, report, verdict
 from cluster.lab.stress.latencies import sampled_objective
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cluster.lab.chaos.load.history import Call
-from cluster.lab.chaos.verdict import Observations
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.stress import faults, profile, verdict
 from cluster.lab.stress.pod_tracker import READY, PodTimes
 

@@ -15,7 +15,7 @@ from patience import eventually
 
 from cluster.lab.agent.histogram import bucket
 from cluster.lab.agent.open_loop import OpenLoop
-from cluster.lab.chaos.verdict import Observations
+from cluster.lab.chaos.observations import Observations
 from cluster.lab.stress import profile, traffic
 from cluster.lab.stress.step import Step
 from cluster.lab.stress.traffic_results import TrafficResults

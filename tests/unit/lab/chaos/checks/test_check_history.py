@@ -12,8 +12,11 @@ import pytest
 
 from cluster.lab.chaos import coverage
 from cluster.lab.chaos.checks.check_history import CheckHistory
+from cluster.lab.chaos.observations import Observations
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Check, read
-from cluster.lab.chaos.verdict import FAILED, PASSED, UNDECIDED, Observations, judge
+from cluster.lab.chaos.verdict import judge
+from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED
 
 HEAD = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment", "metadata": {"name": "x"}}
 BASELINE = read(HEAD | {"spec": {"load": {"clients": 0}, "faults": []}})
@@ -43,10 +46,12 @@ def observe(
     return history
 
 
-def result(history: CheckHistory, *faults: dict[str, Any]) -> dict[str, Any]:
+def result(history: CheckHistory, *faults: dict[str, Any], **more: Any) -> dict[str, Any]:
     row = history.summary()
     row["doubts"] += coverage.unprobed(history, faults)
-    seen = Observations(0, 60, workloads=(), whole_after_s=0, checks=[row], faults=[*faults])
+    seen = Observations(
+        0, 60, workloads=(), whole_after_s=0, checks=[row], faults=[*faults], **more
+    )
     return judge(BASELINE, seen)
 
 
@@ -136,15 +141,22 @@ def test_only_failures_before_a_side_effect_are_the_applications(
 
 def test_a_slow_recovery_from_a_disk_fault_warns_about_the_speed_of_prepared_volumes() -> None:
     history = observe(Check("db", 1, 5, 2), [(2, 12, False)])
-    assert "prepared volume" in result(history, fault(1, 3, action="PowerOff"))["warnings"][0]
-    assert not result(history, fault(1, 3, action="KillContainer"))["warnings"]
+    assert (
+        "prepared volume"
+        in result(history, fault(1, 3, action="PowerOff"), has_prepared_volumes=True)["warnings"][0]
+    )
+    assert not result(history, fault(1, 3, action="PowerOff"))["warnings"]
 
 
 def test_a_pause_may_be_cut_short_by_the_application_but_not_by_another_fault() -> None:
     history = observe(Check("db", 1, 5, 10), [(1, 6, True)])
-    pause = fault(1, 20, action="Pause", inForce={"db": [[1, 5]]})
+    pause = fault(1, 20, action="Pause", inForce={"db": [[1, 5]]}, components=["node-0"])
     assert result(history, pause)["verdict"] == PASSED
     assert result(history, pause, fault(4, 0, action="DeletePod"))["verdict"] == UNDECIDED
+    for action in ACTIONS:
+        for node, verdict in (("node-0", UNDECIDED), ("node-1", PASSED)):
+            other = fault(4, 1, action=action, targets=[node])
+            assert result(history, pause, other)["verdict"] == verdict, other
 
 
 def test_traffic_that_a_paused_kubelet_holds_back_is_not_blamed_on_the_application() -> None:

@@ -13,11 +13,11 @@ from actors.errors import ActorError
 from actors.injection import Injection
 from actors.seams.randomness import seeded_randomness
 from actors.simulation.loop import VirtualLoop
-from cluster.lab.chaos.faults import evidence
 from cluster.lab.chaos.faults.actions import Actions
 from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.spec.experiment import read
+from cluster.lab.results import effects
 
 HEAD = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment", "metadata": {"name": "x"}}
 ALL = {"pods": {}, "percent": 100}
@@ -160,7 +160,7 @@ def test_a_restart_lifts_a_fault_only_until_it_is_injected_again(
 
     summary = cluster.run(restart, **fault)
     assert summary["tookEffect"] == (not doubt)
-    assert evidence.doubt(summary).endswith(doubt)
+    assert effects.doubt(summary).endswith(doubt)
     [periods] = summary["inForce"].values()
     assert [end_s - start_s for start_s, end_s in periods] == pytest.approx(
         [5, 17] if down_s < 30 else [5], abs=1
@@ -170,7 +170,7 @@ def test_a_restart_lifts_a_fault_only_until_it_is_injected_again(
 def test_a_kubelets_warnings_reach_the_verdict(cluster: Cluster) -> None:
     cluster.warnings = ["2 processes were missed", "side effect: mmap failed"]
     fault = cluster.run(action="CPU", target=named("a"))
-    assert evidence.doubt(fault).endswith("was incomplete in a: 2 processes were missed")
+    assert effects.doubt(fault).endswith("was incomplete in a: 2 processes were missed")
     assert [effect["text"] for effect in fault["sideEffects"]] == ["a: mmap failed"]
 
 

@@ -1,0 +1,242 @@
+"""The types of a result, which has the same form in memory, in `result.json` and in `-o json`.
+
+Times are in seconds from the start of the run. The files of older releases lack the newer keys, so
+code that displays stored results reads those keys with `get`.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, NotRequired, TypedDict
+
+Verdict = Literal["Passed", "Failed", "Undecided"]
+ClaimState = Literal["proved", "refuted", "unproved"]
+Figures = dict[str, float | None]
+"""Measurements by name. None stands for an unknown value."""
+
+
+class ClaimRecord(TypedDict):
+    claim: str
+    state: ClaimState
+    evidence: list[str]
+    """The proof, the counterexamples, or the reasons why there is neither."""
+
+
+class Decision(TypedDict):
+    verdict: Verdict
+    reasons: list[str]
+    claims: list[ClaimRecord]
+
+
+class Objective(TypedDict):
+    name: str
+    measured: float | None
+    limit: float
+    unit: str
+    met: bool | None
+    """None if there are too few samples."""
+
+
+class Moment(TypedDict):
+    atSeconds: float
+
+
+class Period(Moment):
+    forSeconds: float
+
+
+class Gap(Period):
+    """A period in which some targets may have escaped a fault."""
+
+    targets: list[str]
+    cause: str
+
+
+class SideEffect(Moment):
+    text: str
+
+
+class FaultRecord(Period):
+    action: str
+    name: str
+    place: str
+    targets: list[str]
+    settings: str
+    pods: list[str]
+    peers: list[str]
+    cuts: dict[str, list[str]]
+    components: list[str]
+    inForce: dict[str, list[list[float]]]
+    gaps: list[Gap]
+    incomplete: list[str]
+    sideEffects: list[SideEffect]
+    problem: str
+    evidence: dict[str, float]
+    unaffected: list[str]
+    tookEffect: bool
+    injectionSeconds: float
+    """The time from `atSeconds` until all targets had the fault. `forSeconds` follows it."""
+
+
+class OutageRecord(Period):
+    atMostSeconds: float
+    untilSeconds: float
+    problem: str
+
+
+class CheckObjective(Objective):
+    probesMin: int
+
+
+class CheckRecord(TypedDict):
+    name: str
+    answers: int
+    failures: int
+    timeouts: int
+    longestOutageSeconds: float
+    longestOutageAtMostSeconds: float
+    limitSeconds: float | None
+    lastProblem: str
+    heldBefore: bool
+    heldAtEnd: bool | None
+    failing: bool
+    exceeded: bool
+    violation: OutageRecord | None
+    broken: bool
+    doubts: list[str]
+    objectives: list[CheckObjective]
+    atEnd: bool
+    afterSeconds: float
+    forSeconds: float | None
+    everySeconds: float
+    outages: list[OutageRecord]
+    healthy: list[list[float]]
+    slowestMilliseconds: list[list[float]]
+    result: NotRequired[str]
+    """A caption for the chart, instead of the check's outcome."""
+
+
+class WitnessRecord(TypedDict):
+    client: int
+    endpoint: str
+    label: str
+    outcome: str
+    wrong: bool
+    invokedSeconds: float
+    returnedSeconds: float
+
+
+class AnomalyRecord(Moment):
+    kind: str
+    explanation: str
+    operations: list[WitnessRecord]
+    omittedOperations: int
+    cycle: list[dict[str, str]]
+
+
+class ErrorCount(Moment):
+    error: str
+    count: int
+
+
+class WorkloadRecord(Decision):
+    name: str
+    kind: str
+    summary: str
+    operations: dict[str, int]
+    errors: list[ErrorCount]
+    anomalies: list[AnomalyRecord]
+    timeline: list[dict[str, int]]
+    """The number of operations with each outcome, for each second."""
+
+
+class LeaderRecord(Moment):
+    kind: str
+    name: str
+
+
+class EventRecord(Moment):
+    type: str
+    reason: str
+    namespace: str
+    object: str
+    message: str
+
+
+class LogRecord(Moment):
+    source: str
+    text: str
+    level: str
+    word: str
+    times: int
+
+
+class LoadSecond(TypedDict):
+    answered: int
+    failed: int
+    p99Milliseconds: float
+
+
+class StepRecord(Period):
+    """One load of a stress test's search for a limit."""
+
+    verdict: Verdict
+    load: float
+
+
+class LimitRecord(TypedDict):
+    unit: str
+
+
+class Timeline(TypedDict):
+    """The observations that a report draws, during a run or after it."""
+
+    figures: Figures
+    hasLoad: bool
+    timeline: list[LoadSecond]
+    faults: list[FaultRecord]
+    checks: list[CheckRecord]
+    leaders: list[LeaderRecord]
+    histories: NotRequired[list[WorkloadRecord]]
+    events: NotRequired[list[EventRecord]]
+    omittedEvents: NotRequired[int]
+    logs: NotRequired[list[LogRecord]]
+    omittedLogLines: NotRequired[int]
+    incompleteLogs: NotRequired[list[str]]
+    fillSeconds: NotRequired[float]
+    steps: NotRequired[list[StepRecord]]
+    limit: NotRequired[LimitRecord]
+
+
+class Progress(Timeline):
+    phase: str
+
+
+class Judgement(Decision, Timeline):
+    warnings: list[str]
+    objectives: list[Objective]
+    interrupted: NotRequired[bool]
+    baseline: NotRequired[bool]
+    wrongAnswers: NotRequired[int | None]
+    begunUnixSeconds: NotRequired[float]
+
+
+class Origin(TypedDict):
+    """The inputs of a run."""
+
+    experiment: str
+    description: str
+    cluster: str
+    command: str
+    version: str
+    seed: NotRequired[int]
+
+
+class About(Origin):
+    id: str
+    """The label value of the objects that the run creates."""
+    run: str
+    started: str
+
+
+class Result(Judgement, About):
+    pass
