@@ -123,7 +123,7 @@ def test_an_uncertain_clock_does_not_make_a_read_stale() -> None:
 def test_a_workload_passes_only_with_successful_operations_during_the_faults() -> None:
     def verdict(history: Any, probe: Operation = READ, at_s: float = 0, **fields: Any) -> str:
         fault = {"action": "Pause", "place": "", "atSeconds": at_s, "forSeconds": 3}
-        return results.judge(workload(**fields), history, [probe], Findings(""), [fault])[0][
+        return results.judge(workload(**fields), history, [probe], Findings("ok"), [fault])[0][
             "verdict"
         ]
 
