@@ -29,6 +29,7 @@ class Names:
             self.from_here = iptables.first(self.from_here)
         self.back, self.refuse = f"{own}BACK", f"{own}REFUSE"
         self.changed, self.itself = f"{own}CHANGED", f"{own}ITSELF"
+        self.balanced = f"{own}BALANCED"
 
 
 def hooks(ranges: NodeRanges) -> list[Hook]:
@@ -101,15 +102,21 @@ def _as_node(ranges: NodeRanges) -> str:
 
 
 def _beside_ipvs(ranges: NodeRanges, names: Names) -> dict[str, tuple[str, ...]]:
-    """Return the additional iptables chains that IPVS mode needs for SNAT.
+    """Return the additional iptables chains that IPVS mode needs.
 
     IPVS does not set the DNAT status, so only the original destination distinguishes Service
-    connections from direct ones. Hairpin connections are not marked either.
+    connections from direct ones. Hairpin connections are not marked either. The packets
+    pass through the chain INPUT, where the host's firewall must not drop those of pods.
     """
     pods = [str(each) for each in list(ip_network(ranges.pods).hosts())[1:]]
     nodes = [str(ip_network(each)[1]) for each in ranges.beside or [ranges.pods]]
     changed = f"-j {names.changed}"
     return {
+        f"filter/{names.balanced}": (),
+        f"filter/{names.refuse}": (
+            f"-s {ranges.all_pods} -m conntrack --ctstate NEW -j {names.balanced}",
+            *_own_pods(ranges, names.refused),
+        ),
         f"nat/{names.back}": (
             "-o lo -j RETURN",
             *_ways_back(ranges)[:2],

@@ -23,12 +23,22 @@ def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
     return _OfFrontend(frontend, rule, ranges).objects()
 
 
+def admission(frontend: Frontend, ranges: NodeRanges) -> Objects:
+    """Return the rule that lets pods reach a frontend of IPVS, which the first node manages."""
+    element = f"filter/{Names(ranges).balanced}", _destination(frontend)
+    return Objects({element: "-j ACCEPT"} if ranges.is_first else {})
+
+
+def _destination(frontend: Frontend) -> str:
+    protocol, host = frontend.protocol.lower(), ip_families.alone(frontend.host)
+    return f"-d {host} -p {protocol} -m {protocol} --dport {frontend.port}"
+
+
 class _OfFrontend:
     def __init__(self, frontend: Frontend, rule: Rule, ranges: NodeRanges) -> None:
         self._rule, self._ranges, self._names = rule, ranges, Names(ranges)
         self._protocol = protocol = frontend.protocol.lower()
-        port = f"-p {protocol} -m {protocol} --dport {frontend.port}"
-        self._to = f"-d {ip_families.alone(frontend.host)} {port}"
+        self._to = _destination(frontend)
         self._id = f"{protocol} {frontend.host} {frontend.port}"
 
     def objects(self) -> Objects:

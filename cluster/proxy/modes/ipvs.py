@@ -45,22 +45,21 @@ def is_balanced(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> bool:
 class IpvsRules:
     def __init__(self, ranges: NodeRanges, scheduler: str) -> None:
         self._ranges, self._scheduler = ranges, scheduler
-        self._rest = iptables.kernel_rules(ranges, is_beside_ipvs=True)
+        self._rest = iptables.kernel_rules(ranges, is_balanced)
         self._held = HeldAddresses(ranges.pods)
         self._balanced = Rules()
 
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected:
-        gone = self._others(old)
         kept = {f: rule for f, rule in self._balanced.items() if f not in old}
         self._balanced = kept | {
             f: rule for f, rule in new.items() if is_balanced(f, rule, self._ranges)
         }
-        others = self._others(new), self._others(wanted)
         rejected = Rejected()
         if self._ranges.is_first:
             self._held.keep({frontend.host for frontend in self._balanced})
             rejected = await asyncio.to_thread(self._balance)
-        rejected |= await self._rest.change(gone, *others)
+        gone = old | {f: kept[f] for f in rejected if f in kept}
+        rejected |= await self._rest.change(gone, without(new, rejected), without(wanted, rejected))
         self._balanced = without(self._balanced, rejected)
         return rejected
 
@@ -71,6 +70,3 @@ class IpvsRules:
         }
         failed = virtual_servers.change(wanted, self._ranges.all_pods, self._scheduler)
         return {Frontend(*each): str(error) for each, error in failed.items() if each in wanted}
-
-    def _others(self, rules: Rules) -> Rules:
-        return {f: rule for f, rule in rules.items() if f not in self._balanced}
