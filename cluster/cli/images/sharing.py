@@ -39,13 +39,12 @@ def share(name: str, store: ImageStore, roots: Roots, progress: LoadProgress) ->
         while _unshared(store) and time.monotonic() < deadline_s:
             time.sleep(_POLL_S)
         cause = "this host's node keeps trying, see `raykube logs`"
-    elif any(directory.glob("nodes/*")):
-        cause = "this host's node passes it on when the node starts"
+    elif not files.is_locked(directory / control.LOCK):
+        cause = "start this host's node, or repeat the command on the supervisor's host"
     else:
-        cause = "repeat the command on a host with a node, or on the supervisor's host"
+        cause = "repeat the command"
         try:
-            if files.is_locked(directory / control.LOCK):
-                with_api(clusters.load(name), lambda client: _push(client, store, roots, progress))
+            with_api(clusters.load(name), lambda client: _push(client, store, roots, progress))
         except (LifecycleError, OSError) as error:
             cause = f"{error}; repeat the command"
     if names := ", ".join(_unshared(store)):

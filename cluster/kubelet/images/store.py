@@ -369,7 +369,10 @@ class ImageStore:
                     lease.unlink()
             if ALL_BLOBS in used:
                 return 0
-            return sum(_remove_old(entry, used) for entry in list(os.scandir(self._blobs)))
+            unfinished = Path(self.folder).glob("new-*")  # A killed `add_stream` leaves its file.
+            return sum(
+                _remove_old(path, used) for path in [*Path(self._blobs).iterdir(), *unfinished]
+            )
 
     def _entries(self) -> list[Object]:
         remedy = """write `{"manifests": []}` to it, and load your images again"""
@@ -430,7 +433,7 @@ def _catalog_entry(image: StoredImage, digest: str) -> CatalogEntry:
 _YOUNG_S = 3600.0
 
 
-def _remove_old(entry: os.DirEntry[str], used: set[str]) -> int:
+def _remove_old(entry: Path, used: set[str]) -> int:
     try:
         found = entry.stat()
     except FileNotFoundError:  # A download has just finished.
@@ -439,7 +442,7 @@ def _remove_old(entry: os.DirEntry[str], used: set[str]) -> int:
     age_s = time.time() - found.st_mtime
     if "sha256:" + entry.name in used or age_s < limit_s:
         return 0
-    os.unlink(entry.path)
+    entry.unlink()
     return found.st_size
 
 
