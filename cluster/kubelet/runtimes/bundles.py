@@ -5,6 +5,7 @@ These functions block, so call them in a thread.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import resource
 import stat
@@ -37,6 +38,7 @@ _OPEN_FILES = 1 << 20
 """The highest soft limit. Some programs allocate memory for every possible descriptor."""
 _SUDO = ("/usr/bin/sudo", "/usr/bin/doas", "/bin/sudo")
 _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
+_REMOVAL_RETRIES = 3
 
 
 def write(
@@ -107,6 +109,10 @@ def write(
 
 def remove(folder: str) -> None:
     root_copies.remove(folder)
+    # An exec command that is just starting can add files to a directory that was already listed.
+    for _ in range(_REMOVAL_RETRIES):
+        with contextlib.suppress(OSError):
+            records.remove_tree(folder)
     records.remove_tree(folder)
 
 
