@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from actors import syscalls
+from actors import process_names, syscalls
 from actors.injection import REPLY_S, Fault, Injection, Undo, emulated_host, ray_daemons
 from actors.injection.disk import DiskFault, DiskFaults
 from actors.injection.links import LinkFaults, LinkRule
@@ -133,8 +133,8 @@ def resume(pid: int) -> bool:
     """Resume a paused component on this host, and return whether it was paused."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
-            name, _, fields = file.read().rpartition(b")")
-        is_paused = b"(ray::" in name and fields.split()[0] == b"T"
+            fields = file.read().rpartition(b")")[2]
+        is_paused = process_names.is_component(pid) and fields.split()[0] == b"T"
         if is_paused:
             os.kill(pid, signal.SIGCONT)
     except OSError:

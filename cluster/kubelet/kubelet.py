@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from actors import process_names
 from actors.component import Config, Health
 from actors.hosts.child import in_actor
 from actors.injection import Fault
@@ -98,6 +99,7 @@ class Kubelet:
         self._seams, self._tasks = seams, Tasks(seams.clock)
         config = vars(read(KubeletSettings, config))
         self._name: str = config["node_name"]
+        process_names.rename_actor("kubelet")  # Node agents look for a process of this name.
         data_dir = os.path.abspath(config["data_dir"])
         os.makedirs(data_dir, mode=0o755, exist_ok=True)
         await wiring.join_network(config, data_dir, seams, self._tasks)

@@ -171,6 +171,7 @@ def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
         # Many of these tests skip themselves, depending on the host.
         suite("e2e", inputs.e2e, "--e2e", r"\d{3,}"),
         suite("e2e-network", inputs.e2e, "--e2e", "6"),
+        suite("e2e-host", inputs.e2e, "--e2e", "1"),
         Stage("go-tests", go_tests, "" if go_tests else "needs --go-test"),
         Stage("histories", [histories], "" if inputs.histories else "needs --histories"),
     ]

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # upstream.sh SUITE EXECUTABLE IMAGE_DIRECTORY REGISTRIES [GINKGO_OPTION...]: run one of Kubernetes'
-# suites on a temporary cluster. SUITE is conformance, node, e2e or e2e-network. If IMAGE_DIRECTORY
-# is "", the nodes pull the test images. REGISTRIES is a file for `raykube up --registries`, or "".
+# suites on a temporary cluster. SUITE is conformance, node, e2e, e2e-network or e2e-host. If
+# IMAGE_DIRECTORY is "", the nodes pull the test images. REGISTRIES is a file for
+# `raykube up --registries`, or "".
 # With ginkgo on the PATH, the tests that are not marked as serial run in parallel.
 set -euo pipefail
 suite=$1 executable=$2 images=$3 registries=$4
@@ -10,6 +11,7 @@ shift 4
 up=(raykube up --host-files never ${registries:+--registries "$registries"})
 options=(--no-color --timeout=8h)
 arguments=(--kubeconfig "$KUBECONFIG" --provider skeleton)
+whole_host='Mount propagation'
 case $suite in
 conformance)
   "${up[@]}" --nodes 2
@@ -23,12 +25,18 @@ node)
   arguments+=(--node-name node-0 --bearer-token "$(kubectl create token tests --duration 8h)")
   options+=('--label-filter=!Serial')
   ;;
+e2e-host)
+  # This test enters the host's mount namespace, where only one node can own /var/lib/kubelet.
+  "${up[@]}" --nodes 1
+  ln -sT "$RAYKUBE_HOME/$RAYKUBE_NAME/nodes/node-0" /var/lib/kubelet
+  options+=("--focus=$whole_host")
+  ;;
 e2e | e2e-network)
   # These tests need nodes with separate networks. The others run in the default configuration.
   separate='internalTrafficPolicy=Local.*hostNetwork|endpoints using hostNetwork|CLOSE_WAIT'
   separate+='|when ExternalTrafficPolicy changes|externalTrafficPolicy=Local for type=NodePort'
   if [ "$suite" = e2e ]; then
-    options+=("--skip=$separate")
+    options+=("--skip=$separate|$whole_host")
   else
     options+=("--focus=$separate")
     up+=(--node-network own)
@@ -40,7 +48,7 @@ e2e | e2e-network)
   options+=('--skip=Provider:|SSH|crictl')
   ;;
 *)
-  echo "unknown suite $suite: choose conformance, node, e2e or e2e-network" >&2
+  echo "unknown suite $suite: choose conformance, node, e2e, e2e-network or e2e-host" >&2
   exit 2
   ;;
 esac
@@ -50,6 +58,7 @@ run=("$executable" "${options[@]/--/--ginkgo.}")
 ! command -v ginkgo >/dev/null || run=(ginkgo --procs 8 "${options[@]}" "$executable" --)
 status=0
 "${run[@]}" "${arguments[@]}" || status=$?
+[ "$suite" != e2e-host ] || rm /var/lib/kubelet
 # The cluster's logs are deleted on exit, so show what they say about unexpected exceptions.
 grep -r -m 3 -B 1 -A 40 '^Traceback' "$RAYKUBE_HOME/$RAYKUBE_NAME/logs" | tail -c 40000 || true
 exit "$status"
