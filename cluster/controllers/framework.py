@@ -54,6 +54,16 @@ class Watch:
     resource: str | Resource
     keys: Callable[[Object], Iterable[str]] = lambda obj: (meta.key(obj),)
 
+    def feed(self, informers: Informers, queue: WorkQueue) -> None:
+        """Queue the keys of the existing objects, and of every later change."""
+
+        def handler(kind: str, old: Object | None, new: Object | None) -> None:
+            for obj in (old, new):
+                for key in self.keys(obj) if obj is not None else ():
+                    queue.add(key)
+
+        informers.of(self.resource).subscribe(handler)
+
 
 @dataclass(frozen=True)
 class Context:
@@ -131,15 +141,7 @@ class Runner:
         self._queue = controller.queue
         self._watches = list(controller.watches())
         for watch in self._watches:
-            self._subscribe(watch)
-
-    def _subscribe(self, watch: Watch) -> None:
-        def handler(kind: str, old: Object | None, new: Object | None) -> None:
-            for obj in (old, new):
-                for key in watch.keys(obj) if obj is not None else ():
-                    self._queue.add(key)
-
-        self._controller.informers.of(watch.resource).subscribe(handler)
+            watch.feed(controller.informers, self._queue)
 
     async def run(self) -> None:
         controller, tasks = self._controller, Tasks(self._controller.clock)

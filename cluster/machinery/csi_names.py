@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import hashlib
 
+NODE_IDS = "csi.volume.kubernetes.io/nodeid"
+"""A node's annotation with each driver's ID for the node."""
+NO_NODE_EXPANSION = "volume.kubernetes.io/node-expansion-not-required"
+"""The annotation of a claim whose last expansion left nothing to do for nodes."""
+
 
 def unique_name(driver: str, handle: str) -> str:
     """Return the name used in node.status.volumesAttached and volumesInUse."""

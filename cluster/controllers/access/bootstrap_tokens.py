@@ -10,6 +10,7 @@ import base64
 import copy
 import hashlib
 import hmac
+import re
 from collections.abc import Iterable, Sequence
 
 from cluster.controllers.framework import Controller, Result, Watch
@@ -81,7 +82,8 @@ def is_token(secret: Object) -> bool:
 
 
 def _is_named_token(secret: Object) -> bool:
-    return is_token(secret) and meta.name(secret) == PREFIX + data_of(secret).get("token-id", "")
+    token_id = data_of(secret).get("token-id", "") if is_token(secret) else ""
+    return bool(re.fullmatch("[a-z0-9]{6}", token_id)) and meta.name(secret) == PREFIX + token_id
 
 
 def data_of(secret: Object) -> dict[str, str]:

@@ -7,9 +7,10 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from cluster.controllers import finalizers
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.storage import csi_drivers
-from cluster.controllers.storage.csi_drivers import CsiDrivers
+from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
@@ -65,25 +66,22 @@ class CsiAttacher(Controller):
         try:
             work = self._detach if detach else self._attach
             return await work(driver, attachment)
-        except CsiError as error:
+        except (CsiError, InvalidParameters) as error:
             field = "detachError" if detach else "attachError"
-            await self._say(attachment, field, str(error), error.number)
+            code = error.number if isinstance(error, CsiError) else 0
+            await self._say(attachment, field, str(error), code)
             return Result(_WAIT_S)
 
     async def _attach(self, driver: Any, attachment: Object) -> Result | None:
         from cluster.csi import capability, csi_pb2
 
         rpcs = csi_pb2.ControllerServiceCapability.RPC
-        name = attachment["spec"]["source"].get("persistentVolumeName") or ""
-        volume = self._volumes.get(name) or await self.informers.ask(VOLUMES, name)
-        node_id = self._node_id(attachment)
-        if volume is None or node_id is None:
-            what = f"persistentvolume {name}" if volume is None else "the driver on the node"
-            await self._say(attachment, "attachError", f"{what} does not exist")
-            return Result(_WAIT_S)
         if not await driver.controller_can(rpcs.PUBLISH_UNPUBLISH_VOLUME):
             await self._attached(attachment, {})
             return None
+        volume, node_id = await self._volume(attachment), self._node_id(attachment)
+        if node_id is None:
+            raise InvalidParameters("the driver has not registered on the node")
         csi = volume["spec"]["csi"]
         attachment = await self._hold(attachment, node_id, csi)
         single = await driver.controller_can(rpcs.SINGLE_NODE_MULTI_WRITER)
@@ -99,6 +97,19 @@ class CsiAttacher(Controller):
         answer = await driver.call(request)
         await self._attached(attachment, dict(answer.publish_context))
         return None
+
+    async def _volume(self, attachment: Object) -> Object:
+        """Return the volume to attach. Raises InvalidParameters."""
+        source = attachment["spec"]["source"]
+        if "inlineVolumeSpec" in source:
+            return {"spec": source["inlineVolumeSpec"]}
+        name = source["persistentVolumeName"]
+        volume = self._volumes.get(name) or await self.informers.ask(VOLUMES, name)
+        if volume is None or "csi" not in volume["spec"]:
+            raise InvalidParameters(f"persistentvolume {name} does not exist as a CSI volume")
+        if volume["metadata"].get("deletionTimestamp"):
+            raise InvalidParameters(f"persistentvolume {name} is being deleted")
+        return volume
 
     def _node_id(self, attachment: Object) -> str | None:
         csi_node = self._csi_nodes.get(attachment["spec"]["nodeName"]) or {"spec": {}}
@@ -142,9 +153,7 @@ class CsiAttacher(Controller):
                 secrets=await csi_drivers.secrets(self.client, csi.get(_SECRET)),
             )
             await driver.call(request)
-        kept = [each for each in meta.finalizers(attachment) if each != _finalizer(attachment)]
-        metadata = {**attachment["metadata"], "finalizers": kept}
-        await self.client.update(ATTACHMENTS, {**attachment, "metadata": metadata})
+        await finalizers.remove(self.client, ATTACHMENTS, attachment, _finalizer(attachment))
         return None
 
     def _attached_volume(self, attachment: Object) -> Object | None:

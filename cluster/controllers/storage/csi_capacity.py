@@ -1,7 +1,7 @@
 """Publishes the free capacity of CSI drivers for the scheduler.
 
 As in upstream's external-provisioner, a driver whose CSIDriver sets `storageCapacity` gets one
-CSIStorageCapacity per StorageClass and topology segment.
+CSIStorageCapacity per topology segment and StorageClass that waits for its first consumer.
 """
 
 from __future__ import annotations
@@ -11,10 +11,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
-from cluster.controllers.storage import csi_drivers, csi_topology
-from cluster.controllers.storage.csi_drivers import CsiDrivers
+from cluster.controllers.storage import csi_topology
+from cluster.controllers.storage.csi_drivers import CsiDrivers, size_of
 from cluster.controllers.storage.csi_topology import Segments
-from cluster.machinery import meta, quantity
+from cluster.controllers.storage.provisioner import waits_for_consumer
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -23,7 +24,8 @@ CLASSES, DRIVERS = "storageclasses.storage.k8s.io", "csidrivers.storage.k8s.io"
 CSI_NODES, VOLUMES = "csinodes.storage.k8s.io", "persistentvolumes"
 NAMESPACE = "kube-system"
 MANAGED = {"csi.storage.k8s.io/managed-by": "raykube-csi-capacity"}
-_POLL_S = 60.0
+_DRIVER_LABEL = "csi.storage.k8s.io/drivername"
+_POLL_S, _RETRY_S = 60.0, 5.0
 
 
 class CsiCapacity(Controller):
@@ -57,45 +59,39 @@ class CsiCapacity(Controller):
         ours = {meta.name(c): c for c in self._capacities.list() if _is_ours(c, key)}
         name = (storage_class or {}).get("provisioner") or ""
         counted = (self._objects.get(name) or {"spec": {}})["spec"].get("storageCapacity")
-        if storage_class is None or not counted:
+        if storage_class is None or not counted or not waits_for_consumer(storage_class):
             for capacity in ours.values():
                 await self._remove(capacity)
             return None
+        return await self._publish(name, storage_class, ours)
+
+    async def _publish(
+        self, name: str, storage_class: Object, ours: Mapping[str, Object]
+    ) -> Result:
+        driver, delay_s = await self._drivers.get(name), _POLL_S
+        if driver is None:
+            return Result(delay_s)
+        from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
-        try:
-            await self._publish(name, storage_class, ours)
-        except CsiError as error:
-            text = f"capacity of driver {name}: {error}"
-            self.events.event(storage_class, "Warning", "CapacityUnknown", text)
-            return Result(5.0)
-        return Result(_POLL_S)
-
-    async def _publish(self, name: str, storage_class: Object, ours: Mapping[str, Object]) -> None:
-        from cluster.csi import capability, csi_pb2
-
-        driver = await self._drivers.get(name)
-        if driver is None:
-            return
-        parameters = storage_class.get("parameters") or {}
-        wanted = set()
         parts = csi_topology.of_nodes(name, self._csi_nodes.list(), self._nodes.get)
-        for segments in sorted(parts, key=sorted):
-            request = csi_pb2.GetCapacityRequest(
-                parameters=csi_drivers.plain(parameters),
-                accessible_topology=csi_pb2.Topology(segments=dict(segments)),
-                volume_capabilities=[
-                    capability.of(
-                        ("ReadWriteOnce",), block=False, fs_type=csi_drivers.fs_type(parameters)
-                    )
-                ],
-            )
-            answer = await driver.call(request)
-            capacity = _describe(name, meta.name(storage_class), segments, answer)
-            wanted.add(meta.name(capacity))
-            await self._write(capacity, ours.get(meta.name(capacity)))
-        for gone in ours.keys() - wanted:
+        desired = {_name(storage_class, segments): segments for segments in parts}
+        for gone in sorted(ours.keys() - desired.keys()):
             await self._remove(ours[gone])
+        for key, segments in sorted(desired.items()):
+            request = csi_pb2.GetCapacityRequest(
+                parameters=storage_class.get("parameters"),
+                accessible_topology=csi_pb2.Topology(segments=dict(segments)),
+            )
+            try:
+                response = await driver.call(request)
+            except CsiError as error:  # The other segments must stay up to date.
+                text = f"failed to get the capacity of driver {name} in {dict(segments)}: {error}"
+                self.events.event(storage_class, "Warning", "CapacityUnknown", text)
+                delay_s = _RETRY_S
+            else:
+                await self._write(_describe(storage_class, segments, response), ours.get(key))
+        return Result(delay_s)
 
     async def _write(self, new: Object, old: Object | None) -> None:
         if old is None:
@@ -123,17 +119,22 @@ def _is_ours(capacity: Object, storage_class: str) -> bool:
     return MANAGED.items() <= labels.items() and capacity["storageClassName"] == storage_class
 
 
-def _describe(driver: str, storage_class: str, segments: Segments, answer: Any) -> Object:
-    text = f"{driver}/{storage_class}/{sorted(segments)}"
-    name = f"csisc-{hashlib.sha256(text.encode()).hexdigest()[:20]}"
-    found: Object = {
+def _name(storage_class: Object, segments: Segments) -> str:
+    text = f"{storage_class['provisioner']}/{meta.name(storage_class)}/{sorted(segments)}"
+    return f"csisc-{hashlib.sha256(text.encode()).hexdigest()[:20]}"
+
+
+def _describe(storage_class: Object, segments: Segments, response: Any) -> Object:
+    name = _name(storage_class, segments)
+    labels = MANAGED | {_DRIVER_LABEL: storage_class["provisioner"]}
+    capacity: Object = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "CSIStorageCapacity",
-        "metadata": {"name": name, "namespace": NAMESPACE, "labels": dict(MANAGED)},
-        "storageClassName": storage_class,
+        "metadata": {"name": name, "namespace": NAMESPACE, "labels": labels},
+        "storageClassName": meta.name(storage_class),
         "nodeTopology": {"matchLabels": dict(segments)},
-        "capacity": quantity.canonical(answer.available_capacity),
+        "capacity": size_of(response.available_capacity),
     }
-    if answer.HasField("maximum_volume_size"):
-        found["maximumVolumeSize"] = quantity.canonical(answer.maximum_volume_size.value)
-    return found
+    if response.HasField("maximum_volume_size"):
+        capacity["maximumVolumeSize"] = size_of(response.maximum_volume_size.value)
+    return capacity

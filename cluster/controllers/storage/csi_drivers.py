@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from cluster.client import Client
 from cluster.csi import sockets
 from cluster.csi.sockets import Socket
+from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 
 if TYPE_CHECKING:
@@ -27,13 +28,17 @@ MODIFY_SECRET = (
     "volume.kubernetes.io/controller-modify-secret-namespace",
 )
 """The volume annotations that name the Secret for ControllerModifyVolume."""
+_RESERVED = re.compile(
+    r"fstype|((provisioner|controller-(publish|expand|modify)|node-(stage|publish|expand)"
+    r"|snapshotter(-list)?|group-snapshotter(-get)?)-)?secret-name(space)?"
+)
 _MARK = re.compile(r"\$\{([^}]*)\}")
 _TENANT_CHOSEN = ("pvc.name", "pvc.annotations", "volumesnapshot.name")
 """The variables that may not select a Secret's namespace, as any tenant can set their values."""
 
 
 class InvalidParameters(Exception):
-    """The parameters of a StorageClass or VolumeSnapshotClass cannot be used."""
+    """A call cannot be made, because its class, Secret or volume is missing or invalid."""
 
 
 class CsiDrivers:
@@ -95,8 +100,18 @@ async def why_no_attributes(driver: Driver, attributes: Object) -> str:
 
 
 def plain(parameters: dict[str, str]) -> dict[str, str]:
-    """Return a class's parameters without the reserved `csi.storage.k8s.io/` keys."""
+    """Return a class's parameters without the reserved keys. Raises InvalidParameters."""
+    for key in parameters:
+        if key.startswith(_PREFIX) and not _RESERVED.fullmatch(key.removeprefix(_PREFIX)):
+            raise InvalidParameters(f"unknown parameter {key}: the prefix {_PREFIX} is reserved")
     return {k: v for k, v in parameters.items() if not k.startswith(_PREFIX)}
+
+
+def size_of(size_bytes: int, requested: str = "0") -> str:
+    """Return a size that a driver reports. If it is unknown or as requested, return `requested`."""
+    if size_bytes in (0, quantity.value(requested)):
+        return requested
+    return quantity.format(quantity.parse(size_bytes), binary=True)
 
 
 def fs_type(parameters: dict[str, str]) -> str:
@@ -189,8 +204,10 @@ def _filled(text: str, marks: Mapping[str, str]) -> str:
 
 
 async def secrets(client: Client, reference: Object | None) -> dict[str, str]:
-    """Return the decoded data of a Secret for a driver. Raises ApiError (404 if missing)."""
+    """Return the decoded data of a Secret for a driver. Raises InvalidParameters."""
     if not reference:
         return {}
-    found = await client.get("secrets", reference["name"], reference["namespace"])
+    found = await client.find("secrets", reference["name"], reference["namespace"])
+    if found is None:
+        raise InvalidParameters(f'secret "{reference["namespace"]}/{reference["name"]}" not found')
     return {k: base64.b64decode(v).decode() for k, v in (found.get("data") or {}).items()}

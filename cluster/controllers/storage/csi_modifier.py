@@ -7,17 +7,33 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.storage import csi_drivers
-from cluster.controllers.storage.csi_drivers import CsiDrivers
-from cluster.controllers.storage.volume_expander import CLAIMS, VOLUMES, claim_of, is_bound
+from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
+from cluster.controllers.storage.volume_expander import (
+    CLAIMS,
+    VOLUMES,
+    claim_of,
+    is_bound,
+    without_conditions,
+)
 from cluster.machinery import local_volumes, meta
 from cluster.machinery.meta import Object
+
+if TYPE_CHECKING:
+    from cluster.csi.driver import CsiError
 
 ATTRIBUTES = "volumeattributesclasses.storage.k8s.io"
 MODIFYING, FAILED = "ModifyingVolume", "ModifyVolumeError"
 _RETRY_S, _INFEASIBLE_RETRY_S = 5.0, 300.0
+
+
+class _Failure(NamedTuple):
+    target: str
+    retry_at_s: float
+    is_final: bool
 
 
 class CsiModifier(Controller):
@@ -34,20 +50,19 @@ class CsiModifier(Controller):
         self._drivers = CsiDrivers(context.config["csi_folder"])
         self._claims, self._volumes = self.informers.of(CLAIMS), self.informers.of(VOLUMES)
         self._attributes = self.informers.of(ATTRIBUTES)
-        self._refused: dict[str, tuple[str, float]] = {}
-        """By claim: the class that the driver rejected, and when to retry."""
+        self._failures: dict[str, _Failure] = {}
+        """The latest failed call for each claim that is being modified."""
 
     def watches(self) -> Sequence[Watch]:
-        return [Watch(CLAIMS), Watch(VOLUMES, claim_of), Watch(ATTRIBUTES, self._askers)]
+        return [Watch(CLAIMS), Watch(VOLUMES, claim_of), Watch(ATTRIBUTES, self._due_claims)]
 
-    def _askers(self, attributes: Object) -> Iterable[str]:
-        return [meta.key(c) for c in self._claims.list() if target_of(c) == meta.name(attributes)]
+    def _due_claims(self, _attributes: Object) -> Iterable[str]:
+        return [meta.key(c) for c in self._claims.list() if _is_due(c)]
 
     async def reconcile(self, key: str) -> Result | None:
         claim = self._claims.get(key)
-        target = target_of(claim) if claim else ""
-        wait_s = self._wait_s(key, target)
-        if claim is None or not target:
+        if claim is None or not _is_due(claim):
+            self._failures.pop(key, None)
             return None
         volume = self._volumes.get(claim["spec"].get("volumeName") or "")
         if volume is None or not is_bound(claim, volume):
@@ -56,17 +71,16 @@ class CsiModifier(Controller):
             return None
         if await self._drivers.get(volume["spec"]["csi"]["driver"]) is None:
             return Result(_RETRY_S)  # The driver may have its own resizer sidecar.
-        return Result(wait_s) if wait_s > 0 else await self._modify(claim, volume, target)
-
-    def _wait_s(self, key: str, target: str) -> float:
-        """Return the seconds to wait before retrying a claim's rejected VolumeAttributesClass
-        change.
-        """
-        refused, until_s = self._refused.get(key, ("", 0.0))
-        if refused == target:
-            return until_s - self.clock.now()
-        self._refused.pop(key, None)
-        return 0.0
+        failure = self._failures.get(key)
+        target = next_target(claim, has_failed=failure is not None and failure.is_final)
+        if not target:
+            new = without_conditions(claim, MODIFYING)
+            await self.client.update(CLAIMS, new, subresource="status")
+            self.events.event(claim, "Normal", "VolumeModifyCanceled", "The change was canceled")
+            return None
+        if failure and failure.target == target and failure.retry_at_s > self.clock.now():
+            return Result(failure.retry_at_s - self.clock.now())
+        return await self._modify(claim, volume, target)
 
     async def _modify(self, claim: Object, volume: Object, target: str) -> Result | None:
         from cluster.csi.driver import CsiError
@@ -78,10 +92,15 @@ class CsiModifier(Controller):
             await self._tell(claim, target, "Pending")
             return None  # The claim is reconciled again when the class is created.
         claim = await self._tell(claim, target, "InProgress")
+        self._failures.pop(meta.key(claim), None)
+        self.events.event(claim, "Normal", "VolumeModify", f'Applying the attributes of "{target}"')
         try:
             await self._call(volume, attributes)
         except CsiError as error:
-            return await self._refuse(claim, target, error.code, str(error))
+            return await self._refuse(claim, target, error)
+        except InvalidParameters as error:
+            self.events.event(claim, "Warning", "VolumeModifyFailed", str(error))
+            return Result(_RETRY_S)
         await self.client.patch(
             VOLUMES, meta.name(volume), {"spec": {"volumeAttributesClassName": target}}
         )
@@ -89,7 +108,7 @@ class CsiModifier(Controller):
         return None
 
     async def _call(self, volume: Object, attributes: Object) -> None:
-        """Call ControllerModifyVolume. Raises CsiError."""
+        """Call ControllerModifyVolume. Raises CsiError or InvalidParameters."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
@@ -111,13 +130,15 @@ class CsiModifier(Controller):
         )
         await driver.call(request)
 
-    async def _refuse(self, claim: Object, target: str, code: str, text: str) -> Result:
-        self.events.event(claim, "Warning", "VolumeModifyFailed", text)
-        infeasible = code == "INVALID_ARGUMENT"
+    async def _refuse(self, claim: Object, target: str, error: CsiError) -> Result:
+        self.events.event(claim, "Warning", "VolumeModifyFailed", str(error))
+        infeasible = error.code == "INVALID_ARGUMENT"
         pause_s = _INFEASIBLE_RETRY_S if infeasible else _RETRY_S
-        self._refused[meta.key(claim)] = target, self.clock.now() + pause_s
-        error = {"type": FAILED, "status": "True", "reason": code, "message": text}
-        await self._tell(claim, target, "Infeasible" if infeasible else "InProgress", error)
+        failure = _Failure(target, self.clock.now() + pause_s, error.is_final)
+        self._failures[meta.key(claim)] = failure
+        reason = error.code.title().replace("_", "")
+        condition = {"type": FAILED, "status": "True", "reason": reason, "message": str(error)}
+        await self._tell(claim, target, "Infeasible" if infeasible else "InProgress", condition)
         return Result(pause_s)
 
     async def _tell(
@@ -136,22 +157,28 @@ class CsiModifier(Controller):
         return await self.client.update(CLAIMS, new, subresource="status")
 
     async def _finish(self, claim: Object, target: str) -> None:
-        new = copy.deepcopy(claim)
-        status = new["status"]
-        del status["modifyVolumeStatus"]
-        status["currentVolumeAttributesClassName"] = target
-        conditions = status.get("conditions") or ()
-        status["conditions"] = [c for c in conditions if c["type"] not in (MODIFYING, FAILED)]
+        new = without_conditions(claim, MODIFYING, FAILED)
+        del new["status"]["modifyVolumeStatus"]
+        new["status"]["currentVolumeAttributesClassName"] = target
         await self.client.update(CLAIMS, new, subresource="status")
         text = f'The volume has the attributes of "{target}" now'
         self.events.event(claim, "Normal", "VolumeModifySuccessful", text)
 
 
-def target_of(claim: Object) -> str:
-    """Return the name of the VolumeAttributesClass that is still to be applied to a claim, or
-    "".
+def _is_due(claim: Object) -> bool:
+    return bool(next_target(claim, has_failed=False)) or meta.condition_is(claim, MODIFYING)
+
+
+def next_target(claim: Object, *, has_failed: bool) -> str:
+    """Return the VolumeAttributesClass to apply now, or "".
+
+    A change in progress must finish first, unless it `has_failed` for certain and the claim names
+    another class.
     """
-    wanted = claim["spec"].get("volumeAttributesClassName") or ""
+    requested = claim["spec"].get("volumeAttributesClassName") or ""
     status = claim.get("status") or {}
-    reached = wanted == (status.get("currentVolumeAttributesClassName") or "")
-    return "" if reached and not status.get("modifyVolumeStatus") else str(wanted)
+    progress = status.get("modifyVolumeStatus") or {}
+    if progress.get("status") == "InProgress" and not (has_failed and requested):
+        return progress.get("targetVolumeAttributesClassName") or requested
+    is_reached = requested == status.get("currentVolumeAttributesClassName") and not progress
+    return "" if is_reached else requested

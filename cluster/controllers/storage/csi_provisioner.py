@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from cluster.controllers.framework import Context, Watch
+from cluster.controllers import finalizers
+from cluster.controllers.framework import Context, Result, Watch
 from cluster.controllers.storage import csi_drivers, csi_sources, csi_topology
 from cluster.controllers.storage.csi_attacher import ATTACHMENTS
 from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
 from cluster.controllers.storage.csi_modifier import ATTRIBUTES
 from cluster.controllers.storage.provisioner import (
+    CLAIMS,
     OutcomeUnknown,
     ProvisionedVolume,
     Provisioner,
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 
 
 CSI_NODES = "csinodes.storage.k8s.io"
+_CLONED = "PersistentVolumeClaim:"
+"""The prefix of the keys of claims that are the source of a clone."""
 DELETE_SECRET = (
     "volume.kubernetes.io/provisioner-deletion-secret-name",
     "volume.kubernetes.io/provisioner-deletion-secret-namespace",
@@ -50,10 +54,23 @@ class CsiProvisioner(Provisioner):
         self._drivers = CsiDrivers(context.config["csi_folder"])
         self._csi_nodes, self._nodes = self.informers.of(CSI_NODES), self.informers.of("nodes")
         self._attachments = self.informers.indexed(ATTACHMENTS, "volume key", _volume_keys)
+        self._claims.add_index(csi_sources.INDEX, csi_sources.pending_sources)
 
     def watches(self) -> Sequence[Watch]:
         cached = (Watch(kind, lambda _: ()) for kind in (CSI_NODES, "nodes"))
-        return [*super().watches(), Watch(ATTACHMENTS, _volume_keys), *cached]
+        own = Watch(ATTACHMENTS, _volume_keys), Watch(CLAIMS, _source_keys)
+        return [*super().watches(), *own, *cached]
+
+    async def reconcile(self, key: str) -> Result | None:
+        if not key.startswith(_CLONED):
+            return await super().reconcile(key)
+        source = self._claims.get(key.removeprefix(_CLONED))
+        if source is not None and not self._claims.by_index(csi_sources.INDEX, key):
+            await finalizers.remove(self.client, CLAIMS, source, csi_sources.CLONING)
+        return None
+
+    def driver_of(self, volume: Object) -> str:
+        return super().driver_of(volume) or (volume["spec"].get("csi") or {}).get("driver", "")
 
     def serves(self, driver: str) -> bool:
         """Whether `driver` has the form of a CSI driver name.
@@ -188,9 +205,7 @@ class CsiProvisioner(Provisioner):
         driver = await self._driver(csi["driver"])
         try:
             secrets = await csi_drivers.secrets(self.client, reference)
-        except ApiError as error:
-            if error.code != 404:
-                raise
+        except InvalidParameters:
             secrets = {}  # The Secret is often deleted with the claim's namespace.
         try:
             await _delete(driver, csi["volumeHandle"], secrets)
@@ -198,6 +213,13 @@ class CsiProvisioner(Provisioner):
             if error.code != "NOT_FOUND":
                 raise ProvisioningError(str(error), after_s=2.0) from error
         return True
+
+
+def _source_keys(claim: Object) -> list[str]:
+    keys = [key for key in csi_sources.pending_sources(claim) if key.startswith(_CLONED)]
+    if csi_sources.CLONING in meta.finalizers(claim):
+        keys.append(_CLONED + meta.key(claim))
+    return keys
 
 
 def _volume_keys(attachment: Object) -> list[str]:
@@ -240,8 +262,8 @@ def _made(
         csi["fsType"] = kind
     csi |= secrets
     asked = claim["spec"]["resources"]["requests"]["storage"]
-    size = quantity.format(quantity.parse(volume.capacity_bytes or asked), binary=True)
-    return ProvisionedVolume({"csi": csi}, _size(size, asked), _affinity(volume), annotations)
+    size = csi_drivers.size_of(volume.capacity_bytes, asked)
+    return ProvisionedVolume({"csi": csi}, size, _affinity(volume), annotations)
 
 
 _SECRET_FIELDS = {
@@ -257,11 +279,6 @@ def _secrets(parameters: dict[str, str], marks: dict[str, str]) -> Object:
     """Return the volume's Secret references, by the name of their spec field."""
     found = {f: csi_drivers.secret_ref(parameters, u, marks) for f, u in _SECRET_FIELDS.items()}
     return {field: reference for field, reference in found.items() if reference is not None}
-
-
-def _size(made: str, asked: str) -> str:
-    """Return the provisioned size, using the claim's notation if it equals the requested size."""
-    return asked if quantity.parse(made) == quantity.parse(asked) else made
 
 
 def _affinity(volume: Any) -> Object | None:

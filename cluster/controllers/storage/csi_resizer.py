@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from cluster.controllers.framework import Context
 from cluster.controllers.storage import csi_drivers
-from cluster.controllers.storage.csi_drivers import CsiDrivers
-from cluster.controllers.storage.volume_expander import NotExpanded, VolumeExpander
+from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
+from cluster.controllers.storage.volume_expander import Expansion, NotExpanded, VolumeExpander
 from cluster.machinery import local_volumes, quantity
 from cluster.machinery.meta import Object
 
@@ -29,7 +29,7 @@ class CsiResizer(VolumeExpander):
     async def is_here(self, volume: Object) -> bool:
         return await self._drivers.get(volume["spec"]["csi"]["driver"]) is not None
 
-    async def expand(self, volume: Object, size: str) -> bool:
+    async def expand(self, volume: Object, size: str) -> Expansion:
         """Expand a volume. Drivers that expand only on the node are left to the kubelet."""
         from cluster.csi import capability, csi_pb2
         from cluster.csi.driver import CsiError
@@ -41,7 +41,7 @@ class CsiResizer(VolumeExpander):
         rpcs = csi_pb2.ControllerServiceCapability.RPC
         try:
             if not await driver.controller_can(rpcs.EXPAND_VOLUME):
-                return True
+                return Expansion(size, on_node=True)
             single = await driver.controller_can(rpcs.SINGLE_NODE_MULTI_WRITER)
             secret = csi.get("controllerExpandSecretRef")
             request = csi_pb2.ControllerExpandVolumeRequest(
@@ -50,6 +50,12 @@ class CsiResizer(VolumeExpander):
                 secrets=await csi_drivers.secrets(self.client, secret),
                 volume_capability=capability.of_volume(volume, single),
             )
-            return bool((await driver.call(request)).node_expansion_required)
+            response = await driver.call(request)
+        except InvalidParameters as error:
+            raise NotExpanded(str(error)) from error
         except CsiError as error:
-            raise NotExpanded(str(error), is_infeasible=error.is_infeasible) from error
+            raise NotExpanded(
+                str(error), is_final=error.is_final, is_infeasible=error.is_infeasible
+            ) from error
+        actual = csi_drivers.size_of(response.capacity_bytes, size)
+        return Expansion(actual, response.node_expansion_required)

@@ -10,13 +10,14 @@ import asyncio
 import copy
 import logging
 from collections.abc import Sequence
-from typing import Any
 
 from cluster.client import ClientError
+from cluster.controllers import finalizers
 from cluster.controllers.framework import Context, Controller, Result, Watch
-from cluster.controllers.storage import csi_drivers, csi_sources, snapshots
+from cluster.controllers.storage import csi_drivers, csi_sources, snapshot_contents, snapshots
 from cluster.controllers.storage.csi_drivers import CsiDrivers, InvalidParameters
 from cluster.controllers.storage.snapshots import CLASSES, CONTENTS, SNAPSHOTS
+from cluster.controllers.storage.volume_expander import CLAIMS, VOLUMES, is_bound
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
@@ -28,10 +29,7 @@ log = logging.getLogger(__name__)
 BOUND = "snapshot.storage.kubernetes.io/volumesnapshot-bound-protection"
 CONTENT_BOUND = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 DEFAULT = "snapshot.storage.kubernetes.io/is-default-class"
-_DELETE_SECRET = (
-    "snapshot.storage.kubernetes.io/deletion-secret-name",
-    "snapshot.storage.kubernetes.io/deletion-secret-namespace",
-)
+SOURCE = "snapshot.storage.kubernetes.io/pvc-as-source-protection"
 _RETRY_S, _POLL_S = 2.0, 5.0
 
 
@@ -42,7 +40,7 @@ class Problem(Exception):
 class CsiSnapshotter(Controller):
     """The snapshot controller.
 
-    Its queue holds VolumeSnapshot keys, and "content:NAME" for contents.
+    Its queue holds VolumeSnapshot keys, "content:NAME" for contents, and "claim:KEY" for sources.
     """
 
     name = "csi-snapshotter"
@@ -51,6 +49,9 @@ class CsiSnapshotter(Controller):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._drivers = CsiDrivers(context.config["csi_folder"])
+        self._claims = self.informers.indexed(
+            CLAIMS, csi_sources.INDEX, csi_sources.pending_sources
+        )
 
     def watches(self) -> Sequence[Watch]:
         """Return no watches, because the CRDs may not exist yet. See `background`."""
@@ -59,15 +60,16 @@ class CsiSnapshotter(Controller):
     async def background(self) -> None:
         while not await self._served():
             await self.clock.sleep(_POLL_S)
-        for resource, keys in ((SNAPSHOTS, _of_snapshot), (CONTENTS, _of_content)):
-            informer = self.informers.of(resource)
-
-            def handler(_kind: str, old: Any, new: Any, keys: Any = keys) -> None:
-                for key in {key for obj in (old, new) if obj for key in keys(obj)}:
-                    self.queue.add(key)
-
-            informer.subscribe(handler)
-        await asyncio.gather(*(self.informers.of(r).synced() for r in (SNAPSHOTS, CONTENTS)))
+        self.informers.of(SNAPSHOTS).add_index("source", _source_keys)
+        watches = [
+            Watch(SNAPSHOTS, _of_snapshot),
+            Watch(CONTENTS, _of_content),
+            Watch(CLAIMS, _of_claim),
+        ]
+        # No key may be queued earlier, or a content would seem to be missing.
+        await asyncio.gather(*(self.informers.of(each.resource).synced() for each in watches))
+        for watch in watches:
+            watch.feed(self.informers, self.queue)
 
     async def _served(self) -> bool:
         try:
@@ -97,13 +99,18 @@ class CsiSnapshotter(Controller):
         if key.startswith("content:"):
             content = self.informers.of(CONTENTS).get(key.removeprefix("content:"))
             return None if content is None else await self._settle_content(content)
+        if key.startswith("claim:"):
+            claim = self._claims.get(key.removeprefix("claim:"))
+            if claim is not None and not self.informers.of(SNAPSHOTS).by_index("source", key):
+                await finalizers.remove(self.client, CLAIMS, claim, SOURCE)
+            return None
         snapshot = self.informers.of(SNAPSHOTS).get(key)
         if snapshot is None:
             return None
         if snapshot["metadata"].get("deletionTimestamp"):
             return await self._end(snapshot)
         if BOUND not in meta.finalizers(snapshot):
-            await self._set_finalizers(SNAPSHOTS, snapshot, [*meta.finalizers(snapshot), BOUND])
+            await finalizers.add(self.client, SNAPSHOTS, snapshot, BOUND)
             return None
         try:
             await self._settle(snapshot)
@@ -117,17 +124,22 @@ class CsiSnapshotter(Controller):
         name = given or f"snapcontent-{snapshot['metadata']['uid']}"
         content = self.informers.of(CONTENTS).get(name)
         if content is None:
-            if given:
-                raise Problem(f"VolumeSnapshotContent {given} does not exist")
+            # Another snapshot would silently have newer data than the lost one.
+            if given or (snapshot.get("status") or {}).get("boundVolumeSnapshotContentName"):
+                raise Problem(f"VolumeSnapshotContent {name} does not exist")
             await self._make_content(name, snapshot)
             return
         reference = content["spec"]["volumeSnapshotRef"]
         metadata = snapshot["metadata"]
         if (reference["namespace"], reference["name"]) != (metadata["namespace"], metadata["name"]):
             raise Problem(f"VolumeSnapshotContent {name} belongs to another snapshot")
+        if given and "snapshotHandle" not in content["spec"]["source"]:
+            raise Problem(f"VolumeSnapshotContent {name} needs a snapshotHandle to be imported")
         if not reference.get("uid"):
             new = copy.deepcopy(content)
             new["spec"]["volumeSnapshotRef"]["uid"] = metadata["uid"]
+            if class_name := snapshot["spec"].get("volumeSnapshotClassName"):
+                new["spec"]["volumeSnapshotClassName"] = class_name
             await self.client.update(CONTENTS, new)
         elif reference["uid"] != metadata["uid"]:
             raise Problem(
@@ -144,7 +156,7 @@ class CsiSnapshotter(Controller):
         if "creationTime" in told:
             status["creationTime"] = meta.format_time(told["creationTime"] / 10**9)
         if "restoreSize" in told:
-            status["restoreSize"] = str(told["restoreSize"])
+            status["restoreSize"] = csi_drivers.size_of(told["restoreSize"])
         if "error" in told:
             status["error"] = told["error"]
         if status != snapshot.get("status"):
@@ -152,9 +164,14 @@ class CsiSnapshotter(Controller):
             await self.client.update(SNAPSHOTS, new, subresource="status")
 
     async def _make_content(self, name: str, snapshot: Object) -> None:
-        volume = await self._volume(snapshot)
+        claim, volume = await self._source(snapshot)
         driver = volume["spec"]["csi"]["driver"]
         given = await self._class(snapshot["spec"].get("volumeSnapshotClassName") or "", driver)
+        if not snapshot["spec"].get("volumeSnapshotClassName"):
+            defaulted = snapshot["spec"] | {"volumeSnapshotClassName": meta.name(given)}
+            await self.client.update(SNAPSHOTS, snapshot | {"spec": defaulted})
+            return
+        await finalizers.add(self.client, CLAIMS, claim, SOURCE)
         metadata = snapshot["metadata"]
         reference = {
             "apiVersion": snapshot["apiVersion"],
@@ -178,7 +195,7 @@ class CsiSnapshotter(Controller):
         marks = csi_drivers.marks_of_snapshot(content)
         secret = csi_drivers.secret_ref(given.get("parameters") or {}, "snapshotter", marks)
         if secret is not None:  # The class may be gone when the snapshot is deleted.
-            notes = csi_drivers.note_secret(secret, _DELETE_SECRET)
+            notes = csi_drivers.note_secret(secret, snapshot_contents.DELETE_SECRET)
             content["metadata"]["annotations"] = notes
         try:
             await self.client.create(CONTENTS, content)
@@ -186,16 +203,21 @@ class CsiSnapshotter(Controller):
             if error.reason != "AlreadyExists":
                 raise
 
-    async def _volume(self, snapshot: Object) -> Object:
+    async def _source(self, snapshot: Object) -> tuple[Object, Object]:
+        """Return the claim and the volume of which a snapshot is to be taken."""
         name = snapshot["spec"]["source"]["persistentVolumeClaimName"]
         namespace = meta.namespace(snapshot)
-        claim = await self.client.find("persistentvolumeclaims", name, namespace)
+        claim = await self.client.find(CLAIMS, name, namespace)
         if claim is None or (claim.get("status") or {}).get("phase") != "Bound":
             raise Problem(f"claim {name} is not bound")
-        volume = await self.client.find("persistentvolumes", claim["spec"]["volumeName"])
+        volume = await self.client.find(VOLUMES, claim["spec"]["volumeName"])
         if volume is None or "csi" not in volume["spec"]:
             raise Problem(f"the volume of claim {name} is not a CSI volume")
-        return volume
+        if not is_bound(claim, volume):
+            raise Problem(f"claim {name} is not bound to {meta.name(volume)}")
+        if claim["metadata"].get("deletionTimestamp") and SOURCE not in meta.finalizers(claim):
+            raise Problem(f"claim {name} is being deleted")
+        return claim, volume
 
     async def _class(self, name: str, driver: str) -> Object:
         """Return the named VolumeSnapshotClass, or the driver's default class."""
@@ -224,102 +246,59 @@ class CsiSnapshotter(Controller):
         name = (snapshot.get("status") or {}).get("boundVolumeSnapshotContentName")
         name = name or f"snapcontent-{snapshot['metadata']['uid']}"
         content = await self.client.find(CONTENTS, name)
-        if (
-            content is not None
-            and csi_sources.is_bound(content, snapshot)
-            and content["spec"]["deletionPolicy"] == "Delete"
-        ):
+        if content is not None and not csi_sources.is_bound(content, snapshot):
+            content = None
+        if content is not None and (claims := self._restoring(snapshot)):
+            text = f"claim {meta.name(claims[0])} is still being restored from the snapshot"
+            self.events.event(snapshot, "Warning", "SnapshotDeletePending", text)
+            return Result(_RETRY_S)
+        if content is not None and content["spec"]["deletionPolicy"] == "Delete":
             if not content["metadata"].get("deletionTimestamp"):
                 await self.client.delete(CONTENTS, name, uid=content["metadata"]["uid"])
             return Result(_RETRY_S)
-        kept = [each for each in meta.finalizers(snapshot) if each != BOUND]
-        await self._set_finalizers(SNAPSHOTS, snapshot, kept)
+        await finalizers.remove(self.client, SNAPSHOTS, snapshot, BOUND)
         return None
+
+    def _restoring(self, snapshot: Object) -> list[Object]:
+        return [*self._claims.by_index(csi_sources.INDEX, f"VolumeSnapshot:{meta.key(snapshot)}")]
 
     async def _settle_content(self, content: Object) -> Result | None:
         from cluster.csi.driver import CsiError
 
-        spec, status = content["spec"], content.get("status") or {}
-        deleting = bool(content["metadata"].get("deletionTimestamp"))
-        if not deleting and status.get("readyToUse"):
+        spec, deleting = content["spec"], bool(content["metadata"].get("deletionTimestamp"))
+        if deleting and CONTENT_BOUND not in meta.finalizers(content):
             return None
         if deleting and await self._is_in_use(content):
             return Result(_POLL_S)
+        if not deleting and spec["volumeSnapshotRef"].get("uid"):
+            content = await finalizers.add(self.client, CONTENTS, content, CONTENT_BOUND)
+        if not deleting and (content.get("status") or {}).get("readyToUse"):
+            return None
         driver = await self._drivers.get(spec["driver"])
         if driver is None:
             return Result(_RETRY_S)
         try:
-            if deleting:
-                await self._remove(driver, content)
-            elif "snapshotHandle" in spec["source"]:
-                handle = spec["source"]["snapshotHandle"]
-                await self._set_status(content, {"snapshotHandle": handle, "readyToUse": True})
-            else:
-                return await self._take(driver, content)
-        except (CsiError, Problem, InvalidParameters) as error:
+            if not deleting:
+                new = content | {
+                    "status": await snapshot_contents.observe(self.client, driver, content)
+                }
+                await self.client.update(CONTENTS, new, subresource="status")
+                return None if new["status"]["readyToUse"] else Result(_RETRY_S)
+            if spec["deletionPolicy"] == "Delete":
+                await snapshot_contents.delete(self.client, driver, content)
+        except (CsiError, InvalidParameters) as error:
             await self._say(CONTENTS, content, str(error))
             return Result(_RETRY_S)
+        await finalizers.remove(self.client, CONTENTS, content, CONTENT_BOUND)
         return None
 
     async def _is_in_use(self, content: Object) -> bool:
-        """Whether a content's VolumeSnapshot still exists, and is not being deleted."""
+        """Whether a content's VolumeSnapshot still exists, and cannot be finalized yet."""
         reference = content["spec"]["volumeSnapshotRef"]
         snapshot = await self.client.find(SNAPSHOTS, reference["name"], reference["namespace"])
-        if snapshot is None or snapshot["metadata"].get("deletionTimestamp"):
+        if snapshot is None or not csi_sources.is_bound(content, snapshot):
             return False
-        return csi_sources.is_bound(content, snapshot)
-
-    async def _take(self, driver: Any, content: Object) -> Result | None:
-        from cluster.csi import csi_pb2
-
-        spec = content["spec"]
-        name = f"snapshot-{spec['volumeSnapshotRef']['uid']}"
-        given = await self.client.find(CLASSES, spec.get("volumeSnapshotClassName") or "") or {}
-        parameters, marks = given.get("parameters") or {}, csi_drivers.marks_of_snapshot(content)
-        secret = csi_drivers.secret_ref(parameters, "snapshotter", marks)
-        request = csi_pb2.CreateSnapshotRequest(
-            source_volume_id=spec["source"]["volumeHandle"],
-            name=name,
-            parameters=csi_drivers.plain(parameters) | csi_drivers.about_snapshot(content),
-            secrets=await self._secrets(secret),
-        )
-        made = (await driver.call(request)).snapshot
-        status = {
-            "snapshotHandle": made.snapshot_id,
-            "creationTime": made.creation_time.ToNanoseconds(),
-            "restoreSize": made.size_bytes,
-            "readyToUse": made.ready_to_use,
-        }
-        await self._set_status(content, status)
-        return None if made.ready_to_use else Result(_RETRY_S)
-
-    async def _remove(self, driver: Any, content: Object) -> None:
-        from cluster.csi import csi_pb2
-
-        if CONTENT_BOUND not in meta.finalizers(content):
-            return
-        handle = (content.get("status") or {}).get("snapshotHandle")
-        if handle and content["spec"]["deletionPolicy"] == "Delete":
-            notes = content["metadata"].get("annotations") or {}
-            secrets = await self._secrets(csi_drivers.noted_secret(notes, _DELETE_SECRET))
-            await driver.call(csi_pb2.DeleteSnapshotRequest(snapshot_id=handle, secrets=secrets))
-        kept = [each for each in meta.finalizers(content) if each != CONTENT_BOUND]
-        await self._set_finalizers(CONTENTS, content, kept)
-
-    async def _secrets(self, reference: Object | None) -> dict[str, str]:
-        try:
-            return await csi_drivers.secrets(self.client, reference)
-        except ApiError as error:
-            if error.code != 404:
-                raise
-            raise Problem(str(error)) from error
-
-    async def _set_status(self, content: Object, status: Object) -> None:
-        await self.client.update(CONTENTS, {**content, "status": status}, subresource="status")
-
-    async def _set_finalizers(self, kind: Resource, obj: Object, finalizers: list[str]) -> None:
-        metadata = {**obj["metadata"], "finalizers": finalizers}
-        await self.client.update(kind, {**obj, "metadata": metadata})
+        return not snapshot["metadata"].get("deletionTimestamp") or bool(self._restoring(snapshot))
 
     async def _say(self, kind: Resource, obj: Object, message: str) -> None:
         status = obj.get("status") or {}
@@ -330,7 +309,18 @@ class CsiSnapshotter(Controller):
 
 
 def _of_snapshot(snapshot: Object) -> list[str]:
-    return [meta.key(snapshot)]
+    return [meta.key(snapshot), *_source_keys(snapshot)]
+
+
+def _source_keys(snapshot: Object) -> list[str]:
+    """Return the key of the claim that an unfinished snapshot needs."""
+    name = snapshot["spec"]["source"].get("persistentVolumeClaimName")
+    is_ready = (snapshot.get("status") or {}).get("readyToUse")
+    return [f"claim:{meta.namespace(snapshot)}/{name}"] if name and not is_ready else []
+
+
+def _of_claim(claim: Object) -> list[str]:
+    return [f"claim:{meta.key(claim)}"] if SOURCE in meta.finalizers(claim) else []
 
 
 def _of_content(content: Object) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from cluster.client import Client
+from cluster.controllers import finalizers
 from cluster.controllers.storage.provisioner import CLAIMS, VOLUMES, ProvisioningError
 from cluster.controllers.storage.snapshots import CONTENTS, SNAPSHOTS
 from cluster.machinery import meta, quantity
@@ -14,7 +15,17 @@ if TYPE_CHECKING:
     from cluster.csi.driver import Driver
 
 ALLOW_MODE_CHANGE = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
+CLONING = "provisioner.storage.kubernetes.io/cloning-protection"
+INDEX = "pending source"
 _RETRY_S = 2.0
+
+
+def pending_sources(claim: Object) -> list[str]:
+    """Return KIND:NAMESPACE/NAME for the data source of a claim that has no volume yet."""
+    source = claim["spec"].get("dataSource")
+    if not source or (claim.get("status") or {}).get("phase") != "Pending":
+        return []
+    return [f"{source['kind']}:{meta.namespace(claim)}/{source['name']}"]
 
 
 async def resolve(client: Client, driver: Driver, claim: Object) -> Any:
@@ -35,6 +46,7 @@ async def resolve(client: Client, driver: Driver, claim: Object) -> Any:
         volume = await client.get(VOLUMES, original["spec"]["volumeName"])
         if problem := why_not_cloned(claim, driver.name, original, volume):
             raise ProvisioningError(f"the source claim {name} {problem}")
+        await finalizers.add(client, CLAIMS, original, CLONING)
         resolved.volume.volume_id = volume["spec"]["csi"]["volumeHandle"]
     elif kind == "VolumeSnapshot" and source.get("apiGroup") == SNAPSHOTS.group:
         snapshot = await client.get(SNAPSHOTS, name, namespace)
@@ -51,7 +63,7 @@ async def resolve(client: Client, driver: Driver, claim: Object) -> Any:
 
 def why_not_cloned(claim: Object, driver: str, original: Object, volume: Object) -> str:
     """Return why `claim` cannot be a clone of the claim `original` and its volume, or ""."""
-    if original["metadata"].get("deletionTimestamp"):
+    if original["metadata"].get("deletionTimestamp") and CLONING not in meta.finalizers(original):
         return "is being deleted"
     if (volume["spec"].get("claimRef") or {}).get("uid") != original["metadata"]["uid"]:
         return f"is not bound to {meta.name(volume)}"
@@ -64,7 +76,9 @@ def why_not_cloned(claim: Object, driver: str, original: Object, volume: Object)
 
 def why_not_restored(claim: Object, driver: str, snapshot: Object, content: Object) -> str:
     """Return why a snapshot and its content cannot be restored to `claim`, or ""."""
-    if snapshot["metadata"].get("deletionTimestamp"):
+    # The deletion of a snapshot waits for the claims that were pending when it began.
+    deleted_at = snapshot["metadata"].get("deletionTimestamp")
+    if deleted_at and deleted_at < claim["metadata"]["creationTimestamp"]:
         return "is being deleted"
     if not is_bound(content, snapshot):
         return f"is not bound to {meta.name(content)}"

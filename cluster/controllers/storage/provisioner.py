@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.client import ClientError
+from cluster.controllers import finalizers
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.machinery import meta
 from cluster.machinery import volume_matching as matching
@@ -82,6 +83,10 @@ class Provisioner(Controller):
         """
         return True
 
+    def driver_of(self, volume: Object) -> str:
+        """Return the driver that reclaims a volume, or ""."""
+        return next(iter(_provisioners(volume)), "")
+
     async def make(
         self, name: str, claim: Object, storage_class: Object, node: str
     ) -> ProvisionedVolume:
@@ -115,7 +120,7 @@ class Provisioner(Controller):
             return None
         storage_class = self._classes.get(matching.class_of(claim))
         node = (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE, "")
-        if storage_class is None or (_waits(storage_class) and not node):
+        if storage_class is None or (waits_for_consumer(storage_class) and not node):
             return None
         return await self._attempt(claim, storage_class, node)
 
@@ -186,20 +191,23 @@ class Provisioner(Controller):
 
     async def _end(self, name: str) -> Result | None:
         volume = self._volumes.get(name)
-        if volume is None or not any(map(self.serves, made_by := _provisioners(volume))):
+        if volume is None or not self.serves(self.driver_of(volume)):
             return None
-        if not await self.is_here(made_by[0]):
+        deletes = volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
+        is_protected = self.finalizer in meta.finalizers(volume)
+        if not (deletes or is_protected):
+            return None
+        if not await self.is_here(self.driver_of(volume)):
             return Result(_LOOK_S)
-        metadata, spec = volume["metadata"], volume["spec"]
-        removed = spec.get("persistentVolumeReclaimPolicy") == "Delete"
-        released = (volume.get("status") or {}).get("phase") in ("Released", "Failed")
-        if removed and released and not metadata.get("deletionTimestamp"):
-            await self._delete(volume)
-        elif metadata.get("deletionTimestamp") and self.finalizer in metadata["finalizers"]:
-            bound = (volume.get("status") or {}).get("phase") == "Bound"
-            if bound or (removed and not await self._unmake(volume)):
-                return None
-            await self._let_go(volume)
+        phase = (volume.get("status") or {}).get("phase")
+        if volume["metadata"].get("deletionTimestamp"):
+            if is_protected and phase != "Bound" and (not deletes or await self._unmake(volume)):
+                await finalizers.remove(self.client, VOLUMES, volume, self.finalizer)
+        elif deletes and phase in ("Bound", "Released", "Failed"):
+            # Static and restored volumes are created without the finalizer.
+            await finalizers.add(self.client, VOLUMES, volume, self.finalizer)
+            if phase != "Bound":
+                await self._delete(volume)
         return None
 
     async def _unmake(self, volume: Object) -> bool:
@@ -219,11 +227,6 @@ class Provisioner(Controller):
             if error.code not in (404, 409):
                 raise
 
-    async def _let_go(self, volume: Object) -> None:
-        metadata = volume["metadata"]
-        kept = [each for each in metadata["finalizers"] if each != self.finalizer]
-        await self.client.update(VOLUMES, {**volume, "metadata": {**metadata, "finalizers": kept}})
-
 
 def _volume_name(claim: Object) -> str:
     return f"pvc-{claim['metadata']['uid']}"
@@ -234,7 +237,7 @@ def _provisioners(volume: Object) -> list[str]:
     return [name] if name else []
 
 
-def _waits(storage_class: Object) -> bool:
+def waits_for_consumer(storage_class: Object) -> bool:
     return storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
 
 

@@ -12,14 +12,15 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
-from cluster.machinery import local_volumes, meta, quantity
+from cluster.machinery import csi_names, local_volumes, meta, quantity
 from cluster.machinery.meta import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
-_RETRY_S = 5.0
-RESIZING, PENDING = "Resizing", "FileSystemResizePending"
+_RETRY_S, _INFEASIBLE_RETRY_S = 5.0, 300.0
+RESIZING, PENDING, ERROR = "Resizing", "FileSystemResizePending", "ControllerResizeError"
 PENDING_TEXT = (
     "Waiting for user to (re-)start a pod to finish file system resize of volume on node."
 )
@@ -27,18 +28,27 @@ PENDING_TEXT = (
 
 CONTROLLER, CONTROLLER_INFEASIBLE = "ControllerResizeInProgress", "ControllerResizeInfeasible"
 NODE, NODE_INFEASIBLE = "NodeResizePending", "NodeResizeInfeasible"
+_ON_NODE = (NODE, "NodeResizeInProgress")
+
+
+class Expansion(NamedTuple):
+    size: str
+    """The volume's new size, which may exceed the request."""
+    on_node: bool
+    """Whether the node must resize the volume too."""
 
 
 class NotExpanded(Exception):
     """The expansion failed. The error becomes an event and is retried."""
 
-    def __init__(self, text: str, *, is_infeasible: bool = False) -> None:
+    def __init__(self, text: str, *, is_final: bool = False, is_infeasible: bool = False) -> None:
         """Create the error.
 
-        `is_infeasible` means that the volume can never reach the requested size.
+        `is_final` means that the driver has stopped trying, and `is_infeasible` that the volume can
+        never reach the requested size.
         """
         super().__init__(text)
-        self.is_infeasible = is_infeasible
+        self.is_final, self.is_infeasible = is_final, is_infeasible
 
 
 class VolumeExpander(Controller):
@@ -62,9 +72,9 @@ class VolumeExpander(Controller):
         """Whether this controller can reach the driver. If not, the driver may have a sidecar."""
         return True
 
-    async def expand(self, volume: Object, size: str) -> bool:
-        """Expand a volume and return whether the node must resize it too. Raises NotExpanded."""
-        return True
+    async def expand(self, volume: Object, size: str) -> Expansion:
+        """Expand a volume. Raises NotExpanded."""
+        return Expansion(size, on_node=True)
 
     async def reconcile(self, key: str) -> Result | None:
         claim = self._claims.get(key)
@@ -73,56 +83,69 @@ class VolumeExpander(Controller):
         volume = self._volumes.get(claim["spec"].get("volumeName") or "")
         if volume is None or not self.serves(volume) or not is_bound(claim, volume):
             return None
-        if not is_due(claim, volume):
+        if not (size := next_size(claim, volume)):
             return None
         if not await self.is_here(volume):
             return Result(_RETRY_S)
-        wanted = claim["spec"]["resources"]["requests"]["storage"]
-        return await self._grow(claim, volume, wanted)
+        return await self._grow(await self._begin(claim, size), volume, size)
 
-    async def _grow(self, claim: Object, volume: Object, wanted: str) -> Result | None:
-        now_s = self.clock.wall()
-        claim = await self._begin(claim, wanted, now_s)
-        try:
-            on_node = await self.expand(volume, wanted)
-        except NotExpanded as error:
-            if error.is_infeasible:
-                await self._set_step(claim, wanted, CONTROLLER_INFEASIBLE)
-            text = f"resize volume {meta.name(volume)} failed: {error}"
-            self.events.event(claim, "Warning", "VolumeResizeFailed", text)
-            return Result(_RETRY_S)
-        spec = {"capacity": {**volume["spec"]["capacity"], "storage": wanted}}
-        # Update the claim first: a node that sees the new size may finish before the next write.
-        await self._tell(claim, wanted, now_s, on_node=on_node)
-        await self.client.patch(VOLUMES, meta.name(volume), {"spec": spec})
-        return None
-
-    async def _begin(self, claim: Object, size: str, now_s: float) -> Object:
-        if meta.condition_is(claim, RESIZING) and _is_at(claim, size, CONTROLLER_INFEASIBLE):
+    async def _begin(self, claim: Object, size: str) -> Object:
+        if _progress(claim) in ((CONTROLLER, size), (CONTROLLER_INFEASIBLE, size)):
             return claim  # The expansion is being retried.
-        new = copy.deepcopy(claim)
-        meta.set_condition(new, {"type": RESIZING, "status": "True"}, now_s)
-        return await self._set_step(new, size, CONTROLLER)
-
-    async def _set_step(self, claim: Object, size: str, step: str) -> Object:
-        new = copy.deepcopy(claim)
-        _note_step(new["status"], size, step)
+        new = without_conditions(claim, ERROR)
+        meta.set_condition(new, {"type": RESIZING, "status": "True"}, self.clock.wall())
+        _note_step(new["status"], size, CONTROLLER)
         return await self.client.update(CLAIMS, new, subresource="status")
 
-    async def _tell(self, claim: Object, size: str, now_s: float, *, on_node: bool) -> None:
-        new = copy.deepcopy(claim)
-        status = new["status"]
-        _note_step(status, size, NODE if on_node else "")
-        status["conditions"] = [c for c in status["conditions"] if c["type"] != RESIZING]
-        if on_node:
+    async def _grow(self, claim: Object, volume: Object, size: str) -> Result | None:
+        try:
+            expansion = await self.expand(volume, size)
+        except NotExpanded as error:
+            text = f"resize volume {meta.name(volume)} failed: {error}"
+            self.events.event(claim, "Warning", "VolumeResizeFailed", text)
+            await self._record_failure(claim, size, error)
+            return Result(_INFEASIBLE_RETRY_S if error.is_infeasible else _RETRY_S)
+        # Update the claim first: a node that sees the new size may finish before the next write.
+        await self._record_success(claim, size, expansion)
+        patch = {"spec": {"capacity": {"storage": expansion.size}}}
+        await self.client.patch(VOLUMES, meta.name(volume), patch)
+        return None
+
+    async def _record_failure(self, claim: Object, size: str, error: NotExpanded) -> None:
+        new = copy.deepcopy(claim) if error.is_final else without_conditions(claim, ERROR)
+        # Each write causes a retry, so a message with a request ID must not be written again.
+        if error.is_final and not meta.condition_is(claim, ERROR):
+            condition = {"type": ERROR, "status": "True", "message": str(error)}
+            meta.set_condition(new, condition, self.clock.wall())
+        _note_step(
+            new["status"], size, CONTROLLER_INFEASIBLE if error.is_infeasible else CONTROLLER
+        )
+        if new != claim:
+            await self.client.update(CLAIMS, new, subresource="status")
+
+    async def _record_success(self, claim: Object, size: str, expansion: Expansion) -> None:
+        new = without_conditions(claim, RESIZING, ERROR)
+        annotations = new["metadata"].setdefault("annotations", {})
+        _note_step(new["status"], size, NODE if expansion.on_node else "")
+        if expansion.on_node:
+            annotations.pop(csi_names.NO_NODE_EXPANSION, None)
             condition = {"type": PENDING, "status": "True", "message": PENDING_TEXT}
-            meta.set_condition(new, condition, now_s)
+            meta.set_condition(new, condition, self.clock.wall())
             text = "Require file system resize of volume on node"
             self.events.event(claim, "Normal", "FileSystemResizeRequired", text)
         else:
-            status["capacity"] = {**(status.get("capacity") or {}), "storage": size}
+            annotations[csi_names.NO_NODE_EXPANSION] = "true"
+            new["status"].setdefault("capacity", {})["storage"] = expansion.size
             self.events.event(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
         await self.client.update(CLAIMS, new, subresource="status")
+
+
+def without_conditions(claim: Object, *types: str) -> Object:
+    """Return a copy of a claim that lacks the conditions of these types."""
+    new = copy.deepcopy(claim)
+    conditions = new["status"].get("conditions") or ()
+    new["status"]["conditions"] = [each for each in conditions if each["type"] not in types]
+    return new
 
 
 def _note_step(status: Object, size: str, step: str) -> None:
@@ -135,22 +158,29 @@ def _note_step(status: Object, size: str, step: str) -> None:
     status["allocatedResourceStatuses"] = {name: each for name, each in statuses.items() if each}
 
 
-def _is_at(claim: Object, size: str, step: str) -> bool:
+def _progress(claim: Object) -> tuple[str, str]:
+    """Return the step and the size of a claim's latest expansion. Either may be ""."""
     status = claim["status"]
     steps, sizes = status.get("allocatedResourceStatuses"), status.get("allocatedResources")
-    return (steps or {}).get("storage") == step and (sizes or {}).get("storage") == size
+    return (steps or {}).get("storage", ""), (sizes or {}).get("storage", "")
 
 
-def is_due(claim: Object, volume: Object) -> bool:
-    """Whether a claim needs a resize.
+def next_size(claim: Object, volume: Object) -> str:
+    """Return the size to request from the driver now, or "".
 
-    This is the case if it requests more than the volume has, or has lowered its request after an
-    infeasible resize.
+    An expansion must finish, or fail for certain, before the next one begins. Otherwise the volume
+    could grow beyond the size that is charged to the quota.
     """
-    wanted = quantity.parse(claim["spec"]["resources"]["requests"]["storage"])
-    has = quantity.parse(volume["spec"]["capacity"]["storage"])
-    statuses = (claim.get("status") or {}).get("allocatedResourceStatuses") or {}
-    return wanted > has or (wanted < has and statuses.get("storage") == NODE_INFEASIBLE)
+    requested: str = claim["spec"]["resources"]["requests"]["storage"]
+    step, allocated = _progress(claim)
+    allocated = allocated or requested
+    if step == CONTROLLER and not meta.condition_is(claim, ERROR):
+        return allocated
+    if step == NODE_INFEASIBLE and quantity.parse(requested) < quantity.parse(allocated):
+        return requested
+    size = allocated if step in _ON_NODE else requested
+    capacity = volume["spec"]["capacity"]["storage"]
+    return size if quantity.parse(size) > quantity.parse(capacity) else ""
 
 
 def claim_of(volume: Object) -> Iterable[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from cluster.controllers import pods
+from cluster.controllers import finalizers, pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -93,15 +93,10 @@ async def _keep(
     controller: Controller, resource: str, obj: Object, finalizer: str, used: bool
 ) -> None:
     """Add the protection finalizer, or remove it once a terminating object is no longer in use."""
-    present: list[str] = obj["metadata"].get("finalizers") or []
-    if pods.is_deleting(obj) and not used and finalizer in present:
-        wanted = [each for each in present if each != finalizer]
-    elif not pods.is_deleting(obj) and finalizer not in present:
-        wanted = [*present, finalizer]
-    else:
-        return
-    metadata = {**obj["metadata"], "finalizers": wanted}
-    await controller.client.update(resource, {**obj, "metadata": metadata})
+    if not pods.is_deleting(obj):
+        await finalizers.add(controller.client, resource, obj, finalizer)
+    elif not used:
+        await finalizers.remove(controller.client, resource, obj, finalizer)
 
 
 def claims_of(pod: Object) -> Iterable[str]:

@@ -9,7 +9,7 @@ import copy
 from collections.abc import Iterable, Sequence
 
 from cluster.client.pods import patch_status
-from cluster.controllers import pods
+from cluster.controllers import finalizers, pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.removal import remove
 from cluster.machinery import meta, pod_claims
@@ -81,14 +81,18 @@ class ResourceClaimController(Controller):
 
     async def _make(self, pod: Object) -> None:
         """Create the claims for a pod's templates and record their names in its status."""
-        made = {
-            each["name"]: await self._made(pod, each)
-            for each in pod["spec"].get("resourceClaims") or ()
-            if each.get("resourceClaimTemplateName")
-        }
-        told = [{"name": name, "resourceClaimName": claim} for name, claim in made.items()]
-        if told and told != ((pod.get("status") or {}).get("resourceClaimStatuses") or []):
-            await patch_status(self.client, pod, {"resourceClaimStatuses": told})
+        recorded = (pod.get("status") or {}).get("resourceClaimStatuses") or []
+        statuses = {each["name"]: each for each in recorded}
+        owned = set(map(meta.name, self._claims.by_index("owner", pod["metadata"]["uid"])))
+        for entry in pod["spec"].get("resourceClaims") or ():
+            name = entry["name"]
+            # A status without a claim's name means that the pod needs no claim.
+            if name in statuses and statuses[name].get("resourceClaimName") in (None, *owned):
+                continue
+            if entry.get("resourceClaimTemplateName"):
+                statuses[name] = {"name": name, "resourceClaimName": await self._made(pod, entry)}
+        if list(statuses.values()) != recorded:
+            await patch_status(self.client, pod, {"resourceClaimStatuses": list(statuses.values())})
 
     async def _reserve(self, pod: Object) -> None:
         """Reserve the allocated claims of a pod that was bound without the scheduler."""
@@ -150,7 +154,7 @@ class ResourceClaimController(Controller):
         # The scheduler adds the finalizer before it allocates, so keep the finalizer in between.
         is_over = (releases or deleting) and not (claim.get("status") or {}).get("allocation")
         if protected and not staying and is_over:
-            claim = await self._unprotect(claim)
+            claim = await finalizers.remove(self.client, CLAIMS, claim, FINALIZER)
         if not staying and not deleting:
             await self._delete_of_done_pod(claim)
 
@@ -178,12 +182,6 @@ class ResourceClaimController(Controller):
             for part in ("reservedFor", "allocation", "devices"):
                 status.pop(part, None)
         return await self.client.update(CLAIMS, changed, subresource="status")
-
-    async def _unprotect(self, claim: Object) -> Object:
-        changed = copy.deepcopy(claim)
-        finalizers = changed["metadata"]["finalizers"]
-        changed["metadata"]["finalizers"] = [f for f in finalizers if f != FINALIZER]
-        return await self.client.update(CLAIMS, changed)
 
     async def _delete_of_done_pod(self, claim: Object) -> None:
         """Delete a finished pod's claim. The garbage collector handles deleted pods."""

@@ -6,6 +6,7 @@ Each driver reports its ID for this node, the node's topology and its volume lim
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -15,6 +16,7 @@ from actors.tasks import Tasks
 from cluster.client import Client, ClientError
 from cluster.csi.sockets import Socket
 from cluster.kubelet.host.plugin_registry import Plugin, PluginRefused
+from cluster.machinery.csi_names import NODE_IDS
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -81,7 +83,7 @@ class CsiDrivers:
             info = await driver.call(csi_pb2.NodeGetInfoRequest())
             if [entry(driver.name, info)] != self._told.get(driver.name):
                 await self._tell(driver.name, info)
-        except (ApiError, ClientError, CsiError) as error:
+        except (ApiError, ClientError, CsiError, PluginRefused) as error:
             log.warning("failed to refresh the node info of CSI driver %s: %s", driver.name, error)
 
     async def add(self, plugin: Plugin) -> None:
@@ -118,9 +120,9 @@ class CsiDrivers:
         csi_node = await self._csi_node()
         others = [d for d in csi_node["spec"].get("drivers") or () if d["name"] != name]
         spec = {"drivers": others if info is None else [*others, entry(name, info)]}
-        if info is not None and info.accessible_topology.segments:
-            labels = dict(info.accessible_topology.segments)
-            await self._client.patch("nodes", self._node, {"metadata": {"labels": labels}})
+        topology = {} if info is None else dict(info.accessible_topology.segments)
+        patch = node_patch(await self._client.get("nodes", self._node), spec["drivers"], topology)
+        await self._client.patch("nodes", self._node, patch)
         await self._client.update(CSI_NODES, {**csi_node, "spec": spec})
         self._told[name] = spec["drivers"][-1:] if info is not None else []
 
@@ -135,6 +137,20 @@ class CsiDrivers:
         head = {"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata}
         made: Object = await self._client.create(CSI_NODES, {**head, "spec": {"drivers": []}})
         return made
+
+
+def node_patch(node: Object, entries: list[Object], topology: dict[str, str]) -> Object:
+    """Return the patch for the drivers' IDs and a new driver's topology. Raises PluginRefused."""
+    labels = node["metadata"].get("labels") or {}
+    for key, value in topology.items():
+        if labels.get(key, value) != value:
+            raise PluginRefused(
+                f"detected topology value collision: the driver reports {key}={value}, "
+                f"but the node's label is {labels[key]}"
+            )
+    ids = {each["name"]: each["nodeID"] for each in entries}
+    text = json.dumps(ids, sort_keys=True, separators=(",", ":")) if ids else None
+    return {"metadata": {"labels": topology, "annotations": {NODE_IDS: text}}}
 
 
 def entry(name: str, info: Any) -> Object:

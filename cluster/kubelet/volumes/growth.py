@@ -13,7 +13,7 @@ import logging
 
 from cluster.client import Client
 from cluster.kubelet.volumes.plugin import MountedVolume, NotExpanded, Plugin, VolumeSpec
-from cluster.machinery import meta, quantity
+from cluster.machinery import csi_names, meta, quantity
 from cluster.machinery.meta import Object
 
 log = logging.getLogger(__name__)
@@ -23,7 +23,7 @@ CLAIMS = "persistentvolumeclaims"
 ERROR = "NodeResizeError"
 PENDING, IN_PROGRESS = "NodeResizePending", "NodeResizeInProgress"
 INFEASIBLE = "NodeResizeInfeasible"
-_DONE = ("Resizing", "FileSystemResizePending", ERROR)
+_DONE = ("Resizing", "FileSystemResizePending", "ControllerResizeError", ERROR)
 
 
 def is_due(claim: Object, volume: Object) -> bool:
@@ -61,6 +61,21 @@ async def follow(client: Client, plugin: Plugin, wanted: VolumeSpec, placed: Mou
         log.info("cannot expand volume %s yet: %s", wanted.identity, error.strerror)
     else:
         await _tell(client, claim, _grown(claim, volume))
+
+
+async def catch_up(plugin: Plugin, wanted: VolumeSpec, placed: MountedVolume, size: str) -> str:
+    """Expand a shared volume whose claim another node has already marked as expanded.
+
+    `size` is the result of the previous call for this mount, or "". Return the claim's capacity.
+    """
+    claim = wanted.claim
+    if claim is None or "ReadWriteMany" not in (claim["spec"].get("accessModes") or ()):
+        return ""
+    capacity: str = ((claim.get("status") or {}).get("capacity") or {}).get("storage", "")
+    is_needed = csi_names.NO_NODE_EXPANSION not in (claim["metadata"].get("annotations") or {})
+    if size not in ("", capacity) and is_needed and not wanted.read_only:
+        await plugin.expand(wanted, placed)
+    return capacity
 
 
 def _grown(claim: Object, volume: Object) -> Object:

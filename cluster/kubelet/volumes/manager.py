@@ -69,6 +69,8 @@ class VolumeManager:
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._prepared, self._preparing = set(prepared.directories(data_dir)), asyncio.Lock()
         self._verified: set[tuple[str, str]] = set()
+        self._sizes: dict[tuple[str, str], str] = {}
+        """The capacity to which this node has expanded each pod's shared volumes."""
         self._made: set[tuple[str, str]] = set()
         """The volumes that this kubelet has set up. Older ones are redone, in case of a reboot."""
 
@@ -207,6 +209,9 @@ class VolumeManager:
                 self._placements.put(placed, ready=True)
             if self._client is not None and wanted.claim is not None:
                 await growth.follow(self._client, plugin, wanted, placed)
+                key = placed.pod_uid, placed.name
+                size = self._sizes.get(key, "")
+                self._sizes[key] = await growth.catch_up(plugin, wanted, placed, size)
 
     async def _make(self, plugin: Plugin, wanted: VolumeSpec, placed: MountedVolume) -> None:
         key = placed.pod_uid, placed.name
@@ -338,6 +343,7 @@ class VolumeManager:
                 await plugin.tear_down(placed, last=not self._placements.others(placed))
                 self._placements.drop(placed)
             self._verified.discard((uid, placed.name))
+            self._sizes.pop((uid, placed.name), None)
             self._made.discard((uid, placed.name))
             if not self._placements.others(placed):
                 self._locks.pop(placed.storage, None)

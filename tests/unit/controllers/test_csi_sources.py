@@ -12,7 +12,8 @@ DELETED = {"uid": "source", "deletionTimestamp": "2026-01-01T00:00:00Z"}
 
 def claim(size: str = "1Gi", **spec: Any) -> Object:
     resources = {"requests": {"storage": size}}
-    return {"metadata": {"uid": "source"}, "spec": {"resources": resources, **spec}}
+    metadata = {"uid": "source", "creationTimestamp": "2026-01-02T00:00:00Z"}
+    return {"metadata": metadata, "spec": {"resources": resources, **spec}}
 
 
 def test_a_clone_must_match_its_source() -> None:
@@ -41,6 +42,7 @@ def test_a_restored_claim_must_match_its_snapshot() -> None:
     assert "at least 1Gi" in problem(claim("1Mi"))
     assert "driver other" in problem(claim(), "other")
     assert "deleted" in problem(claim(), **DELETED)
+    assert problem(claim(), deletionTimestamp="2026-01-03T00:00:00Z") == ""
     assert "not bound" in problem(claim(), uid="other")
     assert "volumeMode" in problem(claim(volumeMode="Block"))
     content["metadata"]["annotations"] = {csi_sources.ALLOW_MODE_CHANGE: "true"}

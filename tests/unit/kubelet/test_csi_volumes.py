@@ -15,6 +15,8 @@ from bound_claims import BoundClaim, claim_volume
 from cluster.csi import csi_pb2 as pb
 from cluster.csi.driver import CsiError
 from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.host.plugin_registry import PluginRefused
+from cluster.kubelet.volumes.csi_drivers import node_patch
 from cluster.kubelet.volumes.manager import NotMounted, VolumeManager
 from cluster.kubelet.volumes.plugins.csi import Csi
 from cluster.kubelet.volumes.plugins.csi_facts import CsiFacts
@@ -43,6 +45,7 @@ class Driver:
         self.asked.append(request)
         if code := self.errors.get(self.calls()[-1]):
             raise CsiError(self.calls()[-1], code, "")
+        return pb.NodeExpandVolumeResponse()  # No other response is read.
 
     def calls(self) -> list[str]:
         names = (type(request).__name__ for request in self.asked)
@@ -188,3 +191,34 @@ def test_a_pod_runs_if_its_volume_cannot_be_expanded_while_in_use(tmp_path: Path
     asyncio.run(manager(tmp_path, driver, api).set_up(pod(volumes=[claim_volume()]), {}))
     assert driver.calls() == ["Publish", "Expand"]
     assert driver.asked[-1].staging_target_path == ""
+
+
+@pytest.mark.parametrize(("mode", "calls"), [("ReadWriteMany", 1), ("ReadWriteOnce", 0)])
+def test_each_node_expands_a_shared_volume(tmp_path: Path, mode: str, calls: int) -> None:
+    driver, api = Driver(RPC.EXPAND_VOLUME), BoundClaim(csi=SOURCE)
+    api.claim["spec"]["accessModes"] = [mode]
+    volumes = manager(tmp_path, driver, api)
+    for size in ("1Gi", "2Gi", "2Gi"):
+        api.claim["status"]["capacity"] = api.volume["spec"]["capacity"] = {"storage": size}
+        asyncio.run(volumes.set_up(pod(volumes=[claim_volume()]), {}))
+        volumes.look_again("u")
+    assert driver.calls().count("Expand") == calls
+
+
+def test_mounts_are_described_in_upstreams_files(tmp_path: Path) -> None:
+    volumes = manager(tmp_path, Driver(RPC.STAGE_UNSTAGE_VOLUME), BoundClaim(csi=SOURCE))
+    asyncio.run(volumes.set_up(pod(volumes=[claim_volume()]), {}))
+    files = sorted(tmp_path.rglob("vol_data.json"))
+    staged, published = (json.loads(file.read_text()) for file in files)
+    assert staged == {"driverName": Driver.name, "volumeHandle": "h"}
+    assert published.items() > (staged | {"specVolID": "pv"}).items()
+    asyncio.run(volumes.tear_down("u"))
+    assert not files[0].parent.exists()
+
+
+def test_a_driver_cannot_move_a_node_to_another_zone() -> None:
+    node, entries = {"metadata": {"labels": {"zone": "a"}}}, [{"name": "d", "nodeID": "1"}]
+    annotations = node_patch(node, entries, {"zone": "a"})["metadata"]["annotations"]
+    assert annotations == {"csi.volume.kubernetes.io/nodeid": '{"d":"1"}'}
+    with pytest.raises(PluginRefused, match="zone=b"):
+        node_patch(node, entries, {"zone": "b"})

@@ -7,8 +7,10 @@ import errno
 import hashlib
 import os
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from actors import state_files
 from cluster.client import Client
 from cluster.kubelet.volumes import claims, ownership
 from cluster.kubelet.volumes.csi_drivers import CsiDrivers
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
 _ONE_NODE = "ReadWriteOnceWithFSType"
 _RESOURCE_EXHAUSTED = 8
 """gRPC's code for a node that has reached its volume limit."""
+_DATA_FILE = "vol_data.json"
+"""Describes the volume that is mounted next to the file. Some drivers and backup tools read it."""
 ATTACHMENTS = "volumeattachments.storage.k8s.io"
 
 
@@ -202,7 +206,8 @@ class Csi:
             secrets=await self._facts.secrets(csi.get("nodeStageSecretRef"), wanted),
             volume_context=csi.get("volumeAttributes") or {},
         )
-        await _mount(driver, request, staging)
+        data = {"driverName": driver.name, "volumeHandle": request.volume_id}
+        await _mount(driver, request, staging, Path(staging).with_name(_DATA_FILE), data)
 
     async def _publish(
         self, driver: Driver, wanted: VolumeSpec, placed: MountedVolume, common: Mapping[str, Any]
@@ -218,7 +223,17 @@ class Csi:
             secrets=secrets,
             volume_context=attributes,
         )
-        await _mount(driver, request, os.path.dirname(placed.path))
+        node = wanted.pod["spec"].get("nodeName", "")
+        data = {
+            "driverName": driver.name,
+            "volumeHandle": request.volume_id,
+            "specVolID": wanted.identity if wanted.volume else wanted.name,
+            "nodeName": node,
+            "attachmentID": csi_names.attachment_name(driver.name, request.volume_id, node),
+            "volumeLifecycleMode": "Persistent" if wanted.volume else "Ephemeral",
+        }
+        directory = os.path.dirname(placed.path)
+        await _mount(driver, request, directory, Path(directory, _DATA_FILE), data)
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
         """Unpublish and unstage a volume. Raises OSError while the driver is missing or fails.
@@ -247,7 +262,8 @@ class Csi:
         except (CsiError, NotReady) as error:
             raise OSError(str(error)) from error
         self._facts.forget(placed.pod_uid)
-        if last:
+        if last and staging:
+            Path(staging).with_name(_DATA_FILE).unlink(missing_ok=True)
             with contextlib.suppress(OSError):  # Some drivers keep their own files there.
                 os.rmdir(os.path.dirname(staging))
 
@@ -309,7 +325,9 @@ async def _staging_path(driver: Driver, placed: MountedVolume) -> str:
     return driver.seen(placed.details["staging"]) if stages else ""
 
 
-async def _mount(driver: Driver, request: Any, directory: str) -> None:
+async def _mount(
+    driver: Driver, request: Any, directory: str, data_file: Path, data: Object
+) -> None:
     """Stage or publish a volume. `directory` remains if any such call may have succeeded.
 
     A driver that rejects a volume often rejects its teardown too, which would block the pod's
@@ -320,10 +338,12 @@ async def _mount(driver: Driver, request: Any, directory: str) -> None:
     is_first = not _is_listed(directory)
     if is_first:
         os.makedirs(directory, mode=0o750)
+        state_files.write_disposable_json(data_file, data)
     try:
         await driver.call(request)
     except CsiError as error:
         if is_first and error.is_final:
+            data_file.unlink(missing_ok=True)
             with contextlib.suppress(OSError):  # The driver has left something to tear down.
                 os.rmdir(directory)
         raise
