@@ -30,10 +30,21 @@ def enter(root: Path, scratch: Path) -> None:
     _merge(Path("/usr"), [root / "usr", Path("/usr")], scratch / "usr")
     _merge(Path("/etc"), [Path("/etc"), root / "etc"], scratch / "etc")
     # containerd, runc, `ip netns` and fontconfig create directories here, and never delete them.
-    for directory in ("/run", "/opt", "/var/cache"):
+    for directory in ("/run", "/var/cache"):
         _discard_new_entries(Path(directory).resolve())
+    # Without root, pods of earlier releases cannot use a system directory that contains mounts.
+    if Path("/opt").is_dir() and _file_system("/opt") != "overlay":
+        (scratch / "empty").mkdir()
+        _merge(Path("/opt"), [scratch / "empty", Path("/opt")], scratch / "opt")
+    else:
+        _discard_new_entries(Path("/opt").resolve())
     subprocess.run(["ldconfig", "-X"], check=True)
     os.chdir(os.getcwd())
+
+
+def _file_system(top_directory: str) -> str | None:
+    file_systems = dict(host_mounts.mounts())
+    return file_systems.get(top_directory, file_systems.get("/"))
 
 
 def _merge(target: Path, layers: list[Path], scratch: Path) -> None:
@@ -42,7 +53,7 @@ def _merge(target: Path, layers: list[Path], scratch: Path) -> None:
     file_systems = dict(host_mounts.mounts())
     below = [path for path in (*map(Path, file_systems), PROJECT) if target in path.parents]
     with _kept_visible(below):
-        if file_systems.get(str(target), file_systems.get("/")) == "overlay":
+        if _file_system(str(target)) == "overlay":
             # Overlays can be stacked only twice, and pods need the second level.
             for layer in reversed(layers):
                 copy = ["cp", "-ax", "--remove-destination", f"{layer}/.", str(scratch)]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
+from pathlib import Path
 from typing import Any
 
 import debian_image
@@ -19,7 +21,7 @@ pytestmark = [
     pytest.mark.cluster,
     pytest.mark.more,
     pytest.mark.timeout(1800),
-    pytest.mark.needs("host-profiles", "mmdebstrap", "cc", "runc", "uv", "x86-64"),
+    pytest.mark.needs("host-profiles", "mmdebstrap", "cc", "runc", "proot", "uv", "x86-64"),
 ]
 PROBE_COUNT = 48
 MODES = {
@@ -29,10 +31,22 @@ MODES = {
     "subordinate-ids": ("user", "builtin", ""),
     "single-id": ("user-single-id", "auto", ""),
     "no-namespaces": ("restricted", "auto", "not_loopback"),
+    "proot": ("restricted", "proot", "not_loopback"),
 }
 
 
+def mount_cgroups(hosts: Hosts) -> None:
+    """Give an emulated host the real host's cgroups, without which runc does not start."""
+    for line in Path("/proc/self/mounts").read_text().splitlines():
+        source, target, kind, options, *_ = line.split()
+        if target.startswith("/sys/fs/cgroup"):
+            mount = ["mount", "--mkdir", "-t", kind, "-o", f"{options},rw", source, target]
+            subprocess.run([*hosts.as_root(1), *mount], check=True)
+
+
 def up(hosts: Hosts, executor: str) -> Machine:
+    if executor == "runc":
+        mount_cgroups(hosts)
     user = login(hosts)
     shutil.copytree(debian_image.PROBES, hosts.shared / "probes")
     image = shutil.copy(debian_image.archive(), hosts.shared)

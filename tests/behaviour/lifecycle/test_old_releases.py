@@ -15,6 +15,7 @@ import pytest
 from node_cluster import IDLE
 from other_user import PROJECT
 from patience import eventually, seconds
+from profile_hosts import login, profile_hosts
 from ray_machines import Machine
 from stateful_cluster import StatefulCluster, temporary
 
@@ -169,6 +170,45 @@ def test_an_upgrade_on_several_hosts_records_the_id_of_the_store(tmp_path: Path)
         head.raykube("upgrade")
         assert spec_file.read(directory).store_ids
         assert "c2VjcmV0" in head.kubectl("get", "secret", "kept", "-o", "json")
+
+
+@pytest.mark.more
+@pytest.mark.needs("host-profiles", "proot", "x86-64")
+def test_containers_under_proot_survive_an_upgrade_and_proot_stays_available() -> None:
+    with profile_hosts("restricted", 1, ray=False, registry=False) as hosts:
+        user, installation = login(hosts), StatefulCluster(hosts.shared)
+        install(installation, BEFORE_STORE_IDS)
+        raykube = ("env", f"PYTHONPATH={installation.environment['PYTHONPATH']}", "raykube")
+
+        def start(name: str, *options: str) -> int:
+            """Start a pod, and return the number of proot processes."""
+            user.kubectl(
+                "run", name, f"--image={IMAGE}", *options, "--command", "--", "sh", "-c", IDLE
+            )
+            eventually(lambda: "Running" in user.kubectl("get", "pod", name), usual_s=60)
+            return int(user.tried("pgrep", "-cx", "proot").stdout)
+
+        user.run(*raykube, "up", "--nodes=1", "--members=1", "--no-ingress")
+        user.run(
+            *raykube, "images", "load", str(image_archives.busybox(hosts.shared / "a.tar", IMAGE))
+        )
+        assert start("before") == 1
+        user.kubectl("exec", "before", "--", "sh", "-c", "echo kept > /file")
+        install(installation)
+        user.run(*raykube, "upgrade")
+        manifest = hosts.shared / "class.yaml"
+        manifest.write_text(
+            "apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {name: p}\nhandler: proot"
+        )
+        user.kubectl("create", "-f", str(manifest))
+        assert start("traced") == 1
+        assert start("chosen", '--overrides={"spec": {"runtimeClassName": "p"}}') == 2
+        assert user.kubectl("exec", "before", "--", "cat", "/file") == "kept\n"
+        for name in ("before", "traced", "chosen"):
+            assert "media" in user.kubectl("exec", name, "--", "cat", "/etc/group")
+        user.kubectl("delete", "pods", "--all")
+        eventually(lambda: user.tried("pgrep", "-x", "proot").returncode)
+        user.run(*raykube, "down")
 
 
 OPTIONS = """
