@@ -41,6 +41,12 @@ e2e | e2e-network)
     options+=("--focus=$separate")
     up+=(--node-network own)
   fi
+  cat >"$work/kubelet.yaml" <<EOF
+apiVersion: kubelet.config.k8s.io/v1beta1
+kind: KubeletConfiguration
+ociHandlers: {test-handler: [runc]}  # The tests of RuntimeClasses expect this handler.
+EOF
+  up+=(--kubelet-config "$work/kubelet.yaml")
   arguments+=(--num-nodes 3)  # Otherwise the tests that need several nodes skip themselves.
   "${up[@]}" --nodes 3 --node-label=topology.kubernetes.io/zone={a@node-0,b@node-1,c@node-2}
   # This is kind's filter, without the conformance tests and those that need SSH or a cloud.

@@ -264,3 +264,11 @@ def test_the_hosts_files_never_replace_a_damaged_loaded_image(
     unpacked = asyncio.run(images.prepare("app:1"))
     os.close(unpacked.lock)
     assert Path(unpacked.layers[0], "a").read_bytes() == b"1"
+
+
+def test_the_file_of_a_killed_load_is_collected(tmp_path: Path) -> None:
+    for name in ("new-killed", "new-running"):
+        (tmp_path / name).write_text("part of a layer")
+    os.utime(tmp_path / "new-killed", (0, 0))
+    ImageStore(str(tmp_path)).collect()
+    assert [path.name for path in tmp_path.glob("new-*")] == ["new-running"]
