@@ -7,7 +7,8 @@ The verbs are `picture`, `status`, `kill {name, hold_s}`, `release {name}`,
 `restart {name, hold_s}`,
 `configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
 `replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on the actor's
-host), `spec {name}`, `update {actor}` (for its next start) and `stop`.
+host), `spec {name}`, `update {actor}` (for its next start), `application` (see `ray_application`)
+and `stop`.
 """
 
 from __future__ import annotations

@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from actors import failures
@@ -153,3 +155,18 @@ async def alongside(*works: Awaitable[Any]) -> AsyncIterator[list[asyncio.Future
         await end(*tasks)
         for task in tasks:
             _tell_unseen(task)
+
+
+async def in_new_thread(work: Callable[[], T]) -> T:
+    """Run `work` in a thread of its own, so that a call that hangs delays no other call or exit."""
+    result: Future[T] = Future()
+
+    def run() -> None:
+        if result.set_running_or_notify_cancel():
+            try:
+                result.set_result(work())
+            except Exception as error:
+                result.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return await asyncio.wrap_future(result)

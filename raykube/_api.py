@@ -10,9 +10,11 @@ from actors.version import VERSION
 from cluster.handle.async_cluster import AsyncCluster
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
+from cluster.handle.experiments import ExperimentFailed, ExperimentUndecided
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
 from cluster.handle.process import AsyncProcess, Process
+from cluster.handle.user_functions import Step
 from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import AlreadyExists
@@ -25,8 +27,11 @@ __all__ = [
     "AsyncProcess",
     "Cluster",
     "CommandFailed",
+    "ExperimentFailed",
+    "ExperimentUndecided",
     "Pod",
     "Process",
+    "Step",
     "__version__",
     "connect",
     "runtime_env",
@@ -35,7 +40,7 @@ __all__ = [
 __version__ = VERSION
 
 # Pickles then load these classes through `raykube`, which works next to a user's cluster.py.
-for _pickled in (Cluster, ApiError, CommandFailed):
+for _pickled in (Cluster, ApiError, CommandFailed, ExperimentFailed, ExperimentUndecided):
     _pickled.__module__ = "raykube"
 
 

@@ -20,7 +20,7 @@ from actors import added, component, control, discovery, files, overrides, repli
 from actors.component import ActorSpec
 from actors.errors import ActorError, HostUnavailable
 from actors.fencing import Fence, Term, Verdict
-from actors.hosts import priority, ray_head, ray_memory, ray_process, ray_takeover
+from actors.hosts import priority, ray_application, ray_head, ray_memory, ray_process, ray_takeover
 from actors.hosts.helper_programs import prepare_process
 from actors.hosts.ray_actors import RayHost, killed_for_memory
 from actors.hosts.ray_calls import ask
@@ -222,6 +222,8 @@ class SupervisorShell:
                 machine = Machine.pinned(self._supervisor.spec(str(request["name"])).host)
                 function, arguments = str(request["function"]), list(request["arguments"])
                 return await asyncio.to_thread(ask, machine, function, *arguments)
+            case "application":
+                return await asyncio.to_thread(ray_application.serve, request)
             case "spec":
                 return added.to_dict(self._supervisor.spec(str(request["name"])))
             case "stop":

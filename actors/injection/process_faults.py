@@ -97,10 +97,7 @@ def _pause(injection: Injection) -> Undo:
 
     To end the pause early, call `resume`.
     """
-    steps = f"sleep {REPLY_S}; kill -STOP $0; sleep $1; kill -CONT $0"
-    script = f"trap 'kill -CONT $0; exit' TERM; {steps}"
-    arguments = [str(os.getpid()), str(injection.for_s)]
-    group = _detach(["timeout", str(injection.for_s + 60), "sh", "-c", script, *arguments])
+    group = suspend(os.getpid(), REPLY_S, injection.for_s)
     loop, begun_s = asyncio.get_running_loop(), time.monotonic()
     last_tick_s, longest_gap_s = begun_s, 0.0
     timer: asyncio.TimerHandle
@@ -127,6 +124,13 @@ def _pause(injection: Injection) -> Undo:
     timer = loop.call_later(TICK_S, tick)
     injection.measure = measure
     return undo
+
+
+def suspend(pid: int, after_s: float, for_s: float, mark: str = "") -> ProcessGroup:
+    """Start a process that stops `pid`, and continues it after `for_s` or on SIGTERM."""
+    steps = f"sleep {after_s}; kill -STOP $0; sleep $1; kill -CONT $0"
+    script = f"trap 'kill -CONT $0; exit' TERM; {steps}"
+    return _detach(["timeout", str(for_s + 60), "sh", "-c", script, str(pid), str(for_s), mark])
 
 
 def resume(pid: int) -> bool:

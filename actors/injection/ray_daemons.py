@@ -6,6 +6,7 @@ does the work. The program stays in Ray's session, so `raykube down` stops it to
 
 from __future__ import annotations
 
+import json
 import os
 import secrets
 import signal
@@ -14,12 +15,13 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
 from actors.errors import ActorError
 from actors.injection import REPLY_S
 
 HEAD = "gcs_server"
+_DAEMON = "RAYKUBE_DAEMON"
 _SOCKETS = ("--raylet_socket_name", "--store_socket_name")
 
 
@@ -119,16 +121,26 @@ def own_raylet() -> Daemon:
     return Daemon.of(int(os.environ["RAY_RAYLET_PID"]))
 
 
-def kill(daemon: Daemon, for_s: float, end_file: str) -> None:
+def find_raylet(node_id: str) -> Daemon:
+    """Return the raylet of a Ray node on this host. Raises ActorError."""
+    for daemon in _daemons():
+        if daemon.option("--node_id") == node_id and daemon.option(_SOCKETS[0]):
+            return daemon
+    raise ActorError(f"the raylet of Ray node {node_id} is not a process of this user")
+
+
+def kill(daemon: Daemon, for_s: float, end_file: str, after_s: float = REPLY_S) -> None:
     """Kill a daemon, and start it again after `for_s` or as soon as `end_file` exists."""
-    detach(__name__, str(daemon.pid), str(for_s), end_file)
+    # A drained raylet can exit before the program has read its command.
+    description = {_DAEMON: json.dumps(astuple(daemon))}
+    detach(__name__, str(after_s), str(for_s), end_file, **description)
 
 
-def detach(module: str, *arguments: str) -> None:
+def detach(module: str, *arguments: str, **variables: str) -> None:
     """Run a module in a detached process, because Ray kills the child processes of its workers."""
     python = [sys.executable, "-P", "-m", module, *arguments]
     shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *python]
-    subprocess.run(shell, check=True, process_group=0)
+    subprocess.run(shell, check=True, process_group=0, env=os.environ | variables)
 
 
 def wait(for_s: float, end_file: str) -> None:
@@ -138,13 +150,16 @@ def wait(for_s: float, end_file: str) -> None:
         time.sleep(0.1)
 
 
-def main(pid: int, for_s: float, end_file: str) -> None:
-    time.sleep(REPLY_S)
-    found = Daemon.of(pid)
-    os.kill(pid, signal.SIGKILL)
+def main(after_s: float, for_s: float, end_file: str) -> None:
+    daemon = Daemon(*json.loads(os.environ[_DAEMON]))
+    time.sleep(after_s)
+    if daemon.is_running():
+        os.kill(daemon.pid, signal.SIGKILL)
+    while daemon.is_running():
+        time.sleep(0.05)
     wait(for_s, end_file)
-    found.start_again()
+    daemon.start_again()
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), float(sys.argv[2]), sys.argv[3])
+    main(float(sys.argv[1]), float(sys.argv[2]), sys.argv[3])

@@ -14,4 +14,4 @@ def is_active(namespace: dict[str, Any] | None) -> bool:
 
 def is_ending(error: ApiError) -> bool:
     """Whether an error says that the namespace is terminating or gone."""
-    return "being terminated" in error.message or error.code == 404
+    return error.has_cause("NamespaceTerminating") or error.code == 404

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import subprocess
 import tempfile
 import uuid
 import weakref
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import astuple
 from pathlib import Path
-from typing import Any, Protocol, cast
+from typing import Any, Protocol
 
 from actors.injection import Evidence, Injection
 from actors.injection.inject import HEAL
 from cluster.client import ClientConfig
 from cluster.handle import blocking
 from cluster.handle.async_cluster import AsyncCluster
-from cluster.handle.commands import CommandFailed, Commands, obtain_client
+from cluster.handle.commands import Commands, obtain_client
+from cluster.handle.experiments import Experiments, Fault, Run
 from cluster.handle.pod import Pod
 from cluster.handle.session import BlockingSession, Connection, Session
 from cluster.lifecycle.clients import programs
@@ -61,6 +61,7 @@ class Cluster(blocking.Blocking[AsyncCluster]):
         self._namespaces: dict[str, bool] = {}
         """The namespaces from `namespace()` that still exist, and whether each is in use."""
         self._fault_id = uuid.uuid4().hex
+        self._experiments = Experiments(commands, self._connection) if commands else None
 
     @classmethod
     def from_text(cls, kubeconfig: str, parts: Parts | None = None) -> Cluster:
@@ -126,20 +127,54 @@ class Cluster(blocking.Blocking[AsyncCluster]):
 
     # ---- namespaces, faults, kubectl
 
-    def experiment(self, experiment: str | Path, *options: str) -> dict[str, Any]:
+    def _own_experiments(self) -> Experiments:
+        if self._experiments is None:
+            raise RuntimeError("experiments need a full cluster, and this is a dev_cluster")
+        return self._experiments
+
+    def experiment(
+        self, experiment: str | Path | Mapping[str, Any], *options: str
+    ) -> dict[str, Any]:
         """Run an experiment as `raykube chaos run` does, and return its result.
 
-        `result["verdict"]` is "Passed", "Failed" or "Undecided". Raises CommandFailed if the
-        experiment could not run.
+        `experiment` is a name, a path, YAML text, an Experiment or only its `spec`. In an object,
+        the `python` of a check or a fault can be a function. `result["verdict"]` is "Passed",
+        "Failed" or "Undecided". Raises CommandFailed if the experiment could not run.
         """
-        if not isinstance(self._parts, Commands):
-            raise RuntimeError("experiments need a full cluster, and this is a dev_cluster")
-        try:
-            output = self._parts.run("chaos", "run", str(experiment), "--output=json", *options)
-        except CommandFailed as error:
-            if not (output := error.output):
-                raise
-        return cast(dict[str, Any], json.loads(output))
+        return self._own_experiments().run(self, experiment, options)
+
+    def observe(
+        self, *options: str, check: bool = True, **spec: Any
+    ) -> contextlib.AbstractContextManager[Run]:
+        """Run an experiment during the `with` block, in which `fault` injects the faults.
+
+        `spec` has fields of an Experiment, such as `checks` and `workloads`. On exit, wait for
+        recovery. With `check`, raise ExperimentFailed or ExperimentUndecided unless the run passed.
+        """
+        if fields := spec.keys() & {"faults", "duration", "untilStopped"}:
+            raise TypeError(f"a block takes no {min(fields)!r}: use `fault` or `experiment`")
+        return self._own_experiments().observe(self, options, spec, check)
+
+    def fault(
+        self,
+        action: str | Callable[..., object],
+        target: Mapping[str, Any] | None = None,
+        *,
+        seconds: float | None = None,
+        **fields: Any,
+    ) -> contextlib.AbstractContextManager[Fault]:
+        """Keep a fault in force during the `with` block, or for `seconds` from its start.
+
+        `kube.fault("Network", {"pods": {"selector": "app=db"}}, network={"delay": "1s"})`
+
+        `action` can be a function, as for the action `Python`. Outside `observe`, the block is a
+        run of its own. Raises ValueError for invalid fields, and ExperimentUndecided if the fault
+        cannot be injected.
+        """
+        fields |= {"action": "Python", "python": action} if callable(action) else {"action": action}
+        if target is not None:
+            fields["target"] = target
+        return self._own_experiments().fault(self, fields, seconds)
 
     @contextlib.contextmanager
     def namespace(self, prefix: str = "test") -> Iterator[str]:
@@ -171,8 +206,13 @@ class Cluster(blocking.Blocking[AsyncCluster]):
     def without(self, component: str) -> Iterator[None]:
         """Keep a component, such as `api-server-0`, stopped during the `with` block.
 
-        On exit, restart the component and wait until it is ready.
+        On exit, restart the component and wait until it is ready. `pod/NAME` is the fault
+        `FailPod` for a pod in the namespace `default`.
         """
+        if component.startswith("pod/"):
+            with self.fault("FailPod", {"pods": {"names": [component.removeprefix("pod/")]}}):
+                yield
+            return
         self._own_parts().take(component)
         try:
             yield

@@ -19,6 +19,7 @@ from cluster.lifecycle.clients import programs
 from cluster.lifecycle.errors import LifecycleError, NoCluster
 from cluster.lifecycle.progress import Event, Progress
 
+PROGRAM = sys.executable, "-P", "-m", "raykube"
 HELD_DOWN_S = 3600.0
 """A stopped component restarts after this time, in case the test process has died."""
 
@@ -48,6 +49,10 @@ class Commands:
         return Path(self.home, self.name)
 
     @property
+    def environment(self) -> dict[str, str]:
+        return {**os.environ, "RAYKUBE_HOME": self.home, "RAYKUBE_NAME": self.name}
+
+    @property
     def _is_here(self) -> bool:
         return state_files.has_record(self.directory / "cluster.json")
 
@@ -64,8 +69,8 @@ class Commands:
         if self.ray_address and (words[0] == "up" or not self._is_here):
             words = (*words, f"--ray-address={self.ray_address}")
         done = subprocess.run(
-            [sys.executable, "-P", "-m", "raykube", *words],
-            env={**os.environ, "RAYKUBE_HOME": self.home, "RAYKUBE_NAME": self.name},
+            [*PROGRAM, *words],
+            env=self.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

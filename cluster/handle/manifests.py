@@ -21,7 +21,7 @@ def sources(manifest: Manifest) -> Iterator[str | Path | Mapping[str, Any]]:
     """Flatten lists, and turn each string that names a file into a Path."""
     if isinstance(manifest, bytes):
         yield config_files.text(manifest, "manifest")
-    elif isinstance(manifest, os.PathLike) or (isinstance(manifest, str) and _is_path(manifest)):
+    elif isinstance(manifest, os.PathLike) or (isinstance(manifest, str) and is_path(manifest)):
         yield Path(manifest).expanduser()
     elif isinstance(manifest, str | Mapping):
         yield manifest
@@ -30,7 +30,7 @@ def sources(manifest: Manifest) -> Iterator[str | Path | Mapping[str, Any]]:
             yield from sources(each)
 
 
-def _is_path(text: str) -> bool:
+def is_path(text: str) -> bool:
     is_yaml = text.strip()[:1] in ("", "{", "#") or text.startswith("---")
     return os.path.exists(text) or not (is_yaml or "\n" in text or ":" in text)
 

@@ -47,6 +47,11 @@ class ApiError(Exception):
         """The machine-readable reason ("NotFound"), or ""."""
         return str(self.status.get("reason") or "")
 
+    def has_cause(self, reason: str) -> bool:
+        """Return whether the status has a cause with this machine-readable reason."""
+        causes = (self.status.get("details") or {}).get("causes") or ()
+        return any(cause.get("reason") == reason for cause in causes)
+
     @property
     def message(self) -> str:
         """The human-readable message."""

@@ -60,7 +60,7 @@ async def _kill(folder: str, name: str, check: Object) -> Result:
         "fault": name,
         "killed": ", ".join(result["faults"][0]["targets"]),
         "writes_gap_s": figures["longestWriteOutageSeconds"],
-        "writes_failed": figures["failedRequests"] + figures["unknownWrites"],
+        "writes_failed": sum(figures[n] or 0 for n in ("failedRequests", "unknownWrites")),
         "application_gap_s": probed["longestOutageSeconds"],
         "requests_failed": probed["failures"],
         "whole_again_s": figures["wholeAgainAfterSeconds"],

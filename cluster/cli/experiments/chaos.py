@@ -39,6 +39,7 @@ def chaos() -> None:
 @click.option("--prepare-volumes/--no-prepare-volumes", default=None,
               help="Restart the containers whose volumes a disk fault would otherwise miss. "
               "By default, ask on a terminal.")  # fmt: skip
+@click.option("--caller", type=(int, str), hidden=True)  # A Python program's socket and command.
 @REPORT
 @JUNIT
 @TEXT_OUTPUT
@@ -66,13 +67,14 @@ def run(**options: Any) -> None:
 @click.option("--save", type=click.Path(dir_okay=False, writable=True),
               help="The experiment file to write. Default: EXPERIMENT-SEED.yaml.")  # fmt: skip
 @REPORT
+@JUNIT
 @TEXT_OUTPUT
 def explore(**options: Any) -> None:
     """Find a fault schedule that fails, then shrink and save it.
 
-    EXPERIMENT has the checks and workloads. Its faults are the ones to draw from; without any, a
-    default set is used. Each trial creates the application's namespaces and deletes them, so they
-    must not exist. The exit code is 1 if a trial failed or none passed.
+    EXPERIMENT has the checks and workloads. Its faults are the ones to draw from; without any, all
+    that apply to its pods. Each trial creates the application's namespaces and deletes them, so
+    they must not exist. The exit code is 1 if a trial failed or none passed.
     """
     importlib.import_module("cluster.cli.experiments.explore").explore(**options)
 
@@ -80,6 +82,7 @@ def explore(**options: Any) -> None:
 @chaos.command("simulate", epilog=EXIT_CODES)
 @click.argument("experiment")
 @click.option("--seeds", default="1..10", show_default=True, help="FIRST..LAST, or one seed.")
+@JUNIT
 @TEXT_OUTPUT
 def simulate(**options: Any) -> None:
     """Run EXPERIMENT on a simulated cluster, once for each seed.

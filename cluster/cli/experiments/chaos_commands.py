@@ -33,6 +33,7 @@ from cluster.compose import ClusterSpec
 from cluster.lab.chaos import controller, execution
 from cluster.lab.chaos.mesh import controller as mesh_controller
 from cluster.lab.chaos.runner import Runner
+from cluster.lab.chaos.scripted_runner import ScriptedRunner
 from cluster.lab.chaos.spec import experiment as experiments
 from cluster.lab.results import claims, comparison, effects, runs, summaries
 from cluster.lab.results import junit as junit_xml
@@ -52,14 +53,14 @@ STOP_TIMEOUT_S, ENABLE_TIMEOUT_S = 600.0, 120.0
 def run(
     name: str, experiment: str, duration: str | None, writes: float | None, seed: int | None,
     report: str | None, junit: str | None, output: str, dry_run: bool, baseline: bool, repeat: int,
-    prepare_volumes: bool | None,
+    prepare_volumes: bool | None, caller: tuple[int, str] | None,
 ) -> None:  # fmt: skip
     """Run an experiment `repeat` times and report the results.
 
     Raises CommandError unless all passed.
     """
     cluster, file = load_running(name), files.find(experiment)
-    found = files.read(file, duration, writes)
+    found = files.read(file, duration, writes, os.getcwd() if caller else "")
     found = replace(found, faults=()) if baseline else found
     _warn_about_services(cluster, found)
     if dry_run:
@@ -78,6 +79,9 @@ def run(
         for each in range(first, first + repeat):
             again = shlex.join([*command, "--seed", str(each)])
             request = execution.Request(found, each, file.read_bytes(), again)
+            if caller:
+                runner = partial(ScriptedRunner, caller[0], bool(prepare_volumes))
+                request = replace(request, command=f"{caller[1]}  # seed {each}", runner=runner)
             results.append(result := until_stopped(_perform(cluster, request)))
             if output == "text":
                 click.echo(lines([*summaries.rows(result)]))
@@ -181,12 +185,12 @@ def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -
         )
 
 
-def simulate(experiment: str, seeds: str, output: str) -> None:
+def simulate(experiment: str, seeds: str, junit: str | None, output: str) -> None:
     """Simulate the experiment for each seed. Raises CommandError unless all seeds passed."""
     file = files.find(experiment)
     if ignored := experiments.not_simulated(files.read(file)):
         click.echo(f"warning: a simulation ignores {', '.join(ignored)}", err=True)
-    summary, results = None, []
+    summary, results, suites = None, [], []
     environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
     with files.as_experiment(file) as path:
         command = [sys.executable, "-P", "-m", "cluster.lab.simulation", str(path)]
@@ -205,13 +209,17 @@ def simulate(experiment: str, seeds: str, output: str) -> None:
                     [Claim("every invariant held", evidence, failures, line["undecided"])]
                 )
                 results.append({"seed": line["seed"], **decision})
+                name = f"{experiment}, seed {line['seed']}"
+                suites.append(junit_xml.suite(name, 0, junit_xml.cases(decision)))
                 if output == "text":
-                    reasons = "; ".join(decision["reasons"])
+                    reasons = "; ".join(decision["reasons"]) or evidence
                     click.echo(
                         f"seed {line['seed']}: {decision['verdict']}: {reasons}".rstrip(": ")
                     )
     if summary is None:
         raise CommandError(f"{experiment} was not simulated to the end", code=USAGE)
+    if junit:
+        Path(junit).write_bytes(junit_xml.document(suites))
     if output == "json":
         click.echo(json.dumps(results))
     if summary["failed"]:

@@ -46,7 +46,7 @@ def find(experiment: str) -> Traversable:
 
 
 def read(
-    file: Traversable, duration: str | None = None, writes: float | None = None
+    file: Traversable, duration: str | None = None, writes: float | None = None, directory: str = ""
 ) -> experiments.Experiment:
     """Read an experiment. Raises CommandError.
 
@@ -58,7 +58,7 @@ def read(
         for warning in translated.warnings:
             click.echo(f"warning: {warning}", err=True)
         return translated.experiment
-    directory = os.path.dirname(os.path.abspath(str(file)))
+    directory = directory or os.path.dirname(os.path.abspath(str(file)))
 
     def use(document: Object) -> experiments.Experiment:
         if isinstance(spec := document.get("spec"), dict):

@@ -12,6 +12,7 @@ import signal
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import TypedDict
 
 import click
 
@@ -26,11 +27,14 @@ from cluster.handle.cluster import Cluster
 from cluster.handle.manifests import MANIFESTS
 from cluster.lab.chaos import execution
 from cluster.lab.chaos.consistency import client_options
-from cluster.lab.chaos.explore import schedules
+from cluster.lab.chaos.explore import applicable, schedules
 from cluster.lab.chaos.explore.application import Application
+from cluster.lab.chaos.explore.coverage import Coverage
 from cluster.lab.chaos.spec import experiment as experiments
-from cluster.lab.results import runs
-from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED
+from cluster.lab.results import junit as junit_xml
+from cluster.lab.results import runs, summaries
+from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED, Claim, Counterexample, decide
+from cluster.lab.results.records import Decision, Verdict
 from cluster.lab.search.trials import Budget, Finding, Search, Stopped
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
@@ -42,9 +46,37 @@ NOT_STARTED_MAX = 3
 _ERRORS = (ApiError, ClientError, LookupError, RuntimeError, TimeoutError, ValueError)
 
 
+class _Trial(TypedDict):
+    run: str
+    verdict: Verdict
+    reasons: list[str]
+    phase: str
+    faults: list[Object]
+    failures: list[str]
+
+
+class _Summary(Decision):
+    seed: int
+    seconds: int
+    trials: list[_Trial]
+    leftOut: dict[str, str]
+    """The actions about which the exploration shows nothing or too little, with the reasons."""
+
+
+class _SavedFinding(TypedDict):
+    failure: str
+    faults: Sequence[Object]
+    minimal: bool
+    reproduced: int
+    repeats: int
+    file: str
+    report: str
+
+
 def explore(
     name: str, experiment: str, manifests: str, namespace: str, seed: int | None, budget: float,
-    trials: int | None, repeat: int, save: str | None, report: str | None, output: str,
+    trials: int | None, repeat: int, save: str | None, report: str | None, junit: str | None,
+    output: str,
 ) -> None:  # fmt: skip
     """Search for a failing schedule. Raises CommandError unless trials passed and none failed."""
     file = Path(experiment)
@@ -64,10 +96,15 @@ def explore(
         session = _Session(cluster.folder, application, document, file, seed, shlex.join(command))
         search = Search(session.trial, Budget(time.monotonic, budget, trials or math.inf))
         finding = search.run(session.schedules(), repeat)
-        summary = session.summary()
-        if finding:
-            summary |= session.save(finding, target, report)
-        click.echo(json.dumps(summary, indent=2) if output == "json" else lines([*_rows(summary)]))
+        summary = session.summary(finding)
+        saved = session.save(finding, target, report) if finding else None
+        if output == "json":
+            click.echo(json.dumps({**summary, **(saved or {})}, indent=2))
+        else:
+            click.echo(lines([*_rows(summary, saved)]))
+    if junit:
+        suite = junit_xml.suite(file.stem, summary["seconds"], junit_xml.cases(summary))
+        Path(junit).write_bytes(junit_xml.document([suite]))
     if summary["verdict"] != PASSED:
         raise CommandError(f"{experiment}: {summary['verdict'].lower()}")
 
@@ -130,7 +167,8 @@ class _Session:
     ) -> None:  # fmt: skip
         self._folder, self._application, self._document = folder, application, document
         self._directory, self._seed, self._command = str(file.absolute().parent), seed, command
-        self._progress, self._trials = Progress(), list[Object]()
+        self._progress, self._trials = Progress(), list[_Trial]()
+        self._coverage, self._left_out = Coverage(), dict[str, str]()
         self._is_fresh, self._not_started, self._stopped = False, 0, ""
 
     def _request(self, faults: Sequence[Object]) -> execution.Request:
@@ -150,16 +188,22 @@ class _Session:
                 "no fault can be injected", hint="list the faults to try in spec.faults"
             )
         duration_s = self._request([]).experiment.duration_s
-        return schedules.draw(faults, duration_s, seeded_randomness(f"{self._seed}/schedules"))
+        self._coverage = Coverage(faults)
+        drawn = schedules.draw(faults, duration_s, seeded_randomness(f"{self._seed}/schedules"))
+        return map(self._coverage.useful, drawn)
 
     def _supported_faults(self) -> Iterator[Object]:
         problems: dict[str, str] = {}
-        for fault in schedules.default_faults(self._application.workloads()):
+        faults = [*applicable.faults(self._application.workloads())]
+        self._left_out.update(applicable.left_out(faults))
+        for fault in faults:
             if (action := fault["action"]) not in problems:
                 experiment = self._request([fault | {"after": "0s"}]).experiment
+                volume_preparation.offer(self._folder, experiment, consent=True)
                 [preview] = asyncio.run(execution.preview(self._folder, experiment))
                 problems[action] = "" if preview["unmatched"] else preview["problem"]
                 if problems[action]:
+                    self._left_out[action] = problems[action]
                     self._progress.say(f"warning: {action} is not tried: {problems[action]}")
             if not problems[action]:
                 yield fault
@@ -189,51 +233,70 @@ class _Session:
         progress.say(f"   {'; '.join(map(schedules.describe, faults)) or 'no faults'}")
         progress.say(f"   {': '.join([result['verdict'], *result['reasons'][:1]])}")
         failures = schedules.failures(result)
-        row = {key: result[key] for key in ("run", "verdict", "reasons")}
-        self._trials.append(row | {"phase": phase, "faults": [*faults], "failures": failures})
+        self._trials.append(
+            _Trial(
+                run=result["run"],
+                verdict=result["verdict"],
+                reasons=result["reasons"],
+                phase=phase,
+                faults=[*faults],
+                failures=failures,
+            )
+        )
+        self._coverage.record(faults, result)
         self._not_started = self._not_started + 1 if faults and not result["faults"] else 0
         if self._not_started >= NOT_STARTED_MAX:
             self._stopped = result["reasons"][0]
         return failures
 
-    def summary(self) -> Object:
-        has_passed = any(trial["verdict"] == PASSED for trial in self._trials)
-        reasons = [*filter(None, [self._stopped, "no trial passed" * (not has_passed)])]
-        return {
-            "verdict": UNDECIDED if reasons else PASSED, "reasons": reasons, "seed": self._seed,
-            "seconds": round(self._progress.elapsed_s), "trials": self._trials,
-        }  # fmt: skip
-
-    def save(self, finding: Finding[Object], target: Path, report: str | None) -> Object:
-        """Write the finding as an experiment file, and return its part of the summary."""
+    def _last_trial(self, finding: Finding[Object]) -> _Trial:
         trials = (each for each in self._trials if each["faults"] == finding.steps)
-        last = [each for each in trials if finding.failure in each["failures"]][-1]
+        return [each for each in trials if finding.failure in each["failures"]][-1]
+
+    def summary(self, finding: Finding[Object] | None) -> _Summary:
+        doubts = [self._stopped] if self._stopped else []
+        claim = self._coverage.claim(doubts)
+        if finding:
+            failures = [*map(Counterexample, self._last_trial(finding)["reasons"])]
+            claim = Claim(claim.statement, counterexamples=failures, doubts=doubts)
+        return {
+            **decide([claim]),
+            "seed": self._seed,
+            "seconds": round(self._progress.elapsed_s),
+            "trials": self._trials,
+            "leftOut": dict(self._coverage.untried()) | self._left_out,
+        }
+
+    def save(self, finding: Finding[Object], target: Path, report: str | None) -> _SavedFinding:
+        """Write the finding as an experiment file, and return its part of the summary."""
         rate = f"{finding.reproduced} of {finding.repeats} runs on a fresh application"
         comments = f"Found by: {self._command}", f"{finding.failure}: reproduced in {rate}."
         head = "".join(f"# {' '.join(line.split())}\n" for line in comments)
         target.write_bytes(head.encode() + self._request(finding.steps).source)
-        page = runs.directory(self._folder) / last["run"] / runs.REPORT
+        page = runs.directory(self._folder) / self._last_trial(finding)["run"] / runs.REPORT
         if report:
             Path(report).write_bytes(page.read_bytes())
         return {
-            "verdict": FAILED, "reasons": [*last["reasons"], *filter(None, [self._stopped])],
             "failure": finding.failure, "faults": finding.steps, "minimal": finding.is_minimal,
             "reproduced": finding.reproduced, "repeats": finding.repeats, "file": str(target),
             "report": report or str(page),
         }  # fmt: skip
 
 
-def _rows(summary: Object) -> Iterator[tuple[str, str]]:
-    yield "verdict", summary["verdict"]
-    yield from (("", reason) for reason in summary["reasons"])
+def _rows(summary: _Summary, saved: _SavedFinding | None) -> Iterator[tuple[str, str]]:
+    yield from summaries.verdict_rows(summary)
     verdicts = [trial["verdict"] for trial in summary["trials"]]
     counts = ", ".join(f"{verdicts.count(v)} {v.lower()}" for v in (PASSED, FAILED, UNDECIDED))
     yield "trials", f"{counts}, in {summary['seconds']} s"
-    if summary["verdict"] == FAILED:
-        faults = [*map(schedules.describe, summary["faults"])]
+    if saved is None:
+        for reason in dict.fromkeys(summary["leftOut"].values()):
+            actions = (name for name, why in summary["leftOut"].items() if why == reason)
+            yield "left out", f"{', '.join(actions)}: {reason}"
+    else:
+        faults = [*map(schedules.describe, saved["faults"])]
         yield from (("fault", text) for text in faults or ["none: it fails without any fault"])
-        if not summary["minimal"]:
+        if not saved["minimal"]:
             yield "", "fewer faults may be enough; raise --budget to shrink further"
-        yield "reproduced", f"in {summary['reproduced']} of {summary['repeats']} runs"
-        yield "experiment", summary["file"]
-        yield "report", summary["report"]
+        yield "reproduced", f"in {saved['reproduced']} of {saved['repeats']} runs"
+        yield "experiment", saved["file"]
+        yield "report", saved["report"]

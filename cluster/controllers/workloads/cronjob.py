@@ -145,7 +145,7 @@ class CronJobController(Controller):
         try:
             made = await self.client.create(JOBS, job)
         except ApiError as error:
-            if "being terminated" in error.message:
+            if error.has_cause("NamespaceTerminating"):
                 return None
             if error.reason != "AlreadyExists":
                 message = f"Error creating job: {error}"

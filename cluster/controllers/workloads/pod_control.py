@@ -157,7 +157,7 @@ class PodControl:
         try:
             await self._create_surely(pod)
         except ApiError as error:
-            if error.code == 404 or "being terminated" in error.message:
+            if error.code == 404 or error.has_cause("NamespaceTerminating"):
                 self.expected.created(key, pod["metadata"]["name"])
                 return  # The owner is being deleted with its namespace.
             events.event(owner, "Warning", "FailedCreate", f"Error creating: {error}")

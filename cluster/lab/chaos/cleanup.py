@@ -10,8 +10,9 @@ from actors.errors import ActorError
 from actors.injection import Injection
 from actors.injection.inject import HEAL
 from cluster.client import Client, ClientError
-from cluster.lab.chaos.faults import draining
+from cluster.lab.chaos.faults import actor_actions, draining
 from cluster.lab.chaos.faults.components import RunningComponents
+from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.load.clients import NAMESPACE
 from cluster.lab.chaos.spec.action_types import InProcess
 from cluster.lab.chaos.spec.actions import ACTIONS
@@ -38,18 +39,29 @@ async def create_namespace(client: Client, run: Run) -> str:
     return name
 
 
-async def end_faults(run: Run, components: RunningComponents, client: Client) -> list[str]:
-    """Remove the run's faults now, and return a message for each failure.
+async def end_faults(
+    run: Run, components: RunningComponents, client: Client, only: Occurrence | None = None
+) -> list[str]:
+    """Remove all of the run's faults, or `only` one, and return a message for each failure.
 
     A fault that cannot be removed still expires at its scheduled time.
     """
-    run.request_stop()
-    heal = Injection(HEAL, id=f"{run.about['id']}/")
+    if only is None:
+        run.request_stop()
+    heal = Injection(HEAL, id=f"{only.id if only else run.about['id']}/")
+    holders = {each.component for each in only.placements} | {*only.targets} if only else None
+
+    def injected(injector: InProcess | str) -> set[str]:
+        """Return the components to which the faults have applied this injector."""
+        if only is not None:
+            return {*only.targets} if only.fault.variant.injector == injector else set()
+        actions = [n for n, each in ACTIONS.items() if any(v.injector == injector for v in each.on)]
+        return run.recorded(*actions)
 
     async def end(name: str) -> None:
-        if name in _injected(run, InProcess("pause")):
+        if name in injected(InProcess("pause")):
             await components.resume(name)
-        if name in _injected(run, "kill"):
+        if name in injected("kill"):
             await components.release(name)
         if components.picture().get(name, {}).get("pid"):  # Faults do not survive their component.
             await components.inject(name, heal)
@@ -59,16 +71,15 @@ async def end_faults(run: Run, components: RunningComponents, client: Client) ->
             raise ActorError("the supervisor is down")
 
     problems = [await _retried("end the faults", wait_for_supervisor)]
-    steps = (_retried(f"end the faults of {n}", partial(end, n)) for n in components.picture())
+    names = [name for name in components.picture() if holders is None or name in holders]
+    steps = [_retried(f"end the faults of {name}", partial(end, name)) for name in names]
+    cluster, hosts = str(run.directory.parents[1]), run.recorded(actor_actions.PAUSED)
+    steps.append(
+        _retried("resume the actors", partial(actor_actions.resume, cluster, hosts, heal.id))
+    )
     problems += await asyncio.gather(*steps)
-    uncordon = partial(draining.undo, client, _injected(run, "drain"))
+    uncordon = partial(draining.undo, client, injected("drain"))
     return [*filter(None, [*problems, await _retried("uncordon the drained nodes", uncordon)])]
-
-
-def _injected(run: Run, injector: InProcess | str) -> set[str]:
-    """Return the components to which the run has applied this injector."""
-    actions = [name for name, a in ACTIONS.items() if any(v.injector == injector for v in a.on)]
-    return run.recorded(*actions)
 
 
 async def delete_objects(run: Run, client: Client) -> list[str]:

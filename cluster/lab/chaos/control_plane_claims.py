@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from cluster.lab.chaos import coverage, observations
 from cluster.lab.chaos.load.history import WRITES
 from cluster.lab.chaos.observations import Observations
-from cluster.lab.chaos.spec.action_types import OnPods
+from cluster.lab.chaos.spec.action_types import OnActors, OnPods
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Experiment
 from cluster.lab.results.claims import Claim, Counterexample, objective
@@ -56,6 +56,9 @@ def _unexpected_restarts(seen: Observations) -> Iterator[str]:
     components, pods = {*seen.restarted}, {*seen.lives.restarted}
     for fault in (each for each in seen.faults if each["targets"]):
         effect, on_pods = coverage.process_effect(fault), ACTIONS[fault["action"]].variant(OnPods)
+        on_actors = ACTIONS[fault["action"]].variant(OnActors)
+        if on_actors and on_actors.injector == "preempt":
+            return  # Components move when a host leaves, and again when it returns.
         if effect != "runs":
             components -= {*fault["targets"]}
         if effect == "exits with its pods":

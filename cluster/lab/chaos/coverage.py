@@ -71,6 +71,8 @@ def _can_stop(fault: FaultRecord, pod: str, nodes: Sequence[str]) -> bool:
     """Return whether a fault reached a pod's node, or the pod in a way that can stop it."""
     names = {name.rpartition("/")[2] for name in fault["targets"]}
     variant = ACTIONS[fault["action"]].variant(OnPods)
+    if variant and variant.injector == "python":
+        return True
     if variant and variant.may_stop_containers and pod.rpartition("/")[2] in names:
         return True
     return not names.isdisjoint(nodes)

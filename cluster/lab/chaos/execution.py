@@ -31,6 +31,7 @@ class Request:
     """The experiment as the user wrote it."""
     command: str
     """The command that repeats the run."""
+    runner: Callable[[str, Experiment, Run, Tell], Runner] = Runner
 
 
 async def perform(
@@ -49,7 +50,7 @@ async def perform(
     }  # fmt: skip
     with runs.begin(folder, about, request.source) as run, Failures().collected():
         others = {each.name for each in runs.unfinished(folder)} - {run.name}
-        runner = Runner(folder, request.experiment, run, tell)
+        runner = request.runner(folder, request.experiment, run, tell)
         try:
             publisher = progress.publish(run, runner.observations)
             async with alongside(publisher, *([observer(runner)] if observer else [])):
@@ -96,7 +97,13 @@ async def preview(folder: str, experiment: Experiment) -> list[Preview]:
     """Return the current targets of each fault, and whether the fault can work on them."""
     client = admin_client(folder)
     try:
-        actions = Actions(RunningComponents(folder), client, seeded_randomness(0))
+        actions = Actions(
+            RunningComponents(folder),
+            client,
+            seeded_randomness(0),
+            cluster=folder,
+            directory=experiment.directory,
+        )
         return [await actions.preview(fault) for fault in experiment.faults]
     finally:
         await client.close()

@@ -96,6 +96,9 @@ async def _outcome(client: Client, obj: Object, perform: Perform, allow_commands
     if found.runs_code_in_pods and not allow_commands:
         reason = "workloads and where.exec need `raykube chaos enable --allow-commands`"
         return {"phase": INVALID, "reasons": [reason]}
+    if found.acts_outside_cluster and not allow_commands:
+        reason = "Python steps and target.actors need `raykube chaos enable --allow-commands`"
+        return {"phase": INVALID, "reasons": [reason]}
     seed = (
         client.seams.randomness.randrange(experiments.SEEDS) if found.seed is None else found.seed
     )

@@ -11,6 +11,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+from actors.channel import Channel
 from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks, alongside, end, wait_for
@@ -32,8 +33,9 @@ from cluster.lab.chaos.observers.events import EventLog
 from cluster.lab.chaos.observers.pod_logs import PodLogs
 from cluster.lab.chaos.observers.recovery import Recovery
 from cluster.lab.chaos.observers.workloads import WorkloadChecks
-from cluster.lab.chaos.spec.experiment import Experiment, moments
+from cluster.lab.chaos.spec.experiment import Experiment, Fault, moments
 from cluster.lab.results import summaries
+from cluster.lab.results.claims import Claim
 from cluster.lab.results.records import Judgement, LeaderRecord, Progress
 from cluster.lab.results.runs import Run
 from cluster.machinery.status import ApiError
@@ -67,14 +69,29 @@ class Runner:
     result.
     """
 
-    def __init__(self, folder: str, experiment: Experiment, run: Run, tell: Tell) -> None:
+    def __init__(
+        self,
+        folder: str,
+        experiment: Experiment,
+        run: Run,
+        tell: Tell,
+        caller: Channel | None = None,
+    ) -> None:
         self._folder, self._experiment, self._run, self._tell = folder, experiment, run, tell
         self._seed, self._id = run.about["seed"], run.about["id"]
         self._admin, self._components = admin_client(folder), RunningComponents(folder)
         choice = seeded_randomness(f"{self._seed}/targets")
         self._actions = Actions(
-            self._components, self._admin, choice, run.record, str(run.end_file)
+            self._components,
+            self._admin,
+            choice,
+            run.record,
+            str(run.end_file),
+            cluster=folder,
+            directory=experiment.directory,
+            caller=caller,
         )
+        self._caller = caller
         self._members = store_access.client_addresses(folder)
         self._store = StoreClient([*self._members.values()], store_access.certificates(folder))
         self._tasks, self._faults, self._recovery = Tasks(), Tasks(), Recovery()
@@ -145,6 +162,8 @@ class Runner:
                 await self._finish(workloads)
         seen.ended_s = max(seen.ended_s, seen.begun_s)
         seen.faults = [occurrence.summary() for occurrence in self.occurrences]
+        if failures := [failure for each in self.occurrences for failure in each.failures]:
+            seen.claims.append(Claim("the assertions of the steps held", counterexamples=failures))
         seen.checks = [monitor.history.summary() for monitor in self.monitors]
         for row, monitor in zip(seen.checks, self.monitors, strict=True):
             if not (seen.interrupted or seen.stopped):
@@ -184,7 +203,7 @@ class Runner:
         for clients in self._clients:
             self._run.record("CreateClients", clients.workload.namespace)
             await clients.prepare(self._id, self._seed, {cleanup.LABEL: self._id})
-        await self._verify_faults()
+        await self._verify_faults(self._experiment)
         await self._store.start(self._admin.seams)
         stack.push_async_callback(self._store.stop)
         workloads = WorkloadChecks(self._store, namespace, self._experiment.judged_namespaces)
@@ -220,7 +239,9 @@ class Runner:
         for check in self._experiment.checks:
             await (names := Names(check, self._admin)).refresh()
             self._tasks.run("names", names.keep_fresh(), check.name)
-            self.monitors.append(CheckMonitor(check, folder=self._folder, names=names))
+            self.monitors.append(
+                CheckMonitor(check, folder=self._folder, names=names, caller=self._caller)
+            )
             if check.period_s < check.every_s:
                 reason = f"so that an outage can be compared with {check.longest_outage_s:g} s"
                 self._tell(f"check {check.name} is probed every {check.period_s:g} s, {reason}")
@@ -240,9 +261,9 @@ class Runner:
                     await asyncio.wait(results, timeout=1.0)  # Others may be about to fail too.
                     raise NotStarted(*not_holding(each.history for each in self.monitors))
 
-    async def _verify_faults(self) -> None:
+    async def _verify_faults(self, experiment: Experiment) -> None:
         refused = []
-        for fault in self._experiment.faults:
+        for fault in experiment.faults:
             preview = await self._actions.preview(fault)
             what = f"{fault.place} ({fault.action})"
             if fault.hazard:
@@ -254,8 +275,9 @@ class Runner:
         if refused:
             raise NotStarted(*refused)
         cluster = self._components, self._admin
-        self._unprepared = await disk_preparation.find(self._experiment, *cluster)
-        for each in self._unprepared:
+        unprepared = await disk_preparation.find(experiment, *cluster)
+        self._unprepared += unprepared
+        for each in unprepared:
             self._tell(f"warning: {each.fault.place} ({each.fault.action}): {each.warning}")
 
     # ---- faults
@@ -309,9 +331,12 @@ class Runner:
         times = ([(s, number) for s in moments(f, duration_s)] for number, f in enumerate(faults))
         for moment_s, number in heapq.merge(*times):
             await asyncio.sleep(moment_s - self.now())
-            occurrence_id = f"{self._id}/{len(self.occurrences)}"
-            self.occurrences.append(Occurrence(faults[number], occurrence_id, self.now(), self.now))
-            self._faults.run("fault", self._inject(self.occurrences[-1]), faults[number].action)
+            self._start(faults[number])
+
+    def _start(self, fault: Fault) -> tuple[Occurrence, asyncio.Task[None]]:
+        occurrence = Occurrence(fault, f"{self._id}/{len(self.occurrences)}", self.now(), self.now)
+        self.occurrences.append(occurrence)
+        return occurrence, self._faults.run("fault", self._inject(occurrence), fault.action)
 
     async def _inject(self, occurrence: Occurrence) -> None:
         fault, begun_s = occurrence.fault, time.monotonic()
@@ -330,9 +355,10 @@ class Runner:
             # A drain has already spent its time on evictions.
             end_s = (
                 begun_s if fault.variant.injector == "drain" else time.monotonic()
-            ) + fault.for_s
+            ) + occurrence.fault.for_s
             self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))
             self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
+            occurrence.injected.set()
             await occurrence.follow(end_s - time.monotonic())
         except asyncio.CancelledError:
             occurrence.cut_short()
@@ -343,6 +369,7 @@ class Runner:
 
     async def _end_faults(self) -> None:
         await self._faults.stop()
+        await asyncio.gather(*(occurrence.remove() for occurrence in self.occurrences))
         self._seen.leftovers += await cleanup.end_faults(self._run, self._components, self._admin)
         self._recovery.faults_end(time.monotonic())
         cut_short = (each for each in self.occurrences if each.lasted_s is not None)
@@ -430,6 +457,7 @@ class Runner:
     async def _clean_up(self) -> None:
         self.phase = "cleaning up"
         await self._tasks.stop()
+        await asyncio.gather(*(monitor.close() for monitor in self.monitors))
         if self._faults.running:  # The run is being abandoned.
             await self._end_faults()
         self._seen.leftovers += await cleanup.delete_objects(self._run, self._admin)

@@ -23,7 +23,7 @@ from random_cases import first_seed
 
 from cluster.client import Client
 from cluster.lab.chaos import execution, runner
-from cluster.lab.chaos.faults import actions, evidence, pod_actions
+from cluster.lab.chaos.faults import actions, actor_actions, evidence, pod_actions
 from cluster.lab.chaos.faults.components import RunningComponents
 from cluster.lab.chaos.spec import experiment
 from cluster.lab.chaos.spec.actions import ACTIONS
@@ -220,7 +220,7 @@ IN_PODS = {
 
 @pytest.mark.needs("pod-networks")
 def test_no_action_passes_if_its_injection_silently_does_nothing(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+    shop: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Invariant: A fault without an observed effect never gives Passed.
 
@@ -234,6 +234,11 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
     async def only_evidence(self: Any, name: str, injection: Any) -> Any:
         return await inject(self, name, injection) if injection.fault == "evidence" else {}
 
+    async def only_list(_cluster: str, operation: str, *_: Any, **__: Any) -> Any:
+        actor = dict.fromkeys(actor_actions.Actor.__annotations__, "cart")
+        return {"list": [actor], "pause": {"cart": []}}.get(operation, {})
+
+    monkeypatch.setattr(actor_actions, "_request", only_list)
     monkeypatch.setattr(RunningComponents, "inject", only_evidence)
     for owner, name in (
         (RunningComponents, "kill"), (RunningComponents, "restart"), (Client, "delete"),
@@ -247,6 +252,11 @@ def test_no_action_passes_if_its_injection_silently_does_nothing(
     monkeypatch.setattr(evidence, "SLOW_S", 1.0)
     monkeypatch.setattr(evidence, "LATE_S", 1.0)
     faults = [*EVERY_ACTION, *({**fault, "target": pods("web")} for fault in IN_PODS.values())]
+    (tmp_path / "steps.py").write_text("def idle(): pass")
+    faults.append({"action": "Python", "python": f"{tmp_path}/steps.py:idle"})
+    actors = {"target": {"actors": {"namespace": "shop", "name": "cart"}}}
+    faults += ({"action": "Kill", **actors}, {"action": "Pause", **actors})
+    faults.append({"action": "Preempt", "notice": "0s", **actors})
     assert {fault["action"] for fault in faults} == {*ACTIONS}
     [result] = perform(shop, document(*({**fault, "for": "1s"} for fault in faults)))
     assert result["verdict"] == "Undecided", result["reasons"]

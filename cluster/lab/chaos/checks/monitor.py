@@ -8,10 +8,11 @@ import statistics
 import time
 from collections.abc import Callable, Iterable, Iterator
 
+from actors.channel import Channel
 from actors.tasks import alongside, wait_for
 from cluster.lab.chaos.checks.check_history import CheckHistory
 from cluster.lab.chaos.checks.names import Names, NoAddress
-from cluster.lab.chaos.checks.probes import Inconclusive, probe
+from cluster.lab.chaos.checks.probes import FunctionProbe, Inconclusive, probe
 from cluster.lab.chaos.spec.experiment import Check
 
 QUICK_S = 0.25
@@ -27,39 +28,60 @@ STALL_S = 1.0
 class CheckMonitor:
     """Probes one check during a run.
 
-    Call `verify`, then run `watch` as a task, then call `finish`.
+    Call `verify`, then run `watch` as a task, then call `finish` and `close`.
     """
 
     def __init__(
-        self, check: Check, successes: int = SUCCESSES, folder: str = "", names: Names | None = None
+        self,
+        check: Check,
+        successes: int = SUCCESSES,
+        folder: str = "",
+        names: Names | None = None,
+        caller: Channel | None = None,
     ) -> None:
         self.history, self._check = CheckHistory(check), check
         self._folder, self._names = folder, names
+        self._function = FunctionProbe(check, caller) if check.python else None
         self._successes = 1 if check.at_end else successes
         self._finishing, self._done = asyncio.Event(), asyncio.Event()
         self.expects_reset = False
         """Set while an HTTP fault begins, which resets open connections. One probe is repeated."""
 
+    def _resolved(self) -> Check:
+        return self._names.resolved() if self._names else self._check
+
+    async def _prepare(self) -> None:
+        if self._function is not None:
+            literal = {name: value for name, value in self._check.env.items() if "$(" not in value}
+            await self._function.prepare(literal)
+
     async def _probe(self) -> str:
         try:
-            return await probe(self._names.resolved() if self._names else self._check, self._folder)
+            return await probe(self._resolved(), self._folder, self._function)
         except NoAddress as error:
             return str(error)
+
+    async def close(self) -> None:
+        if self._function is not None:
+            await self._function.stop()
 
     async def verify(self, within_s: float) -> bool:
         """Return whether the check passes before the first fault, retrying for up to `within_s`."""
         deadline_s, streak_s = time.monotonic() + within_s, list[float]()
+        is_last_try = False
         while len(streak_s) < self._successes:
-            begun_s = time.monotonic()
             try:
+                await self._prepare()
+                begun_s = time.monotonic()
                 problem = self._unresolved() if self._check.at_end else await self._probe()
             except Inconclusive as error:
                 problem = str(error)
             streak_s = [] if problem else [*streak_s, time.monotonic() - begun_s]
             if problem:
                 self.history.last_problem = problem
-                if time.monotonic() > deadline_s:
+                if is_last_try:
                     return False
+                is_last_try = time.monotonic() > deadline_s
                 await asyncio.sleep(QUICK_S)
         self.history.held_before, self.history.last_problem = True, ""
         self.history.usual_s = statistics.median(streak_s)
@@ -67,8 +89,7 @@ class CheckMonitor:
 
     def _unresolved(self) -> str:
         try:
-            if self._names:
-                self._names.resolved()
+            self._resolved()
         except NoAddress as error:
             return str(error)
         return ""
@@ -87,6 +108,7 @@ class CheckMonitor:
         check, history, streak, was_failing = self._check, self.history, 0, False
         await (self._finishing.wait() if check.at_end else self._sleep(check.after_s - now()))
         while streak < self._successes:
+            await self._prepare()
             begun_s, final = now(), self._finishing.is_set()
             if begun_s >= check.until_s:
                 history.close(begun_s)

@@ -7,24 +7,22 @@ import contextlib
 import json
 import os
 import signal
-import sys
-import threading
 import time
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future
 from functools import partial
 from http.client import HTTPException
 from typing import Any, cast
 
-from cluster.lab.chaos.checks import python_check
+from actors.channel import Channel
+from actors.tasks import in_new_thread
+from cluster.lab.chaos.functions import callers
 from cluster.lab.chaos.spec.experiment import Check
 from cluster.rootless import access
 
 SHOWN_CHARACTERS = 300
 BODY_BYTES_MAX = 1 << 20
-PYTHON = (sys.executable, "-P", "-m", "cluster.lab.chaos.checks.python_check")
 _Connections = Callable[[], urllib.request.BaseHandler]
 
 
@@ -32,7 +30,41 @@ class Inconclusive(Exception):
     """A probe could not be run, so it says nothing about the application."""
 
 
-async def probe(check: Check, folder: str = "") -> str:
+class FunctionProbe:
+    """Calls the function of a `python` check, in a process that serves many probes."""
+
+    def __init__(self, check: Check, caller: Channel | None = None) -> None:
+        self._function = callers.find(check.python, check.directory, caller)
+        self._is_reusable: bool | None = None
+        self._has_succeeded = False
+
+    async def prepare(self, environment: Mapping[str, str]) -> None:
+        """Start the process, outside the time that is measured. Raises Inconclusive."""
+        try:
+            async with asyncio.timeout(callers.IMPORT_S):
+                await self._function.start(environment)
+        except (OSError, TimeoutError) as error:
+            cause = str(error) or f"the imports took longer than {callers.IMPORT_S:g} s"
+            raise Inconclusive(f"failed to start the function's process: {cause}") from None
+
+    async def call(self, environment: Mapping[str, str]) -> str:
+        outcome = await self._function.request("check", dict(environment))
+        if "error" in outcome:
+            raise Inconclusive(outcome["error"])
+        problem = outcome["failure"]
+        # Some calls work only once in a process, as `ray.init` does. The second probe shows that.
+        if self._has_succeeded and self._is_reusable is None:
+            self._is_reusable = not problem
+        self._has_succeeded = not problem
+        if self._is_reusable is False or (problem and not self._is_reusable):
+            await self.stop()
+        return problem
+
+    async def stop(self) -> None:
+        await self._function.stop()
+
+
+async def probe(check: Check, folder: str = "", function: FunctionProbe | None = None) -> str:
     """Run one probe of a check. Return the cause of its failure, or "" if it succeeded.
 
     `folder` is the directory of the cluster whose pods and Services the check can address.
@@ -47,30 +79,20 @@ async def probe(check: Check, folder: str = "") -> str:
                 return await _in_thread(
                     partial(_query, check.prometheus, check.timeout_s, connections)
                 )
-            command = [*PYTHON, check.python] if check.python else [*check.command]
-            return await _command(command, check.directory, check.env)
+            if function is not None:
+                return await function.call(check.env)
+            return await _command([*check.command], check.directory, check.env)
     except TimeoutError:
         return f"no response within {check.timeout_s:g} s"
 
 
 async def _in_thread(work: Callable[[], str]) -> str:
-    """Run `work` in a new thread.
-
-    In a shared pool, slow checks would make other checks time out.
-    """
-    result: Future[str] = Future()
-
-    def run() -> None:
-        if result.set_running_or_notify_cancel():
-            try:
-                result.set_result(work())
-            except OSError as error:
-                result.set_result(str(getattr(error, "reason", error)))
-            except (HTTPException, ValueError) as error:
-                result.set_result(f"no valid HTTP response: {error!r}"[:SHOWN_CHARACTERS])
-
-    threading.Thread(target=run, daemon=True).start()
-    return await asyncio.wrap_future(result)
+    try:
+        return await in_new_thread(work)
+    except OSError as error:
+        return str(getattr(error, "reason", error))
+    except (HTTPException, ValueError) as error:
+        return f"no valid HTTP response: {error!r}"[:SHOWN_CHARACTERS]
 
 
 class _Redirects(urllib.request.HTTPRedirectHandler):
@@ -149,8 +171,7 @@ def _query(prometheus: Mapping[str, Any], timeout_s: float, connections: _Connec
 
 
 async def _command(command: list[str], directory: str | None, env: Mapping[str, str]) -> str:
-    if directory is not None and _only_in_working_directory(command, directory):
-        directory = None
+    directory = callers.working_directory(command, directory)
     try:
         process = await asyncio.create_subprocess_exec(
             *command, cwd=directory, start_new_session=True, stdin=asyncio.subprocess.DEVNULL,
@@ -167,20 +188,7 @@ async def _command(command: list[str], directory: str | None, env: Mapping[str, 
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
         raise
-    if code == python_check.NOT_LOADED and tuple(command[:-1]) == PYTHON:
-        raise Inconclusive(errors)
     return f"exit code {code}: {errors or output}".removesuffix(": ") if code else ""
-
-
-def _only_in_working_directory(command: list[str], directory: str) -> bool:
-    """Return whether a command's files exist in the working directory but not in `directory`.
-
-    Older releases resolved paths against the working directory, and such experiments must keep
-    working.
-    """
-    paths = [command[-1].rpartition(":")[0]] if tuple(command[:-1]) == PYTHON else command
-    found = [path for path in paths if os.path.isfile(path) and not os.path.isabs(path)]
-    return bool(found) and not any(os.path.exists(os.path.join(directory, p)) for p in found)
 
 
 async def _tail(stream: asyncio.StreamReader | None) -> str:

@@ -7,60 +7,16 @@ import math
 from collections.abc import Iterator, Sequence
 
 from actors.seams import Randomness
-from cluster.lab.chaos.faults import partitions
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.fault_settings import seconds
 from cluster.lab.results.claims import FAILED
 from cluster.lab.results.records import Result
-from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 DURATION = "20s"
 """The length of a trial if the experiment does not set one."""
 FAULTS_MIN, FAULTS_MAX = 2, 4
-NAMED_PODS_MAX = 7
 _DRAWN = ("after", "every", "times")
-_OF_ONE_POD: tuple[Object, ...] = (
-    {"action": "Pause"},
-    {"action": "FailPod"},
-    {"action": "DeletePod", "gracePeriodSeconds": 0},
-    {"action": "Network", "network": {"delay": "200ms", "jitter": "200ms", "lossPercent": 10}},
-)
-
-
-def default_faults(owners: Sequence[Object]) -> Iterator[Object]:
-    """Yield the faults to try on the pods of these workload objects.
-
-    A pod with a stable name is selected by name, so that a schedule always hits the same member.
-    """
-    for owner in owners:
-        spec, namespace = owner["spec"], meta.namespace(owner)
-        replicas = spec.get("replicas", 1)
-        group = _pods_of(owner)
-        members = [group] * bool(replicas)
-        if owner["kind"] == "StatefulSet":
-            first = spec.get("ordinals", {}).get("start", 0)
-            names = (
-                f"{meta.name(owner)}-{first + n}" for n in range(min(replicas, NAMED_PODS_MAX))
-            )
-            members = [{"pods": {"namespace": namespace, "names": [name]}} for name in names]
-        for member in members:
-            yield from (fault | {"target": member} for fault in _OF_ONE_POD)
-            # Clients still reach the member, which is how a deposed primary accepts writes.
-            peers = {"pods": {"namespace": namespace}}
-            has_peers = replicas > 1 or len(owners) > 1
-            yield {"action": "Partition", "target": member} | ({"to": peers} if has_peers else {})
-        for shape, fewest in partitions.SIZE_MIN.items():
-            if replicas >= max(fewest, 4 if shape == "Halves" else 0):
-                yield {"action": "Partition", "target": group, "shape": shape}
-
-
-def _pods_of(owner: Object) -> Object:
-    if owner["kind"] == "Pod":
-        return {"pods": {"namespace": meta.namespace(owner), "names": [meta.name(owner)]}}
-    labels = owner["spec"]["template"]["metadata"]["labels"]
-    selector = ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
-    return {"pods": {"namespace": meta.namespace(owner), "selector": selector}}
 
 
 def draw(
@@ -88,8 +44,13 @@ def draw(
 
 
 def _deal(deck: Sequence[Object], randomness: Randomness) -> Iterator[Object]:
+    """Shuffle the deck, and deal one fault of each action before a second of any."""
     while True:
-        yield from randomness.sample(deck, len(deck))
+        piles: dict[str, list[Object]] = {}
+        for fault in randomness.sample(deck, len(deck)):
+            piles.setdefault(fault["action"], []).append(fault)
+        for faults in itertools.zip_longest(*piles.values()):
+            yield from filter(None, faults)
 
 
 def _timed(fault: Object, after_s: float, for_s: float) -> Object:
@@ -98,6 +59,11 @@ def _timed(fault: Object, after_s: float, for_s: float) -> Object:
     if ACTIONS[fault["action"]].duration != "ignored":
         timed.setdefault("for", f"{max(1, math.floor(for_s))}s")
     return timed
+
+
+def identity(fault: Object) -> str:
+    """Return a key that all drawn copies of one fault share."""
+    return repr({name: value for name, value in fault.items() if name not in (*_DRAWN, "for")})
 
 
 def with_faults(document: Object, faults: Sequence[Object], seed: int) -> Object:
@@ -122,6 +88,7 @@ def describe(fault: Object) -> str:
     target = fault.get("target", {})
     pods = target.get("pods", {})
     name = ",".join(pods.get("names", ())) or pods.get("selector") or target.get("name")
+    name = f"all of {name}" if name and target.get("percent") == 100 else name
     words = (
         fault["action"],
         fault.get("shape"),

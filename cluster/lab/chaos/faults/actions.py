@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable
-from typing import TypedDict
+from collections.abc import Callable, Mapping
+from typing import TypedDict, TypeVar
 
+from actors.channel import Channel
 from actors.errors import ActorError
 from actors.seams import Randomness
 from actors.seams.randomness import seeded_randomness
 from cluster.client import Client, ClientError
 from cluster.client.errors import Unreachable
 from cluster.lab.chaos.faults import targets
+from cluster.lab.chaos.faults.actor_actions import ActorActions
 from cluster.lab.chaos.faults.component_actions import RAY_HEAD, ComponentActions, kill_ray_head
 from cluster.lab.chaos.faults.components import Components
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.faults.injector import Injector, NoTarget
 from cluster.lab.chaos.faults.pod_actions import PodActions
+from cluster.lab.chaos.faults.python_steps import PythonSteps
 from cluster.lab.chaos.faults.selection import Selection
-from cluster.lab.chaos.spec.action_types import Untargeted
+from cluster.lab.chaos.spec.action_types import OnActors, OnComponents, OnPods, Untargeted
 from cluster.lab.chaos.spec.experiment import SEEDS, Fault
 from cluster.machinery.status import ApiError
 
@@ -29,6 +32,7 @@ CHECKED_MAX = 20
 """The number of a fault's possible targets that a dry run checks."""
 ERRORS = (ActorError, ApiError, ClientError, OSError)
 TEMPORARY = (NoTarget, Unreachable)
+T = TypeVar("T")
 Journal = Callable[[str, str], None]
 """Records an action and a component's name before the action is taken: see `cleanup`."""
 
@@ -48,14 +52,17 @@ class Actions:
     """Injects the faults of one experiment run.
 
     `end_file` is the path of a marker file. If the run creates this file, its faults end early.
+    `cluster` is the cluster's directory, and `directory` has the experiment's file.
     """
 
     def __init__(
         self, components: Components, client: Client, randomness: Randomness,
         journal: Journal = lambda _action, _name: None, end_file: str = "",
+        *, cluster: str = "", directory: str | None = None, caller: Channel | None = None,
     ) -> None:  # fmt: skip
         self._components, self._client, self._randomness = components, client, randomness
         self._journal, self._end_file = journal, end_file
+        self._cluster, self._steps = cluster, PythonSteps(cluster, directory, caller)
         self.selection = Selection(components, client)
         self._starts = Counter[str]()
         self._group_seed: int | None = None
@@ -64,6 +71,7 @@ class Actions:
         """Inject a fault, and record its targets and any problem in `occurrence`."""
         self._starts[occurrence.fault.place] += 1
         for _ in range(TARGET_TRIES):
+            occurrence.problem = ""
             try:
                 await self._inject(occurrence, dry_run=False)
             except ERRORS as error:
@@ -73,7 +81,6 @@ class Actions:
                     return
                 await asyncio.sleep(TARGET_RETRY_S)
             else:
-                occurrence.problem = ""
                 return
 
     async def preview(self, fault: Fault) -> Preview:
@@ -98,23 +105,44 @@ class Actions:
         fault = occurrence.fault
         injector = Injector(self._components, occurrence, dry_run)
         randomness = self._randomness_for(fault)
-        if isinstance(fault.variant, Untargeted):
-            self._choose([RAY_HEAD], injector, randomness)
-            await kill_ray_head(injector, self._end_file)
-            return [RAY_HEAD]
-        if fault.target.of_pods:
-            pods = PodActions(injector, self._client, self.selection, randomness)
-            found = await pods.candidates()
-            chosen = {name: found[name] for name in self._choose([*found], injector, randomness)}
-            occurrence.pod_uids = [pod["metadata"]["uid"] for pod in chosen.values()]
-            await pods.apply(chosen)
-            return [*found]
-        actions = ComponentActions(
-            injector, self._client, self.selection, randomness, self._journal, self._end_file
-        )
-        names = await actions.candidates()
-        await actions.apply(self._choose(names, injector, randomness))
-        return names
+
+        def choose(candidates: Mapping[str, T]) -> dict[str, T]:
+            return {n: candidates[n] for n in self._choose([*candidates], injector, randomness)}
+
+        match variant := fault.variant:
+            case Untargeted(injector="python"):
+                await self._steps.apply(injector, {})
+                return [fault.settings["function"]]
+            case Untargeted():
+                await kill_ray_head(injector, self._end_file)
+                return [RAY_HEAD]
+            case OnPods():
+                on_pods = PodActions(injector, self._client, self.selection, randomness)
+                pods = await on_pods.candidates()
+                chosen = choose(pods)
+                occurrence.pod_uids = [pod["metadata"]["uid"] for pod in chosen.values()]
+                if variant.injector == "python":
+                    await self._steps.apply(injector, chosen)
+                else:
+                    await on_pods.apply(chosen)
+                return [*pods]
+            case OnActors():
+                on_actors = ActorActions(injector, self._cluster, self._journal)
+                actors = await on_actors.candidates()
+                await on_actors.apply(choose(actors), variant)
+                return [*actors]
+            case OnComponents():
+                on_components = ComponentActions(
+                    injector,
+                    self._client,
+                    self.selection,
+                    randomness,
+                    self._journal,
+                    self._end_file,
+                )
+                names = await on_components.candidates()
+                await on_components.apply(self._choose(names, injector, randomness))
+                return names
 
     def _randomness_for(self, fault: Fault) -> Randomness:
         """Return the random number generator to use for choosing a fault's targets.

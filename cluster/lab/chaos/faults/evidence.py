@@ -12,9 +12,10 @@ from actors.tasks import alongside
 from cluster.client import ClientError
 from cluster.lab.chaos.faults import placements
 from cluster.lab.chaos.faults.placements import Placement
-from cluster.lab.chaos.spec.action_types import OnComponents
+from cluster.lab.chaos.spec.action_types import OnActors, OnComponents
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Fault
+from cluster.lab.results.claims import Counterexample
 from cluster.lab.results.effects import GAP_S
 from cluster.lab.results.records import FaultRecord
 from cluster.machinery.status import ApiError
@@ -57,10 +58,15 @@ class Occurrence:
     """The harm that the fault's mechanism may have done, and from when."""
     keeper: Callable[[float], Awaitable[None]] | None = None
     """Extends the fault to new targets until the given time."""
+    remover: Callable[[], Awaitable[None]] | None = None
+    """Removes a fault that does not expire in a component."""
+    failures: list[Counterexample] = field(default_factory=list)
+    """The assertions of the user's function that did not hold."""
     problem: str = ""
     """Why the fault was not injected into all chosen targets."""
     lasted_s: float | None = None
     """Set if the fault was ended early."""
+    injected: asyncio.Event = field(default_factory=asyncio.Event)
     observers: list[Observer] = field(default_factory=list)
     _seen: dict[tuple[int, str, str], float] = field(default_factory=dict)
 
@@ -90,19 +96,33 @@ class Occurrence:
         """
         end_s = self.now() + remaining_s
         async with alongside(*([self.keeper(end_s)] if self.keeper else [])) as keepers:
+            if self.remover is not None:
+                await self.observe()
+                await asyncio.sleep(end_s - self.now())
+                await self.remove()
             await self._observe_until(end_s)
             for keeper in filter(asyncio.Future.done, keepers):
                 keeper.result()
 
+    async def remove(self) -> None:
+        if self.remover is not None:
+            await self.remover()
+            self.remover = None
+
+    async def await_effect(self) -> None:
+        """Wait until every target shows an effect, at most for the grace period."""
+        await self._observe_until(self.now())
+
     def cut_short(self) -> None:
         """Record that the run is about to remove the fault."""
-        self.lasted_s = min(self.fault.for_s, self.now() - self.at_s)
+        self.lasted_s = min(self.fault.for_s, self.now() - self.at_s - self.injection_s)
         for placement in self.placements:
             placement.end_s = min(placement.end_s, self.now())
 
     async def _observe_until(self, end_s: float) -> None:
         now, variant = self.now, self.fault.variant
         exits = isinstance(variant, OnComponents) and variant.process.startswith("exits")
+        exits |= isinstance(variant, OnActors)
         while self.observers:
             late_s = now() - end_s
             responded = await self.observe()

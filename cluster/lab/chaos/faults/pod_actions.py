@@ -245,7 +245,7 @@ class PodActions:
                 clients = {"clients": addresses(member.pod for member in members)}
                 nodes = sorted(self._name_servers | _by_node(members).keys()) if members else []
                 yield from (_Request(node, "dns", members, clients) for node in nodes)
-            case "delete" | "evict":  # These use only the API.
+            case "delete" | "evict" | "python":  # These need no kubelet.
                 return
             case unknown:
                 assert_never(unknown)

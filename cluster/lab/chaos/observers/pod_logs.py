@@ -27,10 +27,13 @@ LINES_MAX, LINES_PER_CONTAINER_MAX = 1000, 150
 LINE_BYTES_MAX, STREAM_BYTES_MAX = 400, 8 << 20
 REPEAT_S = 10.0
 """Within this time, lines that differ only in their numbers are counted as one line."""
+_ROLE = r"(?:\w+ ){0,3}?(?:leader|primary|master)"
 _LEVELS = {
     "error": re.compile(r"\b(?:panic|fatal|critical|traceback|corrupt\w*|out of memory)\b", re.I),
     "change": re.compile(
-        r"\+switch-master|\b(?:promoted|demoted|became (?:leader|primary)|elected leader)\b(?!-)",
+        r"\+switch-master|\b(?:promoted|demoted|step(?:ped|ping) down|election succeeded"
+        rf"|(?:bec[ao]m(?:e|es|ing)|elected|is new|is now|(?:transition|switch)\w* to) {_ROLE}"
+        rf"|new {_ROLE}|(?:acquired|gained|lost) leadership)\b(?!-| key)",
         re.I,
     ),
     "warning": re.compile(r"\b(?:error|exception|warn|warning|failed|failover)\b", re.I),

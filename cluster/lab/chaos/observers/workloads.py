@@ -45,7 +45,8 @@ class WorkloadChecks:
         self, client: StoreClient, load_namespace: str = "", judged: Collection[str] | None = None
     ) -> None:
         self._client = client
-        self._judged = None if judged is None else {*judged, load_namespace}
+        self._load_namespace = load_namespace
+        self.judge_only(judged)
         self._followed = StoreWatch(client, ROOT, self._note)
         self._history = History(blamed=_Anyone())
         self._checks = Workloads(self._history, removed=_Anyone())
@@ -96,6 +97,10 @@ class WorkloadChecks:
             is_new = key not in self._unsettled_before
             if is_new and self._is_judged(key) and not key.startswith(ENDLESS):
                 yield f"{key}: {problem}"
+
+    def judge_only(self, namespaces: Collection[str] | None) -> None:
+        """Choose the namespaces to check, besides that of the load. None stands for all."""
+        self._judged = None if namespaces is None else {*namespaces, self._load_namespace}
 
     def _is_judged(self, key: str) -> bool:
         return self._judged is None or key.split("/")[-2] in self._judged

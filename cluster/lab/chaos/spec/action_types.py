@@ -45,7 +45,7 @@ class OnComponents:
 @dataclass(frozen=True, kw_only=True)
 class OnPods:
     effect: str
-    injector: InKubelet | Literal["delete", "evict", "links", "dns", "http"]
+    injector: InKubelet | Literal["delete", "evict", "links", "dns", "http", "python"]
     scope: Literal["pod", "containers", "traffic", "relayed traffic"]
     """Relayed traffic passes through the kubelet for as long as the fault lasts."""
     may_stop_containers: bool
@@ -57,12 +57,20 @@ class OnPods:
 
 
 @dataclass(frozen=True, kw_only=True)
+class OnActors:
+    """The behaviour for the actors of the user's Ray application."""
+
+    effect: str
+    injector: Literal["kill actor", "pause actor", "preempt"]
+
+
+@dataclass(frozen=True, kw_only=True)
 class Untargeted:
     effect: str
-    injector: Literal["ray head"]
+    injector: Literal["ray head", "python"]
 
 
-Variant = OnComponents | OnPods | Untargeted
+Variant = OnComponents | OnPods | OnActors | Untargeted
 V = TypeVar("V", bound=Variant)
 
 

@@ -9,6 +9,7 @@ from cluster.lab.chaos.spec.action_types import (
     Action,
     InKubelet,
     InProcess,
+    OnActors,
     OnComponents,
     OnHost,
     OnPods,
@@ -33,6 +34,7 @@ _ALL = (
                 process="exits",
                 is_simulated=True,
             ),
+            OnActors(effect="Kills the process with SIGKILL; ignores `for`", injector="kill actor"),
         ),
     ),
     Action(
@@ -65,6 +67,7 @@ _ALL = (
                 process="hangs",
                 is_simulated=True,
             ),
+            OnActors(effect="Stops the process with SIGSTOP", injector="pause actor"),
             OnPods(
                 effect="Freezes the containers",
                 injector=InKubelet("pod-pause"),
@@ -495,6 +498,38 @@ _ALL = (
                 kind="any",
                 process="hangs",
                 is_simulated=False,
+            ),
+        ),
+    ),
+    Action(
+        name="Preempt",
+        duration="may be zero",
+        fields={"notice": "optional"},
+        settings=fault_settings.preemption,
+        evidence_from="each target",
+        on=(
+            OnActors(
+                effect="Has Ray drain the actor's host, and kills its raylet after the notice",
+                injector="preempt",
+            ),
+        ),
+    ),
+    Action(
+        name="Python",
+        duration="may be zero",
+        fields={"python": "required", "timeout": "optional"},
+        settings=fault_settings.python,
+        evidence_from="any target",
+        on=(
+            Untargeted(effect="Calls your function", injector="python"),
+            OnPods(
+                effect="Calls your function with the chosen pods",
+                injector="python",
+                scope="pod",
+                may_stop_containers=True,
+                persistence="once",
+                is_simulated=False,
+                explored="it needs a function of yours",
             ),
         ),
     ),

@@ -310,6 +310,23 @@ spec:
                           x-kubernetes-validations:
                           - rule: "[self.__namespace__ != 'default', has(self.namespaces), has(self.allNamespaces), has(self.load)].filter(x, x).size() <= 1"
                             message: give only one of namespace, namespaces, allNamespaces and load
+                        actors:
+                          description: The live actors of your Ray application that match every given field. Name a job or a namespace.
+                          type: object
+                          properties:
+                            job: {type: string, minLength: 1, description: "The ID of a Ray job, such as '02000000', or its submission ID."}
+                            namespace: {type: string, minLength: 1, description: "A Ray namespace. Ray Serve uses `serve`."}
+                            name: {type: string, minLength: 1, description: "The actor's name, or a pattern with * and ?."}
+                            class: {type: string, minLength: 1, description: "The name of the actor's class, or a pattern."}
+                            deployment: {type: string, minLength: 1, description: The replicas of this Ray Serve deployment.}
+                            application: {type: string, minLength: 1, description: "The Serve application of the deployment. The default is `default`."}
+                          x-kubernetes-validations:
+                          - rule: "has(self.job) || has(self.__namespace__)"
+                            message: name a Ray job or namespace, so that no other user's actor is hit
+                          - rule: "has(self.name) || has(self.class) || has(self.deployment)"
+                            message: give a name, a class or a deployment
+                          - rule: "!has(self.application) || has(self.deployment)"
+                            message: application belongs to deployment
                         count: {type: integer, minimum: 1, description: "How many of the matches to select. The default is one."}
                         percent: {type: integer, minimum: 1, maximum: 100, description: "The share of the matches to select."}
                         rounding:
@@ -321,8 +338,10 @@ spec:
                         message: rounding belongs to percent
                       - rule: "!has(self.pods) || !(has(self.kind) || has(self.leader))"
                         message: kind and leader select components, not pods
-                      - rule: "[has(self.kind), has(self.name), has(self.pods)].filter(x, x).size() == 1 || (has(self.zone) && !has(self.name) && !has(self.pods))"
-                        message: give exactly one of kind, name and pods, or a zone
+                      - rule: "!has(self.actors) || !(has(self.zone) || has(self.leader))"
+                        message: zone and leader do not select actors
+                      - rule: "[has(self.kind), has(self.name), has(self.pods), has(self.actors)].filter(x, x).size() == 1 || (has(self.zone) && !has(self.name) && !has(self.pods))"
+                        message: give exactly one of kind, name and pods, or actors, or a zone
                       - rule: "!has(self.count) || !has(self.percent)"
                         message: give either count or percent
                     name: {type: string, description: A label for reports.}
@@ -331,6 +350,9 @@ spec:
                     times: {type: integer, minimum: 1, description: "With every: start at most this often."}
                     group: {type: string, description: Faults of one group choose the same targets if their target and start time are equal.}
                     for: {type: string, format: duration, default: 5s, description: How long the fault lasts. A killed component stays down for this long.}
+                    notice: {type: string, format: duration, description: "For Preempt: the time from the notice until the host is lost. The default is 30s, and `for` follows it."}
+                    python: {type: string, pattern: '^.+:\w+$', description: "For Python: FILE:FUNCTION, relative to the experiment's file. The function returns or yields its evidence."}
+                    timeout: {type: string, format: duration, description: "For Python: how long the function may run, before and after its `yield`. The default is 5m."}
                     gracePeriodSeconds: {type: integer, minimum: 0, description: For DeletePod. 0 forces the deletion.}
                     to:
                       description: "For Partition and Network: only the links to all components, pods or external addresses that match."
@@ -533,6 +555,8 @@ spec:
                   x-kubernetes-validations:
                   - rule: "self.after >= duration('0s') && self.__for__ >= duration('0s') && (!has(self.every) || self.every >= duration('0s'))"
                     message: after, every and for must not be negative
+                  - rule: "(!has(self.notice) || self.notice >= duration('0s')) && (!has(self.timeout) || self.timeout > duration('0s'))"
+                    message: notice must not be negative, and timeout must be positive
                   - rule: "!has(self.times) || has(self.every)"
                     message: times belongs to every
                   - rule: "!has(self.shape) || (!has(self.to) && !self.oneWay)"

@@ -15,7 +15,7 @@ from cluster.lab.chaos.consistency import client_options
 from cluster.lab.chaos.consistency import spec as workloads
 from cluster.lab.chaos.consistency.spec import Workload
 from cluster.lab.chaos.spec import fault_text, schema
-from cluster.lab.chaos.spec.action_types import OnComponents, OnPods, Variant
+from cluster.lab.chaos.spec.action_types import OnActors, OnComponents, OnPods, Untargeted, Variant
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.fault_settings import seconds
 from cluster.machinery import meta, selectors
@@ -50,7 +50,7 @@ class PodSelector:
 
 @dataclass(frozen=True)
 class Target:
-    """The target of a fault: pods, or components selected by kind, name or zone.
+    """The target of a fault: pods, Ray actors, or components selected by kind, name or zone.
 
     `count` and `percent` limit how many of the matches are chosen.
     """
@@ -60,6 +60,7 @@ class Target:
     zone: str = ""
     leader: bool | None = None
     pods: PodSelector | None = None
+    actors: Mapping[str, str] | None = None
     external: tuple[str, ...] = ()
     count: int | None = None
     percent: int | None = None
@@ -102,8 +103,13 @@ class Fault:
     def variant(self) -> Variant:
         """The definition of the action for this kind of target."""
         action = ACTIONS[self.action]
-        variant = action.variant(OnPods) if self.target.of_pods else action.variant(OnComponents)
-        return variant or action.on[0]
+        variant: Variant | None = action.variant(OnComponents) or action.variant(Untargeted)
+        if self.target.of_pods:
+            variant = action.variant(OnPods)
+        elif self.target.actors:
+            variant = action.variant(OnActors)
+        assert variant is not None  # The schema rejects other targets.
+        return variant
 
     @property
     def is_renewed(self) -> bool:
@@ -134,6 +140,13 @@ class Fault:
     @property
     def needs_prepared_volumes(self) -> bool:
         return "volume_path" in self.settings or self.settings.get("unsynced", "Keep") != "Keep"
+
+    @property
+    def is_confined(self) -> bool:
+        """Whether the fault affects no pods outside the namespaces that its target names."""
+        if self.target.actors:
+            return self.variant.injector != "preempt"
+        return bool(self.target.pods and self.target.pods.namespaces)
 
     @property
     def of_links(self) -> bool:
@@ -220,12 +233,17 @@ class Experiment:
     workloads: tuple[Workload, ...] = ()
     judged_namespaces: frozenset[str] | None = None
     """The namespaces whose workloads are checked, besides that of the load. None for all."""
+    directory: str | None = None
 
     @property
     def tests_application(self) -> bool:
         """Whether the subject is the user's application, and not raykube."""
         of_own_pods = [f for f in self.faults if f.target.pods and not f.target.pods.of_load]
-        return bool(self.checks or self.workloads or of_own_pods)
+        return bool(self.checks or self.workloads or of_own_pods or self.acts_outside_cluster)
+
+    @property
+    def acts_outside_cluster(self) -> bool:
+        return any(f.target.actors or f.variant.injector == "python" for f in self.faults)
 
     @property
     def runs_code_in_pods(self) -> bool:
@@ -262,6 +280,7 @@ def read(given: Object, directory: str | None = None) -> Experiment:
         p99_latency_s=_optional(goals.get("p99Latency")),
         recovery_s=seconds(goals["recovery"]),
         stop_after_outage_s=_optional(spec.get("stopAfterOutage")),
+        directory=directory,
         until_stopped=spec["untilStopped"],
         workloads=tuple(workloads.read(each, directory) for each in spec.get("workloads", ())),
     )
@@ -274,8 +293,8 @@ def read(given: Object, directory: str | None = None) -> Experiment:
             raise ValueError(f"spec.checks[{number}].latency: {text}")
         if any(not name or "=" in name for name in check.env):
             raise ValueError(f"spec.checks[{number}].env: a name must not be empty or contain =")
-    selectors = [fault.target.pods for fault in experiment.faults]
-    if (selectors or experiment.workloads) and all(pods and pods.namespaces for pods in selectors):
+    is_confined = all(fault.is_confined for fault in experiment.faults)
+    if (experiment.faults or experiment.workloads) and is_confined:
         # Faults in some pods cannot be blamed for what happens in other users' namespaces.
         return replace(experiment, judged_namespaces=frozenset(experiment.namespaces))
     return experiment
@@ -336,6 +355,7 @@ def _fault(found: Object, written: Object, place: str) -> Fault:
 def _target(found: Object, place: str) -> Target:
     return Target(
         pods=_pods(found["pods"], f"{place}.pods") if "pods" in found else None,
+        actors=found.get("actors"),
         external=tuple(found.get("external", ())),
         rounding=found.get("rounding", "Up"),
         **{name: found.get(name, "") for name in ("kind", "name", "zone")},

@@ -61,6 +61,14 @@ def deletion(fault: Object) -> Object:
     return {"grace_period_s": fault["gracePeriodSeconds"]} if "gracePeriodSeconds" in fault else {}
 
 
+def preemption(fault: Object) -> Object:
+    return {"notice_s": seconds(fault.get("notice", "30s"))}
+
+
+def python(fault: Object) -> Object:
+    return {"function": fault["python"], "timeout_s": seconds(fault.get("timeout", "5m"))}
+
+
 def _of_pods(fault: Object) -> bool:
     return "pods" in fault["target"]
 

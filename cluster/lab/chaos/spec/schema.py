@@ -7,12 +7,13 @@ from importlib import resources
 
 import yaml
 
-from cluster.lab.chaos.spec.action_types import OnComponents, OnPods, Untargeted, Variant
+from cluster.lab.chaos.spec.action_types import OnActors, OnComponents, OnPods, Untargeted, Variant
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.machinery.meta import Object
 
 _OF_PODS = "(has(self.target) && has(self.target.pods))"
-_OF_COMPONENTS = "(has(self.target) && !has(self.target.pods))"
+_OF_COMPONENTS = "(has(self.target) && !has(self.target.pods) && !has(self.target.actors))"
+_OF_ACTORS = "(has(self.target) && has(self.target.actors))"
 _KINDS = {
     "node": ("nodes", "has(self.target.name)"),
     "api-server": (
@@ -53,18 +54,28 @@ def _field_rules() -> Iterator[tuple[str, str]]:
 
 
 def _target_rules() -> Iterator[tuple[str, str]]:
-    untargeted, of_pods = _accepting(Untargeted), _accepting(OnPods)
+    untargeted, of_components = _accepting(Untargeted), _accepting(OnComponents)
+    of_pods, of_actors = _accepting(OnPods), _accepting(OnActors)
+    never = sorted(ACTIONS.keys() - {*of_components, *of_pods, *of_actors})
+    optional = sorted({*untargeted} - {*never})
     yield (
-        f"(self.action in {untargeted}) != has(self.target)",
-        f"every action needs a target, except {' and '.join(untargeted)}, which has none",
+        f"has(self.target) ? !(self.action in {never}) : self.action in {untargeted}",
+        f"every action needs a target, except {', '.join(never)}, which has none, "
+        f"and {', '.join(optional)}",
     )
+    only_actors = sorted({*of_actors} - {*of_components, *of_pods})
+    yield f"{_OF_ACTORS} || !(self.action in {only_actors})", "this action needs target.actors"
     yield (
-        f"!{_OF_COMPONENTS} || self.action in {_accepting(OnComponents) + untargeted}",
+        f"!{_OF_COMPONENTS} || self.action in {of_components + only_actors + never}",
         "this action needs target.pods",
     )
     yield (
-        f"!{_OF_PODS} || self.action in {of_pods + untargeted}",
+        f"!{_OF_PODS} || self.action in {of_pods + only_actors + never}",
         f"this action is for components. For pods there are {', '.join(of_pods)}",
+    )
+    yield (
+        f"!{_OF_ACTORS} || self.action in {of_actors + never}",
+        f"this action is not for actors, for which there are {', '.join(of_actors)}",
     )
     of_containers = []
     for name, action in ACTIONS.items():

@@ -106,6 +106,11 @@ def test_omitted_fields_have_defaults() -> None:
         ),
         ({"action": "DeletePod", "target": {"pods": {"containers": ["c"]}}}, "the whole pod"),
         ({"action": "Memory", "target": PODS, "memory": "lots"}, "faults[0].memory: expected"),
+        ({"action": "Preempt"}, "this action needs target.actors"),
+        ({"target": {"actors": {"name": "a"}}}, "name a Ray job or namespace"),
+        ({"target": {"actors": {"job": "a"}}}, "give a name, a class or a deployment"),
+        ({"action": "CPU", "target": {"actors": {"job": "a", "class": "B"}}}, "not for actors"),
+        ({"action": "Python", "target": PODS}, "python belongs to the action Python"),
         ({"action": "KillContainer"}, "this action needs target.pods"),
     ],
 )
@@ -353,3 +358,12 @@ def test_user_text_is_escaped_in_the_report(experiment: Experiment) -> None:
     for page in (report.page(result), report.comparison_page(result, result)):
         assert "<script>" not in page
         assert page.count("&lt;script&gt;") >= 6
+
+
+def test_a_failure_of_raykube_is_not_blamed_on_the_application() -> None:
+    experiment = read(written(action="DeletePod", target=PODS))
+    unsettled = ["deployments/shop/web: is not ready"]
+    assert judge(experiment, observed(unsettled=unsettled))["verdict"] == claims.FAILED
+    result = judge(experiment, observed(unsettled=unsettled, restarted=["node-0"]))
+    assert result["verdict"] == claims.UNDECIDED
+    assert "node-0 restarted, although no fault stopped it" in result["reasons"]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from cluster.lab.chaos import progress
 from cluster.lab.chaos.checks.check_history import CheckHistory
 from cluster.lab.chaos.observers.pod_logs import LINES_PER_CONTAINER_MAX, LogLines
@@ -40,3 +42,21 @@ def test_a_flood_of_log_lines_does_not_hide_a_panic() -> None:
 def test_settings_are_shown_as_written() -> None:
     fault = {"action": "IO", "for": "5s", "io": {"methods": ["fsync"], "errno": 5}}
     assert fault_text.settings(fault) == "methods: [fsync], errno: 5 (EIO)"
+
+
+@pytest.mark.parametrize(
+    ("text", "level"),
+    [
+        ('{"c":"REPL","msg":"Transition to primary complete"}', "change"),
+        ("Self is new JetStream cluster metadata leader", "change"),
+        ("8e9e05c5 became leader at term 2", "change"),
+        ("adding a new primary key", ""),
+        ("no action. I am the leader with the lock", ""),
+    ],
+)
+def test_role_changes_are_recognized_in_the_wording_of_several_databases(
+    text: str, level: str
+) -> None:
+    lines = LogLines()
+    lines.add("db-0", 0, text)
+    assert lines.rows[0]["level"] == level

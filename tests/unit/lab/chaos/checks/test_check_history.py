@@ -13,6 +13,7 @@ import pytest
 from cluster.lab.chaos import coverage
 from cluster.lab.chaos.checks.check_history import CheckHistory
 from cluster.lab.chaos.observations import Observations
+from cluster.lab.chaos.spec.action_types import OnComponents
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Check, read
 from cluster.lab.chaos.verdict import judge
@@ -153,7 +154,7 @@ def test_a_pause_may_be_cut_short_by_the_application_but_not_by_another_fault() 
     pause = fault(1, 20, action="Pause", inForce={"db": [[1, 5]]}, components=["node-0"])
     assert result(history, pause)["verdict"] == PASSED
     assert result(history, pause, fault(4, 0, action="DeletePod"))["verdict"] == UNDECIDED
-    for action in ACTIONS:
+    for action in (name for name, each in ACTIONS.items() if each.variant(OnComponents)):
         for node, verdict in (("node-0", UNDECIDED), ("node-1", PASSED)):
             other = fault(4, 1, action=action, targets=[node])
             assert result(history, pause, other)["verdict"] == verdict, other

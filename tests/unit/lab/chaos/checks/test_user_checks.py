@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
@@ -13,10 +14,24 @@ import pytest
 from patience import seconds
 
 from cluster.lab.chaos.checks.monitor import CheckMonitor, not_holding
-from cluster.lab.chaos.checks.probes import Inconclusive, probe
+from cluster.lab.chaos.checks.probes import FunctionProbe, Inconclusive, probe
 from cluster.lab.chaos.spec.experiment import Check
 
 QUERY = 'sum(rate(errors{job="a&b"}[1m])) < 1'
+
+
+def probes(check: Check, count: int = 1) -> list[str]:
+    async def main() -> list[str]:
+        function, problems = FunctionProbe(check), []
+        try:
+            for turn in range(count):
+                await function.prepare({})
+                problems.append(await probe(replace(check, env={"TURN": str(turn)}), "", function))
+        finally:
+            await function.stop()
+        return problems
+
+    return asyncio.run(main())
 
 
 class Prometheus(BaseHTTPRequestHandler):
@@ -58,8 +73,8 @@ def test_a_query_check_passes_while_it_has_a_result(status: int, body: str, told
     ("source", "told"),
     [
         ("def whole(): assert 1 + 1 == 2", ""),
-        ("def whole(): assert [], 'no orders'", "exit code 1: AssertionError('no orders')"),
-        ("async def whole(): return False", "exit code 1: whole returned False"),
+        ("def whole(): assert [], 'no orders'", "AssertionError('no orders')"),
+        ("async def whole(): return False", "whole returned False"),
     ],
 )
 def test_a_function_check_passes_unless_it_raises_or_returns_false(
@@ -67,7 +82,7 @@ def test_a_function_check_passes_unless_it_raises_or_returns_false(
 ) -> None:
     (tmp_path / "checks.py").write_text(source)
     check = Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")
-    problem = asyncio.run(probe(check))
+    [problem] = probes(check)
     assert problem.endswith(told)
     assert bool(told) == bool(problem)
 
@@ -109,17 +124,43 @@ def test_any_status_can_be_the_expected_one(status: int, expected: dict, problem
 def test_paths_are_relative_to_the_experiments_file(tmp_path: Path) -> None:
     (tmp_path / "checks.py").write_text("def lazy(): yield")
     check = Check("orders", 1, seconds(), 0, python="checks.py:lazy", directory=str(tmp_path))
-    assert "lazy is a generator" in asyncio.run(probe(check))
+    assert "lazy is a generator" in probes(check)[0]
 
 
 @pytest.mark.parametrize("source", ["def hole(): pass", "import no_such_driver", "def whole(:"])
 def test_a_function_that_cannot_be_loaded_is_inconclusive(tmp_path: Path, source: str) -> None:
     (tmp_path / "checks.py").write_text(source)
     with pytest.raises(Inconclusive, match=r"has no function whole|no_such_driver|line 1"):
-        asyncio.run(probe(Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")))
+        probes(Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole"))
 
 
 def test_a_failing_check_is_not_verified() -> None:
     monitor = CheckMonitor(Check("never", 1, seconds(), 60, command=["false"]))
     assert not asyncio.run(monitor.verify(0))
     assert [*not_holding([monitor.history])] == ["check never does not hold: exit code 1"]
+
+
+def test_probes_share_a_process_but_not_the_state_of_the_users_modules(tmp_path: Path) -> None:
+    (tmp_path / "settings.py").write_text("import os; TURN = os.environ['TURN']")
+    (tmp_path / "checks.py").write_text(
+        "import os, settings\n"
+        "def log(): print('noise'); print(os.getpid(), settings.TURN, file=open('calls', 'a'))"
+    )
+    check = Check("log", 1, seconds(), 0, python="checks.py:log", directory=str(tmp_path))
+    assert probes(check, 3) == ["", "", ""]
+    words = (tmp_path / "calls").read_text().split()
+    assert (len({*words[::2]}), words[1::2]) == (1, ["0", "1", "2"])
+
+
+def test_a_function_that_works_once_per_process_still_holds(tmp_path: Path) -> None:
+    (tmp_path / "checks.py").write_text("import sys\ndef once(): del sys.copyright")
+    check = Check("once", 1, seconds(), 0, python=f"{tmp_path}/checks.py:once")
+    assert probes(check, 5)[2:] == ["", "", ""]
+
+
+def test_a_function_that_hangs_does_not_delay_the_next_probe(tmp_path: Path) -> None:
+    (tmp_path / "checks.py").write_text(
+        "import os, signal\ndef slow(): int(os.environ['TURN']) or signal.pause()"
+    )
+    first, second = probes(Check("slow", 1, seconds(1), 0, python=f"{tmp_path}/checks.py:slow"), 2)
+    assert (first.startswith("no response"), second) == (True, "")

@@ -5,18 +5,23 @@ from __future__ import annotations
 from itertools import islice
 
 from actors.seams.randomness import seeded_randomness
-from cluster.lab.chaos.explore import schedules
+from cluster.lab.chaos.explore import applicable, schedules
+from cluster.lab.chaos.explore.coverage import Coverage
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import read
 
 HEAD = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment", "metadata": {"name": "x"}}
-SPEC = {"replicas": 3, "template": {"metadata": {"labels": {"app": "db"}}}}
+POD = {"containers": [{"name": "db", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]}
+SPEC = {
+    "replicas": 3,
+    "template": {"metadata": {"labels": {"app": "db"}}, "spec": POD},
+    "volumeClaimTemplates": [{"metadata": {"name": "data"}}],
+}
 DB = {"kind": "StatefulSet", "metadata": {"name": "db", "namespace": "shop"}, "spec": SPEC}
 
 
 def drawn(seed: int) -> list[list[dict]]:
-    return [
-        *islice(schedules.draw([*schedules.default_faults([DB])], 20, seeded_randomness(seed)), 4)
-    ]
+    return [*islice(schedules.draw([*applicable.faults([DB])], 20, seeded_randomness(seed)), 4)]
 
 
 def test_a_seed_decides_the_schedules() -> None:
@@ -34,3 +39,28 @@ def test_each_member_is_isolated_before_any_partition_is_repeated() -> None:
         "db-1",
         "db-2",
     ]
+
+
+def test_every_action_is_either_drawn_or_named_as_left_out() -> None:
+    faults = [*applicable.faults([DB])]
+    actions = {fault.action for fault in read(HEAD | {"spec": {"faults": faults}}).faults}
+    left_out = dict(applicable.left_out(faults))
+    assert actions >= {"PowerOff", "IO", "Clock", "KillContainer"}
+    assert sorted([*actions, *left_out]) == sorted(ACTIONS)
+    assert "no pod has a port" in left_out["HTTP"]
+    of_all_members = {fault["action"] for fault in faults if "percent" in fault["target"]}
+    assert of_all_members == {"PowerOff", "KillContainer"}
+
+
+def test_only_the_faults_of_passed_trials_count_as_tried() -> None:
+    pause, dns, power = ({"action": name} for name in ("Pause", "DNS", "PowerOff"))
+    coverage = Coverage([pause, dns, power])
+    idle = {"place": "spec.faults[1]", "tookEffect": False}
+    coverage.record([pause, dns], {"verdict": "Undecided", "faults": [idle]})
+    assert (coverage.claim([]).state, coverage.useful([pause, dns])) == ("unproved", [pause])
+    coverage.record([pause | {"after": "3s"}], {"verdict": "Passed", "faults": []})
+    assert coverage.claim([]).state == "proved"
+    assert dict(coverage.untried()) == {
+        "DNS": "it did not take full effect",
+        "PowerOff": "not drawn; raise --budget",
+    }

@@ -1,0 +1,134 @@
+"""Calls the functions that users write as checks, steps and faults of an experiment."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import math
+import numbers
+import os
+import traceback
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypedDict
+
+if TYPE_CHECKING:
+    from cluster.handle.pod import Pod
+
+CALLER = "<caller>"
+"""The file name of a function that the Python program which started the experiment passed."""
+TEXT_CHARACTERS_MAX, EFFECTS_MAX = 500, 20
+
+
+@dataclass(frozen=True)
+class Step:
+    """The argument of a function that the action `Python` calls."""
+
+    kube: Any
+    """The `raykube.Cluster`."""
+    pods: Sequence[Pod]
+    """The pods that the fault's `target` has chosen."""
+    seconds: float
+    """The fault's `for`."""
+
+
+class Outcome(TypedDict, total=False):
+    evidence: dict[str, float]
+    is_lasting: bool
+    failure: str
+    """An assertion that did not hold."""
+    error: str
+    """Any other exception, which says nothing about the application."""
+
+
+def check(function: Callable[[], object]) -> str:
+    """Call a check, and return the cause of its failure, or "" if it holds."""
+    name = getattr(function, "__name__", "the function")
+    try:
+        result = _awaited(function())
+        if inspect.isgenerator(result) or inspect.isasyncgen(result):
+            return f"{name} is a generator, so its body was not run; remove `yield`"
+        return "" if result is None or result else _shortened(f"{name} returned {result!r}")
+    except SystemExit as error:
+        return f"exit code {error.code}" if error.code else ""
+    except BaseException as error:  # pytest's failures are not Exceptions.
+        return _shortened(repr(error))
+
+
+class StepCall:
+    """One call of a step. A generator is a fault, which the code after its `yield` removes."""
+
+    def __init__(self, function: Callable[..., object]) -> None:
+        self._function = function
+        self._generator: Generator[object, Any, object] | None = None
+
+    def begin(self, kube: Any, pods: Sequence[str], seconds: float) -> Outcome:
+        """Run the function up to its `yield`. `pods` are NAMESPACE/NAME."""
+        handles = [kube.pod(name, namespace) for namespace, name in (p.split("/") for p in pods)]
+
+        def start() -> object:
+            parameters = inspect.signature(self._function).parameters.values()
+            takes_step = any(each.default is each.empty for each in parameters)
+            arguments = [Step(kube, handles, seconds)] if takes_step else []
+            result = _awaited(self._function(*arguments))
+            if not inspect.isgenerator(result):
+                return result
+            self._generator = result
+            return next(result)
+
+        return {**_outcome(start), "is_lasting": self._generator is not None}
+
+    def end(self) -> Outcome:
+        generator, self._generator = self._generator, None
+
+        def resume() -> None:
+            if generator is not None:
+                next(generator)
+                generator.close()
+                raise ValueError("a fault must yield only once")
+
+        return _outcome(resume)
+
+
+def _awaited(result: object) -> object:
+    return asyncio.run(result) if inspect.iscoroutine(result) else result
+
+
+def _outcome(work: Callable[[], object]) -> Outcome:
+    try:
+        result = work()
+    except StopIteration as stop:
+        result = stop.value
+    except BaseException as error:
+        return describe(error)
+    if isinstance(result, str):
+        result = {result: 1} if result.strip() else {}
+    if result is None:
+        return {}
+    if not (isinstance(result, Mapping) and all(map(_is_amount, result.values()))):
+        expected = 'expected evidence such as {"files deleted": 3} or a sentence'
+        return {"error": _shortened(f"{expected}, found {result!r}")}
+    effects = [*result.items()][:EFFECTS_MAX]
+    return {"evidence": {_shortened(str(name)): float(amount) for name, amount in effects}}
+
+
+def _is_amount(value: object) -> bool:
+    return isinstance(value, numbers.Real) and math.isfinite(value)
+
+
+def describe(error: BaseException) -> Outcome:
+    """Classify an exception of the user's code, and name the line of the user that raised it."""
+    frames = traceback.extract_tb(error.__traceback__)
+    own = os.path.dirname(__file__), contextlib.__file__, os.path.dirname(asyncio.__file__)
+    frame = next((each for each in frames if not each.filename.startswith(own)), None)
+    place = f" at {os.path.basename(frame.filename)}:{frame.lineno}" if frame else ""
+    text = _shortened(f"{type(error).__name__}{place}: {str(error) or (frame and frame.line)}")
+    is_pytest_failure = type(error).__name__ == "Failed" and not isinstance(error, Exception)
+    if isinstance(error, AssertionError) or is_pytest_failure:
+        return {"failure": text}
+    return {"error": text}
+
+
+def _shortened(text: str) -> str:
+    return text[:TEXT_CHARACTERS_MAX]

@@ -1,0 +1,46 @@
+"""A verdict is Passed only if every claim has evidence."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED, Claim, Counterexample, decide
+from cluster.lab.results.starvation import HostLoad, Sample
+
+PROVED = Claim("it works", "3 writes were read back")
+
+
+@pytest.mark.parametrize(
+    ("claims", "verdict"),
+    [
+        ([], UNDECIDED),
+        ([PROVED], PASSED),
+        ([PROVED, Claim("it recovers")], UNDECIDED),
+        ([replace(PROVED, doubts=["no fault was injected"])], UNDECIDED),
+        ([Claim("it recovers"), replace(PROVED, counterexamples=[Counterexample("lost")])], FAILED),
+    ],
+)
+def test_a_claim_is_unproved_by_default(claims: list[Claim], verdict: str) -> None:
+    decision = decide(claims)
+    assert (decision["verdict"], bool(decision["reasons"])) == (verdict, verdict != PASSED)
+
+
+@pytest.mark.parametrize(
+    ("tasks", "waiting", "failure", "state"),
+    [
+        (12, 11, Counterexample("slow", 0, 20, excess=3), "unproved"),
+        (12, 11, Counterexample("far too slow", 0, 20, excess=100), "refuted"),
+        (12, 11, Counterexample("lost", 0, 20), "refuted"),
+        (12, 11, Counterexample("slow at another time", 50, 60, excess=3), "refuted"),
+        (12, 0, Counterexample("slow next to tasks of low priority", excess=1), "refuted"),
+        (2, 11, Counterexample("slow on a host in ordinary use", excess=1), "refuted"),
+    ],
+)
+def test_starvation_excuses_only_the_delays_that_it_explains(
+    tasks: int, waiting: int, failure: Counterexample, state: str
+) -> None:
+    host = HostLoad()
+    host.samples.extend(Sample(s, tasks, s / 100, waiting * s / 100) for s in range(20))
+    assert replace(PROVED, counterexamples=[failure]).excused(host.explain).state == state
