@@ -41,3 +41,16 @@ def _remove_at_end_of_input(directory: str) -> None:
 
 if __name__ == "__main__":
     _remove_at_end_of_input(sys.argv[1])
+
+
+@contextlib.contextmanager
+def connected(address: str, name: str) -> Iterator[None]:
+    """Connect to a Ray cluster, or else to a temporary head. Raises HostUnavailable."""
+    with contextlib.nullcontext(address) if address else head() as chosen:
+        from actors.hosts import ray_connection
+
+        ray_connection.connect(chosen, name, None if address else HOST)
+        try:
+            yield
+        finally:
+            ray_connection.disconnect()

@@ -507,6 +507,9 @@ groups.add_former_names(cli)
               help="Find the highest rate or count of a load that passes.")  # fmt: skip
 @click.option("--baseline", metavar="RUN",
               help="Fail on a regression from this run or JSON result.")  # fmt: skip
+@click.option("--kubeconfig", "external", type=click.Path(exists=True, dir_okay=False),
+              is_eager=True, help="Load any Kubernetes cluster. Needs --context.")  # fmt: skip
+@click.option("--context", metavar="NAME", help="The context of --kubeconfig to load.")
 @REPORT
 @JUNIT
 @TEXT_OUTPUT
@@ -519,7 +522,8 @@ def stress(**options: Any) -> None:
     measured, the verdict is Undecided.
 
     If the profile tests your operator or application, --pods and --watchers default to 0, and so
-    does --nodes unless there are pods.
+    does --nodes unless there are pods. With --kubeconfig, they all default to 0, and --ray-address
+    names the Ray cluster whose hosts run the watchers and send the traffic.
     """
     _run("experiments.stress", **options)
 

@@ -17,9 +17,14 @@ PROGRAM = "cluster.cli"
 """The module that runs this command again, on another host or in namespaces."""
 
 
+def _is_external(options: Mapping[str, Any]) -> bool:
+    """Return whether the command addresses a kubeconfig's cluster, as `stress` can."""
+    return isinstance(options.get("external"), str)
+
+
 def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
     """Re-execute a non-root user's command in the cluster's namespaces, if any. See `rootless`."""
-    if os.geteuid() != 0 and not context.resilient_parsing:
+    if os.geteuid() != 0 and not context.resilient_parsing and not _is_external(context.params):
         from cluster.lifecycle.hosts import reexec
 
         reexec.enter(name, PROGRAM)
@@ -47,6 +52,9 @@ def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
         def on_its_host(ray_address: str, **options: Any) -> None:
             from cluster.lifecycle.hosts import host_selection
 
+            if _is_external(options):
+                command(**options)
+                return
             name, paths = options["name"], _paths(options)
             if (
                 code := host_selection.route(

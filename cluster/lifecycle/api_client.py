@@ -17,9 +17,12 @@ T = TypeVar("T")
 
 def with_api(cluster: compose.ClusterSpec, work: Callable[[Client], Awaitable[T]]) -> T:
     """Run `work` with an administrator's API client and return its result."""
+    return with_kubeconfig(cluster.path("kubeconfig"), work)
 
+
+def with_kubeconfig(kubeconfig: str, work: Callable[[Client], Awaitable[T]]) -> T:
     async def run() -> T:
-        config = ClientConfig.from_kubeconfig(cluster.path("kubeconfig"))
+        config = ClientConfig.from_kubeconfig(kubeconfig)
         client = Client(config, system_seams(), "raykube")
         try:
             return await work(client)

@@ -9,27 +9,27 @@ import shlex
 import signal
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from datetime import datetime
 from importlib import metadata
 from pathlib import Path
+from typing import cast
 
 import click
 import uvloop
 from click.core import ParameterSource
 
 from actors import collector
-from cluster.cli.errors import FAILED, USAGE, CommandError
+from actors.tasks import alongside
+from cluster.cli.errors import FAILED, INTERRUPTED, USAGE, CommandError
 from cluster.cli.experiments import (
     chaos_commands,
     experiment_files,
-    load_generators,
     stress_operator,
 )
+from cluster.cli.experiments.stress_targets import ExternalCluster, ManagedCluster, Target
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
-from cluster.compose import ClusterSpec
-from cluster.kubelet.simulated.nodes import Model
+from cluster.client import Client
+from cluster.lab.operator_tests.process import OperatorProcess
 from cluster.lab.results import junit as junit_xml
 from cluster.lab.results import runs
 from cluster.lab.results.claims import PASSED
@@ -43,16 +43,13 @@ from cluster.lab.stress.burner.jobs import Jobs
 from cluster.lab.stress.cleanup import Journal
 from cluster.lab.stress.limit import LimitSearch
 from cluster.lab.stress.load import Plan
-from cluster.lab.stress.manifests import NODE_LABEL, pod_templates
-from cluster.lab.stress.records import Row
-from cluster.lab.stress.session import RUN_LABEL
+from cluster.lab.stress.manifests import pod_templates
+from cluster.lab.stress.records import Load, StressJudgement, StressResult
 from cluster.lab.stress.steady import SteadyLoad
-from cluster.lifecycle.api_client import with_api
-from cluster.lifecycle.directory import clusters
-from cluster.lifecycle.nodes import simulated_nodes
+from cluster.lab.stress.usage import keep_running
+from cluster.lifecycle.api_client import with_kubeconfig
 
-PREFIX, JOURNAL = "stress", "stress-runs"
-MODEL = Model(labels=[(NODE_LABEL, "true"), ("node-role.kubernetes.io/worker", "")], tainted=True)
+JOURNAL = "stress-runs"
 PLAN_OPTIONS = ("pods", "churn", "watchers", "duration", "faults", "find_limit", "baseline")
 
 
@@ -60,12 +57,13 @@ def run(
     name: str, nodes: int, pods: int, churn: float, watchers: int, duration: float,
     faults: str | None, profile: str | None, config: str | None, overrides: Sequence[str],
     find_limit: str | None, baseline: str | None, report: str | None, junit: str | None,
-    output: str,
+    output: str, external: str | None, context: str | None,
 ) -> None:  # fmt: skip
     """Run a stress test and print its result. Raises CommandError unless the verdict is Passed."""
+    _check_target(external, context)
     limits = _profile(profile or (profiles.FAULTS if faults else profiles.KUBERNETES))
     workload: runner.Workload
-    load: Row = {}
+    load: Load = {}
     if config:
         workload = Jobs(_config(config, overrides, limits), limits)
         options = ["--config", config, *(word for each in overrides for word in ("--set", each))]
@@ -73,45 +71,53 @@ def run(
     else:
         if overrides:
             raise CommandError("--set needs --config", code=USAGE)
-        if limits.has_subject:  # The built-in load would compete with the user's program.
+        # The built-in load would compete with the user's program, or fill real nodes.
+        if limits.has_subject or external:
             pods, watchers = pods * _is_given("pods"), watchers * _is_given("watchers")
         plan = Plan(pods, churn, watchers, duration, _experiment(name, faults, duration))
         workload = _steady_load(plan, limits, find_limit)
-        nodes = _node_count(nodes, workload, limits)
+        nodes = 0 if external else _node_count(nodes, workload, limits)
         options = f"--pods {pods} --churn {churn:g}/s --watchers {watchers}".split()
         options += ["--duration", f"{duration:g}s", *(["--faults", faults] if faults else ())]
         options += [] if find_limit is None else [f"--find-limit={find_limit}".rstrip("=")]
         options += ["--baseline", baseline] if baseline else ()
         description = _describe(workload, limits)
-        load = {"load": workload.load() | {"--nodes": nodes}}
-    description += f", with {nodes:,} simulated nodes" * bool(nodes)
-    earlier = None if baseline is None else _baseline(name, baseline, load["load"])
+        load = workload.load() | {"--nodes": nodes}
     options += ["--profile", profile] if profile else ()
-    cluster = clusters.load(name)
+    target: Target
+    if external and context:
+        ray_address = click.get_current_context().params["ray_address"]
+        target = ExternalCluster(external, context, ray_address, limits)
+        options = ["--kubeconfig", external, "--context", context, *options]
+        options += ["--ray-address", ray_address] if ray_address else ()
+    else:
+        target, options = ManagedCluster(name, nodes), ["--nodes", str(nodes), *options]
+        description += f", with {nodes:,} simulated nodes" if nodes else ""
+    workload.findings.warnings += target.limitations
+    earlier = None if baseline is None else _baseline(target, baseline, load)
     about: Origin = {
-        "experiment": "Stress test", "description": description,
-        "command": shlex.join(["raykube", "stress", "--nodes", str(nodes), *options]),
-        "cluster": cluster.name, "started": f"{datetime.now():%Y-%m-%d %H:%M:%S}",
+        "experiment": "Stress test",
+        "description": description,
+        "command": shlex.join(["raykube", "stress", *options]),
+        "cluster": target.name,
         "version": f"raykube {metadata.version('raykube')}",
-    }  # fmt: skip
+    }
     progress = Progress(quiet=output == "json")
     with (
-        _locked_journal(cluster) as journal,
+        _locked_journal(target) as journal,
         # The operator outlives the cleanup, because it may have to remove its finalizers.
-        stress_operator.running(cluster, limits) as operator,
-        _own_run(cluster, journal, progress) as run_id,
-        load_generators.running(cluster, 0 if config else watchers, progress) as generators,
-        runs.begin(cluster.folder, about, b"", runs.STRESS_DIRECTORY) as record,
+        stress_operator.running(target, limits) as operator,
+        _own_run(target, journal, operator, progress) as run_id,
+        target.prepared(workload, run_id, 0 if config else watchers, progress),
+        runs.begin(str(target.directory), about, b"", runs.STRESS_DIRECTORY) as record,
     ):
         if isinstance(workload, SteadyLoad):
-            workload.use_cluster(cluster.folder, generators)
             workload.monitor.process = operator
-        if nodes:
-            model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
-            simulated_nodes.add(cluster, nodes, model, PREFIX, simulated_nodes.WAIT_S, progress)
         collector.calm()  # A long garbage collection here would count as latency of the cluster.
-        result = uvloop.run(_until_stopped(cluster, run_id, workload, progress, record))
-        result |= about | load | {"run": record.name}
+        judged = uvloop.run(_until_stopped(target, run_id, workload, progress, record))
+        result = cast(StressResult, {**judged, **record.about})
+        if load:
+            result["load"] = load
         result = baselines.compared(result, earlier) if earlier else result
         summary = [*reports.rows(result), ("run", record.name)]
         click.echo(json.dumps(result, indent=2) if output == "json" else lines(summary))
@@ -122,7 +128,17 @@ def run(
         if junit:
             Path(junit).write_bytes(junit_xml.of_results([result]))
     if result["verdict"] != PASSED:
-        raise CommandError(f"stress test: {result['verdict'].lower()}", code=FAILED)
+        code = INTERRUPTED if result["interrupted"] else FAILED
+        raise CommandError(f"stress test: {result['verdict'].lower()}", code=code)
+
+
+def _check_target(kubeconfig: str | None, context: str | None) -> None:
+    if (kubeconfig is None) != (context is None) or context == "":
+        hint = "the current context is never loaded, because it may be a production cluster"
+        raise CommandError("give both --kubeconfig and --context", hint=hint, code=USAGE)
+    for option in ("name", "nodes", "faults") if kubeconfig else ():
+        if click.get_current_context().get_parameter_source(option) == ParameterSource.COMMANDLINE:
+            raise CommandError(f"--{option} cannot be combined with --kubeconfig", code=USAGE)
 
 
 def _is_given(option: str) -> bool:
@@ -156,8 +172,14 @@ def _describe(workload: SteadyLoad, limits: profiles.Profile) -> str:
     return start + ", ".join(parts)
 
 
-def _baseline(name: str, run: str, load: Row) -> Row:
-    earlier = chaos_commands.read_result(name, run, runs.STRESS_DIRECTORY)
+def _baseline(target: Target, run: str, load: Load) -> StressResult:
+    file = Path(run)
+    if not file.is_file():
+        file = target.directory / runs.STRESS_DIRECTORY / run / runs.RESULT
+    if not file.is_file():
+        hint = "give the run's name that `raykube stress` printed, or its output with `-o json`"
+        raise CommandError(f"no result {run!r}", hint=hint, code=USAGE)
+    earlier = cast(StressResult, chaos_commands.read_result("", str(file), runs.STRESS_DIRECTORY))
     if problem := baselines.mismatch(earlier, load):
         hint = "record a new baseline with the same options"
         raise CommandError(f"{run} cannot be the baseline: {problem}", hint=hint, code=USAGE)
@@ -201,27 +223,33 @@ def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
 
 
 @contextlib.contextmanager
-def _locked_journal(cluster: ClusterSpec) -> Iterator[Journal]:
-    journal = Journal(Path(cluster.path(JOURNAL)))
+def _locked_journal(target: Target) -> Iterator[Journal]:
+    journal = Journal(target.directory / JOURNAL)
     with contextlib.ExitStack() as stack:
         try:
             stack.enter_context(journal.locked())
         except BlockingIOError:
-            text = f"another stress test is running on cluster {cluster.name}"
+            text = f"another stress test is running on cluster {target.name}"
             raise CommandError(text, hint="wait for it to finish") from None
         yield journal
 
 
 @contextlib.contextmanager
-def _own_run(cluster: ClusterSpec, journal: Journal, progress: Progress) -> Iterator[str]:
+def _own_run(
+    target: Target, journal: Journal, operator: OperatorProcess | None, progress: Progress
+) -> Iterator[str]:
     """Register a new stress test run and yield its ID.
 
     Objects left by earlier runs are deleted on entry, and this run's objects are deleted on exit.
     """
 
+    async def remove_objects(client: Client) -> list[str]:
+        async with alongside(keep_running(operator)):
+            return await journal.remove_objects(client)
+
     def remove(title: str) -> None:
-        with progress.step(title):
-            for problem in with_api(cluster, journal.remove_objects):
+        with progress.step(title), target.kubeconfig() as kubeconfig:
+            for problem in with_kubeconfig(kubeconfig, remove_objects):
                 click.echo(f"raykube: warning: {problem}", err=True)
 
     if journal.run_ids():
@@ -229,16 +257,20 @@ def _own_run(cluster: ClusterSpec, journal: Journal, progress: Progress) -> Iter
     try:
         yield journal.begin()
     finally:
-        remove("Removing the run's objects and nodes")
+        remove("Removing the run's objects")
 
 
 async def _until_stopped(
-    cluster: ClusterSpec, run_id: str, workload: runner.Workload, progress: Progress,
+    target: Target, run_id: str, workload: runner.Workload, progress: Progress,
     record: runs.Run,
-) -> Row:  # fmt: skip
+) -> StressJudgement:  # fmt: skip
     """Run the workload. On Ctrl-C, stop early and return the measurements collected so far."""
     task = asyncio.current_task()
     assert task is not None
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    return await runner.run(cluster.path("kubeconfig"), run_id, workload, progress.say, record)
+    is_external = isinstance(target, ExternalCluster)
+    with target.kubeconfig() as kubeconfig:
+        return await runner.run(
+            kubeconfig, run_id, workload, progress.say, record, is_external=is_external
+        )

@@ -22,12 +22,12 @@ def testing() -> None:
               help="Run only this plan, as named by an earlier run. Can be repeated.")  # fmt: skip
 @click.option("--field", "fields", multiple=True, metavar="PATH",
               help="Change only this field and those below it. Can be repeated.")  # fmt: skip
-@click.option("--limit", type=click.IntRange(1), metavar="TRIALS",
+@click.option("--trials", "--limit", "limit", type=click.IntRange(1), metavar="N",
               help="Number of trials, the most promising first. "
               "[default: 20 for handwritten steps]")  # fmt: skip
 @click.option("--budget", "budget_s", type=Seconds(),
               help="Start no trial after this time. "
-              "[default: 10m for generated steps without --limit]")  # fmt: skip
+              "[default: 10m for generated steps without --trials]")  # fmt: skip
 @click.option("--quiet-time", "quiet_s", type=Seconds(),
               help="Consider the operator settled after this long without activity. "
               "[default: measured, or 1.5s for handwritten steps]")  # fmt: skip

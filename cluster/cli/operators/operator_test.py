@@ -11,16 +11,19 @@ from pathlib import Path
 import click
 
 from cluster.cli.errors import FAILED, INTERRUPTED, USAGE, CommandError
-from cluster.cli.operators import operator_reports
 from cluster.cli.progress import Progress
 from cluster.lab.operator_tests import inputs
 from cluster.lab.operator_tests import plans as planning
+from cluster.lab.operator_tests import report as reports
 from cluster.lab.operator_tests.campaigns import campaign
 from cluster.lab.operator_tests.campaigns.changes import Generator
 from cluster.lab.operator_tests.definition_file import OperatorTest
 from cluster.lab.operator_tests.plans import Plan
 from cluster.lab.operator_tests.request import QUIET_S, Impossible, Request
-from cluster.lab.operator_tests.results import Results, Row
+from cluster.lab.operator_tests.result_types import (
+    OperatorResult,
+)
+from cluster.lab.operator_tests.results import Results
 from cluster.lab.operator_tests.running import runners
 from cluster.lab.operator_tests.search import PLANS, Search
 from cluster.lab.operator_tests.verdict import PASSED
@@ -74,9 +77,9 @@ def run(
         results.problem = str(error)
     except KeyboardInterrupt:
         results.problem, code = "the test was interrupted", INTERRUPTED
-    result = results.row() | {"file": file, "directory": directory or ""}
+    result = results.row(file)
     _write(result, report, junit)
-    click.echo(json.dumps(result, indent=2) if output == "json" else operator_reports.text(result))
+    click.echo(json.dumps(result, indent=2) if output == "json" else reports.text(result))
     if result["verdict"] != PASSED:
         parts = (
             test.name,
@@ -100,12 +103,12 @@ def _plans(test: OperatorTest, names: Sequence[str]) -> list[Plan]:
     return [planning.parse(name, test.steps) for name in names]
 
 
-def _write(result: Row, report: str | None, junit: str | None) -> None:
+def _write(result: OperatorResult, report: str | None, junit: str | None) -> None:
     pages = [Path(report)] if report else []
     if directory := result["directory"]:
         Path(directory, "result.json").write_text(json.dumps(result, indent=2), encoding="utf-8")
-        pages.append(Path(directory, operator_reports.PAGE))
+        pages.append(Path(directory, reports.PAGE))
     for page in pages:
-        page.write_text(operator_reports.page(result), encoding="utf-8")
+        page.write_text(reports.page(result), encoding="utf-8")
     if junit:
-        Path(junit).write_bytes(operator_reports.junit(result))
+        Path(junit).write_bytes(reports.junit(result))

@@ -21,6 +21,8 @@ from .clients import load_client
 from .histogram import bucket
 from .senders import HttpSender, Sender, WorkloadSender
 
+TIMEOUT = "no response within"
+CAUSES_MAX = 20
 ABANDONED_S = 180.0
 """The load stops if its results have not been read for this long."""
 
@@ -37,8 +39,11 @@ class _Second:
     service_s: float = 0.0
     cpu_s: float = 0.0
     pending: int = 0
-    failed: int = 0
-    error: str = ""
+    errors: Counter[str] = field(default_factory=Counter)
+
+
+def count_error(errors: Counter[str], cause: str, times: int = 1) -> None:
+    errors[cause if cause in errors or len(errors) < CAUSES_MAX else "other errors"] += times
 
 
 class Step:
@@ -113,8 +118,8 @@ class Step:
             is_expired = sent_s - due_s > timeout_s  # Dropping such requests bounds the queue.
             error = "" if is_expired else sender.send(due_s)
             returned_s = self._elapsed_s()
-            if not error and returned_s - due_s > timeout_s:
-                error = f"no response within {timeout_s:g} s"
+            if returned_s - due_s > timeout_s:
+                error = f"{TIMEOUT} {timeout_s:g} s"
             with self._lock:
                 second = self._seconds[int(due_s)]
                 # A quick rejection must not improve the latency.
@@ -122,8 +127,8 @@ class Step:
                     second.latency[bucket(returned_s - due_s)] += 1
                 second.service[bucket(returned_s - sent_s)] += not is_expired
                 second.service_s += returned_s - sent_s
-                second.failed += bool(error)
-                second.error = second.error or error
+                if error:
+                    count_error(second.errors, error)
                 second.pending -= 1
                 self._pending -= 1
         sender.close()
@@ -140,7 +145,7 @@ class OpenLoop:
 
     def _sender(self, settings: dict[str, Any], number: int) -> Sender:
         if settings["http"]:
-            return HttpSender(settings["http"], settings["timeout_s"])
+            return HttpSender(settings, self._values)
         return WorkloadSender(settings, number, self._create, self._values)
 
     def probe(self) -> tuple[str, float]:

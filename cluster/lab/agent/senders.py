@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import ssl
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +14,8 @@ from urllib.parse import urlsplit
 from .generators import GENERATORS
 from .sessions import Completion, Session, describe
 
+REQUEST_ID = "raykube-request-id"
+"""Is replaced by a unique value in each request that comes from a template."""
 _SEARCHED_BYTES = 1 << 20
 
 
@@ -33,11 +36,13 @@ def _tls(is_insecure: bool) -> ssl.SSLContext:
 
 
 class HttpSender:
-    def __init__(self, http: dict[str, Any], timeout_s: float) -> None:
+    """Sends each request exactly once, because a retry would hide a lost response."""
+
+    def __init__(self, settings: dict[str, Any], numbers: Iterator[int]) -> None:
+        http, timeout_s = settings["http"], settings["timeout_s"]
         self._http, self._timeout_s = http, timeout_s
+        self._numbers, self._seed = numbers, settings["seed"]
         url = urlsplit(http["url"])
-        self._target = (url.path or "/") + f"?{url.query}" * bool(url.query)
-        self._body = http["body"].encode() if "body" in http else None
         self._connection = HTTPConnection(url.netloc, timeout=timeout_s)
         if url.scheme == "https":
             context = _tls(http.get("insecureSkipTLSVerify", False))
@@ -64,15 +69,19 @@ class HttpSender:
 
     def _request(self) -> HTTPResponse:
         http, connection = self._http, self._connection
-        is_reused = connection.sock is not None
-        try:
-            connection.request(http["method"], self._target, self._body, http.get("headers", {}))
-            return connection.getresponse()
-        except (ConnectionError, ssl.SSLEOFError):
-            if not is_reused:
-                raise
-        connection.close()  # A server may close an idle connection at any time.
-        return self._request()
+        if connection.sock is not None:
+            poller = select.poll()
+            poller.register(connection.sock, select.POLLIN)
+            if poller.poll(0):  # The server has closed the idle connection.
+                connection.close()
+        number = next(self._numbers)
+        target, body, headers = http["requests"][number % len(http["requests"])]
+        if "variants" in http:
+            unique = REQUEST_ID, f"{self._seed:x}-{number}"
+            target, body = target.replace(*unique), body and body.replace(*unique)
+            headers = {name: text.replace(*unique) for name, text in headers.items()}
+        connection.request(http["method"], target, body and body.encode(), headers)
+        return connection.getresponse()
 
     def close(self) -> None:
         self._connection.close()

@@ -7,22 +7,28 @@ import hashlib
 import json
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 from actors import state_files
 from cluster.lab.operator_tests import inputs, plans
 from cluster.lab.operator_tests.comparison import Difference
 from cluster.lab.operator_tests.definition_file import SET, OperatorTest, Step
 from cluster.lab.operator_tests.plans import Plan
+from cluster.lab.operator_tests.result_types import (
+    DifferenceRecord,
+    FindingRecord,
+    OperatorResult,
+    TrialRecord,
+)
 from cluster.lab.operator_tests.verdict import FOUND, PASSED, UNDECIDED, Result
+from cluster.lab.results.claims import FAILED, Claim, Counterexample, decide
 from cluster.lifecycle.progress import Progress
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 
-Row = dict[str, Any]
 SKIPPED = "Skipped"
 EFFECTIVE, NO_EFFECT = "changed objects", "changed nothing"
 UNWORKABLE, REJECTED, NOT_TRIED = "did not work", "rejected", "not tried"
@@ -39,6 +45,8 @@ class Symptom:
     details: Sequence[str] = ()
     differences: Sequence[Difference] = ()
     log: str = ""
+    caveat: str = ""
+    """See `FindingRecord`."""
 
     @property
     def name(self) -> str:
@@ -70,11 +78,13 @@ class Results:
         self._test, self._directory, self._progress = test, directory, progress
         self._lock = threading.Lock()
         self.trials: dict[str, Trial] = {}
-        self.findings: dict[str, Row] = {}
+        self.findings: dict[str, FindingRecord] = {}
         self.warnings: list[str] = []
         self.fields: Sequence[str] = ()
         self.unsteady: Sequence[str] = ()
         self.is_complete, self.possible_plans = False, 0
+        self.health: Sequence[Claim] = ()
+        """The claims about the operator without changes and faults."""
         self.problem = ""
         """Why the test stopped early, unless its budget was the reason."""
 
@@ -100,7 +110,7 @@ class Results:
         self.trials = {trial.name: trial for trial in trials if trial.verdict != UNDECIDED}
         state_files.write_durable(journal, b"".join(line + b"\n" for line in lines))
 
-    def _append(self, entry: Row) -> None:
+    def _append(self, entry: Object) -> None:
         if self._directory is not None:
             with (self._directory / JOURNAL).open("a", encoding="utf-8") as journal:
                 journal.write(json.dumps(entry) + "\n")
@@ -127,13 +137,21 @@ class Results:
         with self._lock:
             if symptom.name in self.findings:
                 return
-            self.findings[symptom.name] = finding = {
-                "name": symptom.name, "oracle": symptom.oracle, "details": [*symptom.details],
-                "differences": [*map(asdict, symptom.differences[:DIFFERENCES_MAX])],
-                "steps": [step.told for step in steps], "plan": str(plan or ""),
-                "fault": plan.told if plan else "", "log": symptom.log,
+            differences = symptom.differences[:DIFFERENCES_MAX]
+            finding: FindingRecord = {
+                "name": symptom.name,
+                "oracle": symptom.oracle,
+                "details": [*symptom.details],
+                "differences": [cast(DifferenceRecord, asdict(each)) for each in differences],
+                "steps": [step.told for step in steps],
+                "plan": str(plan or ""),
+                "fault": plan.told if plan else "",
+                "log": symptom.log,
+                "caveat": symptom.caveat,
                 "file": self._save_test(symptom, steps, plan),
-            }  # fmt: skip
+                "trials": [],
+            }
+            self.findings[symptom.name] = finding
             self._append({"finding": finding})
             self._progress.say(f"     confirmed {symptom.name}")
 
@@ -154,35 +172,56 @@ class Results:
         path.write_bytes(f"# {comment}\n".encode() + text)
         return str(path)
 
-    def row(self) -> Row:
+    def _claims(self, reasons: Sequence[str]) -> Iterator[Claim]:
+        trials = self.trials.values()
+        extent = "all trials were run" if self.is_complete else "it stopped at its budget"
+        yield Claim("the test ran", extent, doubts=reasons)
+        yield from self.health
+        passed = sum(trial.verdict == PASSED for trial in trials)
+        yield Claim(
+            "no trial shows a bug",
+            f"{passed} of {len(trials)} trials took effect and passed" if passed else "",
+            [Counterexample(name) for name, f in self.findings.items() if not f.get("caveat")],
+            [f"{trial.name} is undecided" for trial in trials if trial.verdict == UNDECIDED],
+        )
+
+    def row(self, file: str = "") -> OperatorResult:
         trials = [*self.trials.values()]
         verdicts, reasons = {trial.verdict for trial in trials}, [*filter(None, [self.problem])]
         if not reasons and not verdicts & {PASSED, FOUND}:
             notes = [note for trial in trials if trial.verdict == SKIPPED for note in trial.notes]
             reasons = ["no trial passed or found a bug", *notes[:1]]
-        verdict = UNDECIDED if reasons or UNDECIDED in verdicts else PASSED
+        decision = decide(self._claims(reasons))
+        for name, finding in self.findings.items():
+            finding["trials"] = [trial.name for trial in trials if name in trial.symptoms]
         effects: dict[str, set[str]] = {field: set() for field in self.fields}
         for trial in trials:
             effects.get(trial.field, set()).add(trial.effect)
         order = EFFECTIVE, UNWORKABLE, NO_EFFECT, REJECTED
         return {
-            "name": self._test.name, "verdict": FOUND if self.findings else verdict,
-            "reasons": reasons, "warnings": self.warnings, "complete": self.is_complete,
-            "seconds": round(self._progress.elapsed_s), "unsteady": [*self.unsteady],
-            "findings": [
-                finding | {"trials": [trial.name for trial in trials if name in trial.symptoms]}
-                for name, finding in self.findings.items()
-            ],
+            "name": self._test.name,
+            "file": file,
+            "directory": str(self._directory or ""),
+            "verdict": FOUND if decision["verdict"] == FAILED else decision["verdict"],
+            "reasons": [*reasons, *(doubt for claim in self.health for doubt in claim.doubts)],
+            "claims": decision["claims"],
+            "warnings": self.warnings,
+            "complete": self.is_complete,
+            "seconds": round(self._progress.elapsed_s),
+            "unsteady": [*self.unsteady],
+            "findings": [each for each in self.findings.values() if not each.get("caveat")],
+            "notices": [each for each in self.findings.values() if each.get("caveat")],
             "fields": {
                 field: next((effect for effect in order if effect in seen), NOT_TRIED)
                 for field, seen in effects.items()
             },
-            "trials": [*map(asdict, trials)], "possiblePlans": self.possible_plans,
+            "trials": [cast(TrialRecord, asdict(trial)) for trial in trials],
+            "possiblePlans": self.possible_plans,
             "plans": [
                 Result(plans.parse(each.name, self._test.steps), each.verdict, each.notes).row()
                 for each in (() if self._test.example else trials)
             ],
-        }  # fmt: skip
+        }
 
 
 def _step_document(step: Step) -> Object:

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from cluster.lab.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.lab.operator_tests.plans import PATTERNS, Miss, Plan
+from cluster.lab.operator_tests.result_types import (
+    PlanRecord,
+)
 
 PASSED, FOUND, UNDECIDED = "Passed", "Found", "Undecided"
 RUNS = 3
@@ -25,7 +27,7 @@ class Result:
     verdict: str
     told: Sequence[str] = ()
 
-    def row(self) -> dict[str, Any]:
+    def row(self) -> PlanRecord:
         return {
             "plan": str(self.plan), "pattern": PATTERNS[type(self.plan)],
             "description": self.plan.told, "verdict": self.verdict, "differences": [*self.told],

@@ -34,6 +34,16 @@ class Objective(TypedDict):
     unit: str
     met: bool | None
     """None if there are too few samples."""
+    # Only stress tests have the remaining keys.
+    subject: NotRequired[str]
+    of: NotRequired[str | None]
+    """The name of the user's object set or traffic."""
+    median: NotRequired[float | None]
+    windows: NotRequired[list[float]]
+    """The p99 of consecutive parts of the run, as a measure of noise."""
+    growthPercent: NotRequired[float | None]
+    firstError: NotRequired[str]
+    errors: NotRequired[dict[str, int]]
 
 
 class Moment(TypedDict):
@@ -180,11 +190,48 @@ class StepRecord(Period):
     """One load of a stress test's search for a limit."""
 
     verdict: Verdict
+    reasons: list[str]
+    objectives: list[Objective]
     load: float
 
 
+class ProcessUsage(TypedDict):
+    name: str
+    cores: float
+    megabytes: float
+
+
+class SubjectUsage(ProcessUsage):
+    of: str
+    cpuSeconds: float
+    limitCores: float | None
+
+
+class ComponentUsage(ProcessUsage):
+    kind: str
+
+
+class HostUsage(TypedDict):
+    name: str
+    busyPercent: int
+
+
+class Usage(TypedDict):
+    """The mean CPU usage and the peak memory during one load."""
+
+    subjects: list[SubjectUsage]
+    components: list[ComponentUsage]
+    hosts: list[HostUsage]
+    operatorRequests: int | None
+
+
 class LimitRecord(TypedDict):
+    of: str
     unit: str
+    passed: float | None
+    failed: float | None
+    reasons: list[str]
+    usage: Usage | None
 
 
 class Timeline(TypedDict):

@@ -15,6 +15,7 @@ from cluster.lab.results.chart import Chart, leader_changes
 from cluster.lab.results.markup import Content, Html, bullets, cards, folded, join, soft, tag
 from cluster.lab.results.records import (
     CheckRecord,
+    ClaimRecord,
     Decision,
     EventRecord,
     FaultRecord,
@@ -186,17 +187,20 @@ def _verdict(result: Result) -> Html:
 
 def verdict(decision: Decision, warnings: Iterable[str] = (), note: str = "") -> Html:
     """Render a verdict and its claims. The results of older releases have only reasons."""
-    order = ("refuted", "unproved", "proved")
-    claims = sorted(decision.get("claims", ()), key=lambda claim: order.index(claim["state"]))
-    rows = (
-        (tag(f"b.{c['state']}", c["state"]), c["claim"], [tag("div", e) for e in c["evidence"]])
-        for c in claims
-    )
     return join(
         tag("p", tag(f"span.verdict.{decision['verdict']}", decision["verdict"]), note),
-        markup.table(("State", "Claim", "Evidence"), rows) or bullets(decision["reasons"]),
+        claim_table(decision.get("claims", ())) or bullets(decision["reasons"]),
         bullets(f"Warning: {text}" for text in warnings),
     )
+
+
+def claim_table(claims: Iterable[ClaimRecord]) -> Html:
+    order = ("refuted", "unproved", "proved")
+    rows = (
+        (tag(f"b.{c['state']}", c["state"]), c["claim"], [tag("div", e) for e in c["evidence"]])
+        for c in sorted(claims, key=lambda claim: order.index(claim["state"]))
+    )
+    return markup.table(("State", "Claim", "Evidence"), rows)
 
 
 def _origin(result: Result) -> str:

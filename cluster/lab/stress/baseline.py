@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from statistics import median
 
-from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED, worst
-from cluster.lab.results.records import Verdict
-from cluster.lab.stress.latencies import RAYKUBE
-from cluster.lab.stress.records import Row
+from cluster.lab.results.claims import (
+    UNDECIDED,
+    Claim,
+    Counterexample,
+    conclude,
+)
+from cluster.lab.results.records import (
+    Figures,
+)
+from cluster.lab.stress.latencies import OPERATOR, RAYKUBE
+from cluster.lab.stress.records import (
+    Comparison,
+    Load,
+    StressResult,
+)
 
 MARGIN, MARGIN_S, WINDOWS_MIN = 1.25, 0.005, 3
 LIMIT_MARGIN = 0.95
 """Two searches can disagree by one step, so their intervals must be this far apart."""
-REGRESSED, HELD = "regressed", "no regression"
+MARGIN_MEGABYTES, SLOWER_HOST = 10.0, 1.5
+REGRESSED, HELD, TOO_FEW = "regressed", "no regression", "too few samples"
 
 
-def mismatch(baseline: Row, load: Row) -> str:
+def mismatch(baseline: StressResult, load: Load) -> str:
     """Return why a result cannot be the baseline of a run with this load, or ""."""
     if "load" not in baseline:
         return "it is not a result of a stress profile, or an older release has written it"
@@ -28,61 +41,107 @@ def mismatch(baseline: Row, load: Row) -> str:
     return ""
 
 
-def compared(result: Row, baseline: Row) -> Row:
+def compared(result: StressResult, baseline: StressResult) -> StressResult:
     """Add the comparison to a result. A regression fails the run."""
     if result["verdict"] == UNDECIDED:
         return result
-    rows = [*(_limits if "limit" in result else _measurements)(result, baseline)]
-    reasons = [
-        f"{row['name']} regressed from {row['before']:g} to {row['now']:g} {row['unit']}"
+    is_search = "limit" in result
+    rows = [*(_limits if is_search else _latencies)(result, baseline)]
+    claims = []
+    if all(row["result"] == TOO_FEW for row in rows):
+        doubt = "the comparison with the baseline is inconclusive; raise --duration"
+        claims.append(Claim("the speed has not regressed", doubts=[doubt]))
+    rows += () if is_search else _costs(result, baseline)
+    claims += (_claim(row) for row in rows if row["result"] != TOO_FEW)
+    warnings = [
+        f"{row['name']} was above the baseline's noise, but only in a part of the run"
         for row in rows
-        if row["result"] == REGRESSED
+        if row["unit"] == "s" and row["result"] == HELD and row["now"] > row["threshold"]
     ]
-    verdicts: list[Verdict] = [result["verdict"], FAILED if reasons else PASSED]
-    if not any(row["result"] in (REGRESSED, HELD) for row in rows):
-        verdicts.append(UNDECIDED)
-        reasons.append("the comparison with the baseline is inconclusive; raise --duration")
-    return result | {
-        "verdict": worst(verdicts),
-        "reasons": [*result["reasons"], *reasons],
-        "warnings": result["warnings"]
-        + [
-            f"{row['name']} was above the baseline's noise, but only in a part of the run"
-            for row in rows
-            if row["unit"] == "s" and row["result"] == HELD and row["now"] > row["threshold"]
-        ],
+    return {
+        **result,
+        **conclude([*result["claims"], *(claim.record() for claim in claims)]),
+        "warnings": result["warnings"] + warnings,
         "comparison": {"started": baseline["started"], "rows": rows},
     }
 
 
-def _row(name: str, unit: str, before: float, now: float, threshold: float, result: str) -> Row:
-    values = {"before": before, "now": now, "threshold": float(f"{threshold:.3g}")}
-    return {"name": name, "unit": unit, **values, "result": result}
+def _claim(row: Comparison) -> Claim:
+    statement = f"{row['name']} has not regressed"
+    change = f"from {row['before']:g} to {row['now']:g} {row['unit']}"
+    if row["result"] == HELD:
+        return Claim(statement, f"{change} (threshold: {row['threshold']:g})")
+    if row["result"] == REGRESSED:
+        return Claim(statement, "", [Counterexample(f"{row['name']} regressed {change}")])
+    return Claim(statement, doubts=[f"{row['name']} went {change}, but {row['result']}"])
 
 
-def _limits(result: Row, baseline: Row) -> Iterator[Row]:
+def _row(
+    name: str, unit: str, before: float, now: float, threshold: float, result: str
+) -> Comparison:
+    threshold = float(f"{threshold:.3g}")
+    return Comparison(
+        name=name, unit=unit, before=before, now=now, threshold=threshold, result=result
+    )
+
+
+def _slower_host(now: Figures, before: Figures) -> str:
+    ratio = (now.get("hostSlowdown") or 1) / (before.get("hostSlowdown") or 1)
+    return f"the host was {ratio:.1f} times slower" if ratio >= SLOWER_HOST else ""
+
+
+def _slower_api(now: Figures, before: Figures, excess_s: float) -> str:
+    """Return an explanation if slower requests alone can have delayed an operator this much."""
+    old_s, new_s = before.get("writeP99Seconds") or 0, now.get("writeP99Seconds") or 0
+    requests = 1 + (before.get("operatorRequestsPerObject") or 1)
+    if new_s > SLOWER_HOST * old_s and (new_s - old_s) * requests >= excess_s:
+        return f"the p99 latency of API writes rose from {old_s:g} to {new_s:g} s"
+    return ""
+
+
+def _limits(result: StressResult, baseline: StressResult) -> Iterator[Comparison]:
     limit, before = result["limit"], baseline["limit"]["passed"]
     if before and limit["failed"]:
-        threshold = LIMIT_MARGIN * before
-        outcome = REGRESSED if limit["failed"] < threshold else HELD
+        threshold, outcome = LIMIT_MARGIN * before, HELD
+        if limit["failed"] < threshold:
+            outcome = _slower_host(result["figures"], baseline["figures"]) or REGRESSED
         yield _row("the limit", limit["unit"], before, limit["passed"] or 0, threshold, outcome)
 
 
-def _measurements(result: Row, baseline: Row) -> Iterator[Row]:
+def _latencies(result: StressResult, baseline: StressResult) -> Iterator[Comparison]:
     earlier = {row["name"]: row for row in baseline["objectives"] if row.get("windows")}
     rows = [row for row in result["objectives"] if row.get("windows") and row["name"] in earlier]
+    figures = result["figures"], baseline["figures"]
     # A test of the user's program must not fail because raykube was slower.
     for row in [row for row in rows if row["subject"] != RAYKUBE] or rows:
         before = earlier[row["name"]]
-        threshold_s = MARGIN * max(before["windows"]) + MARGIN_S
+        threshold_s, outcome = MARGIN * max(before["windows"]) + MARGIN_S, HELD
         if min(len(row["windows"]), len(before["windows"])) < WINDOWS_MIN:
-            outcome = "too few samples"
-        elif median(row["windows"]) > threshold_s:
-            outcome = REGRESSED
-        else:
-            outcome = HELD
-        yield _row(row["name"], "s", before["measured"], row["measured"], threshold_s, outcome)
+            outcome = TOO_FEW
+        elif (excess_s := median(row["windows"]) - threshold_s) > 0:
+            api = _slower_api(*figures, excess_s) if row["subject"] == OPERATOR else ""
+            outcome = _slower_host(*figures) or api or REGRESSED
+        values = before["measured"] or 0, row["measured"] or 0
+        yield _row(row["name"], "s", *values, threshold_s, outcome)
+
+
+def _costs(result: StressResult, baseline: StressResult) -> Iterator[Comparison]:
+    def cost(name: str, unit: str, old: float, new: float, margin: float) -> Comparison:
+        threshold = MARGIN * old + margin
+        return _row(name, unit, old, new, threshold, REGRESSED if new > threshold else HELD)
+
     old, new = (each["figures"].get("operatorRequestsPerObject") for each in (baseline, result))
     if old and new:
-        outcome = REGRESSED if new > MARGIN * old else HELD
-        yield _row("API requests of the operator", "per object", old, new, MARGIN * old, outcome)
+        yield cost("API requests of the operator", "per object", old, new, 0)
+    earlier = _peak_megabytes(baseline)
+    for name, peak in _peak_megabytes(result).items():
+        if earlier.get(name):
+            yield cost(f"{name}: peak memory", "MB", earlier[name], peak, MARGIN_MEGABYTES)
+
+
+def _peak_megabytes(result: StressResult) -> dict[str, float]:
+    """Return the largest container of each program. A sum would count replaced pods twice."""
+    peaks = defaultdict[str, float](float)
+    for each in result["usage"]["subjects"] if "usage" in result else ():
+        peaks[each["of"]] = max(peaks[each["of"]], each["megabytes"])
+    return peaks

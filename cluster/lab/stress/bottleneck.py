@@ -5,24 +5,45 @@ from __future__ import annotations
 from collections.abc import Sequence
 from operator import itemgetter
 
+from cluster.lab.results.health import Aspect, Problem
+from cluster.lab.results.records import (
+    ComponentUsage,
+    Objective,
+    SubjectUsage,
+    Usage,
+)
 from cluster.lab.stress.latencies import APPLICATION, OPERATOR, RAYKUBE
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    Bottleneck,
+)
 from cluster.lab.stress.usage_records import SATURATED
 
 SUBJECT, COMPONENT, HOST = "subject", "component", "host"
-GENERATOR, UNKNOWN = "generator", "unknown"
+GENERATOR, CAPACITY, UNKNOWN = "generator", "capacity", "unknown"
 SLOW_WRITE_S = 1.0
 """An operator is not blamed while the API misses this objective of Kubernetes."""
 IDLE_CORES = 0.15
-"""A program that uses less CPU time than this is not short of it, even on a busy host."""
+"""A program that uses less CPU time than this, although more is available, is waiting."""
 
 
-def finding(kind: str, name: str, evidence: str) -> Row:
+def finding(kind: str, name: str, evidence: str) -> Bottleneck:
     return {"kind": kind, "name": name, "evidence": evidence}
 
 
-def find(missed: Sequence[Row], usage: Row, api_wait: float, write_p99_s: float = 0.0) -> Row:
-    """Explain the `missed` objectives.
+def of_health(problems: Sequence[Problem]) -> Bottleneck | None:
+    """Explain missed objectives by a problem that limits a program before any CPU does."""
+    for problem in problems:
+        if problem.aspect is Aspect.PENDING:
+            return finding(CAPACITY, "the capacity of the nodes", problem.text)
+        if problem.aspect in (Aspect.RESTARTS, Aspect.REFUSALS):
+            return finding(SUBJECT, problem.subject, problem.text)
+    return None
+
+
+def find(
+    missed: Sequence[Objective], usage: Usage, api_wait: float, write_p99_s: float = 0.0
+) -> Bottleneck:
+    """Explain the `missed` objectives. Nothing is blamed without a measurement of it.
 
     `api_wait` estimates the share of the time for which the operator waited for API responses.
     """
@@ -49,17 +70,19 @@ def find(missed: Sequence[Row], usage: Row, api_wait: float, write_p99_s: float 
     if host and host["busyPercent"] >= 100 * SATURATED:
         if is_api_slow or sum(each["cores"] for each in own) >= IDLE_CORES:
             return finding(HOST, f"host {host['name']}", "; ".join(evidence))
-        if not busiest:
-            return finding(UNKNOWN, f"{name} or the host", "; ".join(evidence))
+        return finding(UNKNOWN, f"{name} or the host", "; ".join(evidence))
     if RAYKUBE in subjects:
-        cause = "no CPU was saturated; check the disks, the capacity of the nodes, and quotas"
-        return finding(UNKNOWN, "unknown", "; ".join([*evidence, cause]))
-    if is_api_slow:
+        evidence.append("no saturated CPU was seen; check the disks, the nodes and quotas")
+    elif is_api_slow:
         evidence.append("the operator mostly waits for API responses, so more workers may help")
-    elif busiest and busiest["cores"] < IDLE_CORES:
-        evidence[0] += ", so it waits for a rate limit, a lock or a dependency"
-    return finding(SUBJECT, name, "; ".join([*evidence, "no raykube component was saturated"]))
+        return finding(SUBJECT, name, "; ".join(evidence))
+    elif busiest and busiest["cores"] >= SATURATED:
+        return finding(SUBJECT, name, "; ".join(evidence))
+    elif busiest and host and busiest["cores"] < IDLE_CORES:
+        evidence[0] += " with work queued, so it waits for a rate limit, a lock or a dependency"
+        return finding(SUBJECT, name, "; ".join(evidence))
+    return finding(UNKNOWN, "unknown", "; ".join(evidence))
 
 
-def _used(consumer: Row) -> str:
+def _used(consumer: SubjectUsage | ComponentUsage) -> str:
     return f"{consumer['name']} used {consumer['cores']:.2f} CPUs"

@@ -106,7 +106,9 @@ async def _delete(client: Client, kind: Resource, selector: str) -> list[str]:
     try:
         items = (await client.list(kind, label_selector=selector, metadata_only=True))["items"]
     except ApiError as error:
-        if error.code != 404:  # The kind's definition may have been one of the run's objects.
+        # The kind's definition may have been one of the run's objects. A user with limited
+        # permissions cannot list most kinds, and a run fails unless it can list its own.
+        if error.code not in (403, 404) or kind.group_resource == "namespaces":
             raise
         return []
     waiting = (item for item in items if "deletionTimestamp" not in item["metadata"])

@@ -32,6 +32,7 @@ spec:
                   list: {type: string, format: duration, default: 30s}
                   podStart: {type: string, format: duration, default: 5s}
                   ready: {type: string, format: duration, default: 5s}
+                  finalize: {type: string, format: duration, description: "How long a deleted object may wait for finalizers. The default is the limit for ready."}
               failedRequestsPercent: {type: number, minimum: 0, maximum: 100, default: 0}
               objects:
                 description: Sets of the user's objects, which are created in this order.
@@ -49,6 +50,8 @@ spec:
                       minLength: 1
                     count: {type: integer, minimum: 1, maximum: 200000, default: 1}
                     churnPerSecond: {type: number, minimum: 0, maximum: 10000, default: 1, description: "How many of the oldest objects are replaced each second."}
+                    update: {type: string, minLength: 1, description: "A template of a merge patch, or its path. .Update counts each object's updates from 1."}
+                    updatesPerSecond: {type: number, minimum: 0.01, maximum: 10000}
                     ready:
                       description: "A CEL expression that holds for a reconciled `object`. The default tests the Ready condition and observedGeneration, if the CRD's status schema has them, and \"\" turns it off."
                       type: string
@@ -64,6 +67,11 @@ spec:
                         list: {type: string, format: duration}
                         podStart: {type: string, format: duration}
                         ready: {type: string, format: duration}
+                        patch: {type: string, format: duration}
+                        finalize: {type: string, format: duration}
+                  x-kubernetes-validations:
+                  - rule: has(self.update) == has(self.updatesPerSecond)
+                    message: give both update and updatesPerSecond
               operator:
                 description: The operator whose CPU usage, memory and API requests are measured.
                 type: object
@@ -81,7 +89,7 @@ spec:
                 - rule: has(self.command) != has(self.deployment)
                   message: give either command or deployment
               traffic:
-                description: "Requests to the application, at a fixed arrival rate. An entry also has either the http of an experiment's check, with insecureSkipTLSVerify instead of followRedirects, or the kind, endpoints and keys of a workload. Both take a workload's client."
+                description: "Requests to the application, at a fixed arrival rate. An entry also has either the http of an experiment's check, with variants and insecureSkipTLSVerify instead of followRedirects, or the kind, endpoints and keys of a workload. Both take a workload's client."
                 type: array
                 default: []
                 maxItems: 10

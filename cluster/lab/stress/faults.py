@@ -11,25 +11,36 @@ import json
 import signal
 from collections.abc import Sequence
 
-from cluster.lab.results.claims import PASSED, UNDECIDED, worst
+from cluster.lab.results.claims import (
+    PASSED,
+    Claim,
+    conclude,
+    judgement,
+)
+from cluster.lab.results.records import (
+    Judgement,
+)
 from cluster.lab.results.time_axis import shifted
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    StressJudgement,
+)
+from cluster.lab.stress.verdict import COMPLETE, prefixed
 
 FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 TIMED = ("checks", "faults", "leaders", "histories", "logs")
 
 
-async def run(command: Sequence[str]) -> Row:
+async def run(command: Sequence[str]) -> Judgement:
     """Run `raykube chaos run` and return its result, which is partial if the task is cancelled."""
     # In its own session, the experiment does not receive Ctrl-C a second time from the terminal.
     process = await asyncio.create_subprocess_exec(
         *command, stdout=asyncio.subprocess.PIPE, start_new_session=True
     )
     try:
-        result: Row = json.loads(await _printed(process))
+        result: Judgement = json.loads(await _printed(process))
     except ValueError:
         reason = f"it exited without a result, with exit code {process.returncode}"
-        return {"verdict": UNDECIDED, "reasons": [reason]}
+        return judgement([Claim(COMPLETE, doubts=[reason])])
     return result
 
 
@@ -46,22 +57,20 @@ async def _printed(process: asyncio.subprocess.Process) -> bytes:
     return bytes(printed)
 
 
-def joined(stress: Row, experiment: Row) -> Row:
+def joined(stress: StressJudgement, experiment: Judgement) -> StressJudgement:
     """Merge the results of a stress test and a chaos experiment.
 
-    The worse verdict wins, and the experiment's times are shifted to the test's timeline.
+    The claims of both count, and the experiment's times are shifted to the test's timeline.
     """
-    verdicts, reasons = [stress["verdict"], experiment["verdict"]], [*experiment["reasons"]]
-    if experiment["verdict"] == PASSED and not experiment.get("faults"):
-        verdicts.append(UNDECIDED)
-        reasons.append("no fault was injected")
+    claims = [*experiment["claims"]]
+    if experiment["verdict"] == PASSED and not experiment["faults"]:
+        claims.append(Claim("a fault was injected", doubts=["no fault was injected"]).record())
     later_s = experiment.get("begunUnixSeconds", 0) - stress["begunUnixSeconds"]
-    figures = experiment.get("figures", {})
-    return stress | {
-        "verdict": worst(verdicts),
-        "reasons": [*stress["reasons"], *(f"experiment: {r}" for r in reasons)],
-        "warnings": [*stress["warnings"], *experiment.get("warnings", ())],
-        "figures": stress["figures"] | {name: figures.get(name) for name in FIGURES},
-        "objectives": [*stress["objectives"], *experiment.get("objectives", ())],
-        **{name: shifted(experiment.get(name, []), later_s) for name in TIMED},
+    return {
+        **stress,
+        **shifted({name: experiment.get(name, []) for name in TIMED}, later_s),
+        **conclude([*stress["claims"], *prefixed("experiment", claims)]),
+        "warnings": [*stress["warnings"], *experiment["warnings"]],
+        "figures": stress["figures"] | {name: experiment["figures"].get(name) for name in FIGURES},
+        "objectives": [*stress["objectives"], *experiment["objectives"]],
     }

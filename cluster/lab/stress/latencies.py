@@ -9,7 +9,9 @@ from itertools import pairwise
 from cluster.lab.agent import histogram
 from cluster.lab.results.claims import objective
 from cluster.lab.results.percentiles import percentile
-from cluster.lab.stress.records import Row
+from cluster.lab.results.records import (
+    Objective,
+)
 
 RAYKUBE, OPERATOR, APPLICATION = "raykube", "operator", "application"
 """The subjects that an objective can judge."""
@@ -52,7 +54,7 @@ class Latencies:
         between_s = (length - 0.9 * third - 0.5 * third) * self.slot_s
         return max(0.0, round(100 * added_s / between_s, 1))
 
-    def objective(self, name: str, subject: str, limit_s: float) -> Row:
+    def objective(self, name: str, subject: str, limit_s: float) -> Objective:
         """Return the p99 objective, with the p99 of consecutive windows as a measure of noise."""
         length = max(self.slots, default=-1) + 1
         edges = pairwise(length * number // WINDOWS for number in range(WINDOWS + 1))
@@ -68,7 +70,7 @@ def p99(seconds: Sequence[float]) -> float | None:
     return round(percentile(sorted(seconds), 99), 3) if seconds else None
 
 
-def sampled_objective(name: str, subject: str, limit_s: float, samples: Samples) -> Row:
+def sampled_objective(name: str, subject: str, limit_s: float, samples: Samples) -> Objective:
     """Like `Latencies.objective`, but with the exact p99 of single samples."""
     first_s, last_s = (min(samples)[0], max(samples)[0]) if samples else (0.0, 0.0)
     latencies = Latencies((last_s - first_s + 0.001) / SLOTS)

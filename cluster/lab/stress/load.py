@@ -1,13 +1,14 @@
-"""Generates load by creating, replacing, reading and listing a fixed number of objects."""
+"""Generates load by creating, replacing, updating, reading and listing a set of objects."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from itertools import count
+from typing import Any
 
 from actors.tasks import Tasks
 from cluster.client.paths import path, resource_of, with_query
@@ -24,7 +25,7 @@ NAMESPACE, SET_LABEL = "stress", "raykube.dev/stress-set"
 FILL_CLIENTS = 32
 STARTING_MAX, STALLED_S, POLL_S = 1000, 10.0, 0.1
 """A fill pauses while this many pods are starting, unless none has started for this long."""
-REPLACED_AT_ONCE = 256
+WRITES_AT_ONCE = 256
 LATE_S = 0.01
 """An object gets this much longer than its limit, so that rounding cannot hide the miss."""
 READS_PER_S, LIST_EVERY_S = 10.0, 5.0
@@ -49,8 +50,8 @@ class Plan:
 class Population:
     """Maintains a set of objects and sends requests for them.
 
-    A failed request is recorded and does not stop the test. `churn`, `read` and `list` run until
-    they are cancelled.
+    A failed request is recorded and does not stop the test. `churn`, `update`, `read` and `list`
+    run until they are cancelled.
     """
 
     def __init__(
@@ -66,9 +67,11 @@ class Population:
         self.reconciliations: Reconciliations | None = None
         self.filled_s = 0.0
         """When the last fill began."""
-        self.replaced = 0
-        """The number of replacements that the last call of `churn` has begun."""
-        self._replacing: set[asyncio.Task[None]] = set()
+        self.replaced = self.updated = 0
+        """The number of writes that the last calls of `churn` and `update` have begun."""
+        self._updating: set[str] = set()
+        self._position = 0
+        self._writing: set[asyncio.Task[None]] = set()
         self._creating = 0
 
     def await_operator(self, condition: str) -> None:
@@ -106,7 +109,7 @@ class Population:
         """Return how many objects still wait for their operator or controller."""
         test = readiness.TESTS.get(self._resource.group_kind)
         if self.reconciliations:
-            return len(self.reconciliations.backlog)
+            return len(self.reconciliations.backlog) + len(self.reconciliations.terminating)
         if not test or self._resource.kind in ("Pod", "Job", "PersistentVolumeClaim"):
             return 0
         found = await self._session.client.list(
@@ -115,25 +118,50 @@ class Population:
         return sum(not test(item) for item in found["items"])
 
     async def churn(self) -> None:
-        """Replace the oldest objects at the configured rate, catching up after any delay."""
-        if not self.spec.churn_per_s:
-            return
-        begun_s, self.replaced = time.monotonic(), 0
-        while True:
-            due_s = begun_s + (self.replaced + 1) / self.spec.churn_per_s
-            await asyncio.sleep(max(0.0, due_s - time.monotonic()))
-            if len(self._replacing) >= REPLACED_AT_ONCE:
-                await asyncio.wait(self._replacing, return_when=asyncio.FIRST_COMPLETED)
-            self.replaced += 1
+        self.replaced = 0
+        await self._pace(self.spec.churn_per_s, self._replace)
+
+    async def update(self) -> None:
+        self.updated = 0
+        await self._pace(self.spec.updates_per_s, self._update_next)
+
+    async def _pace(self, per_s: float, write: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Begin writes at a fixed rate, catching up after any delay."""
+        begun_s = time.monotonic()
+        for number in count(1) if per_s else ():
+            await asyncio.sleep(max(0.0, begun_s + number / per_s - time.monotonic()))
+            if len(self._writing) >= WRITES_AT_ONCE:
+                await asyncio.wait(self._writing, return_when=asyncio.FIRST_COMPLETED)
             # A cancelled replacement could leave an object that the set does not know.
-            self._replacing.add(task := self._tasks.run("stress", self._replace()))
-            task.add_done_callback(self._replacing.discard)
+            self._writing.add(task := self._tasks.run("stress", write()))
+            task.add_done_callback(self._writing.discard)
+
+    async def _update_next(self) -> None:
+        """Patch the next object that is ready. An operator could merge overlapping updates."""
+        own = self.reconciliations
+        for _ in range(min(len(self.objects), WRITES_AT_ONCE)):
+            self._position = (self._position + 1) % len(self.objects)
+            obj = self.objects[self._position]
+            uid = obj["metadata"]["uid"]
+            if uid not in self._updating and not (own and uid in own.backlog):
+                break
+        else:
+            return
+        self.updated += 1
+        obj["updates"] = obj.get("updates", 0) + 1
+        patch, requested_s = self.spec.patch(obj["updates"]), time.monotonic()
+        self._updating.add(uid)
+        stored = await self._session.patch(self.calls, self._resource, obj, patch)
+        self._updating.remove(uid)
+        if stored and own:
+            own.written(stored, requested_s)
 
     async def _replace(self) -> None:
         """Create an object, and delete the surplus objects whose latency is already known.
 
         Deleting an object that may still become ready in time would hide a slow operator.
         """
+        self.replaced += 1
         self._creating += 1
         try:
             if self._has_surplus():
@@ -151,6 +179,8 @@ class Population:
     def _is_awaited(self, obj: Object) -> bool:
         """Return whether an object is not ready, but still within its latency limit."""
         now_s, own = time.monotonic() - LATE_S, self.reconciliations
+        if obj["metadata"]["uid"] in self._updating:
+            return True
         if own and (times := own.backlog.get(obj["metadata"]["uid"])):
             return now_s - times.created_s <= own.limit_s
         pod = self._tracker.starting.get(meta.key(obj))
@@ -161,7 +191,7 @@ class Population:
         own = self.reconciliations
         waiting = (with_pods and self._tracker.starting) or (own and own.backlog)
         is_awaited = waiting and any(map(self._is_awaited, reversed(self.objects)))
-        return not (self._replacing or is_awaited)
+        return not (self._writing or is_awaited)
 
     async def _delete_oldest(self) -> None:
         obj = self.objects.popleft()
@@ -182,7 +212,7 @@ class Population:
             }
             self.objects.append({"metadata": identity})
             if self.reconciliations:
-                self.reconciliations.created(stored, requested_s)
+                self.reconciliations.written(stored, requested_s)
         else:
             self._tracker.refused(key)
 

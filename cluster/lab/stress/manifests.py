@@ -80,13 +80,13 @@ def pod_templates(obj: Object) -> Iterator[Object]:
                     yield from pod_templates(each)
 
 
-def prepare(obj: Object, labels: Mapping[str, str]) -> None:
-    """Label an object and its pods, and restrict the pods to the run's simulated nodes."""
+def prepare(obj: Object, labels: Mapping[str, str], *, simulate: bool = True) -> None:
+    """Label an object and its pods. `simulate` restricts the pods to the run's nodes."""
     pods = [*pod_templates(obj)]
     for each in (obj, *pods):
         metadata = each["metadata"] = each.get("metadata") or {}
         metadata["labels"] = {**(metadata.get("labels") or {}), **labels}
-    for spec in (pod["spec"] for pod in pods):
+    for spec in (pod["spec"] for pod in pods if simulate):
         spec["nodeSelector"] = {**(spec.get("nodeSelector") or {}), NODE_LABEL: "true"}
         toleration = {"key": TAINT["key"], "operator": "Exists"}
         spec["tolerations"] = [*(spec.get("tolerations") or ()), toleration]

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cache
 from importlib import resources
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from cluster.lab.agent.senders import REQUEST_ID
 from cluster.lab.chaos.consistency import client_options
 from cluster.lab.chaos.consistency import spec as workloads
 from cluster.lab.stress import manifests
@@ -23,9 +24,12 @@ from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
 
 KUBERNETES, FAULTS = "kubernetes", "faults"
-POD_START, READY = "podStart", "ready"
+POD_START, READY, FINALIZE = "podStart", "ready", "finalize"
+REQUESTS_BYTES_MAX = 700_000
+"""The rendered requests must fit into the Secret of the generators."""
 CONNECTIONS_MAX = 256
 """The default limit of one load generator."""
+PAUSE = "registry.k8s.io/pause:3.10"
 PODS = "pods"
 """The name of the built-in set of pods."""
 
@@ -45,6 +49,14 @@ class ObjectSet:
     """The limit of the p99 reconcile latency."""
     expects_operator: bool = False
     """Whether the profile explicitly asks for the reconcile latency."""
+    finalize_s: float = 0.0
+    updates_per_s: float = 0.0
+    patch: Callable[[int], Object] = field(default=lambda _: {})
+    """Returns an object's update with this number, counted from 1. Raises ValueError."""
+
+    @property
+    def is_changing(self) -> bool:
+        return bool(self.churn_per_s or self.updates_per_s)
 
 
 @dataclass(frozen=True)
@@ -65,6 +77,11 @@ class Traffic:
         if self.http:
             return [self.http["url"].partition("?")[0]]
         return [*map(self.workload.endpoint, range(len(self.workload.endpoints)))]
+
+    @property
+    def has_image(self) -> bool:
+        """Whether the generators' pods can run on a cluster other than raykube."""
+        return "image" in self.workload.client
 
     @property
     def target(self) -> str:
@@ -108,7 +125,7 @@ def _applicable(
 
 
 def _pod(number: int) -> Object:
-    container = {"name": "main", "image": "none", "resources": {"requests": {"cpu": "10m"}}}
+    container = {"name": "main", "image": PAUSE, "resources": {"requests": {"cpu": "10m"}}}
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -167,6 +184,8 @@ def _schema() -> Documents:
     workload, http = fields(experiment, "workloads"), fields(experiment, "checks")["http"]
     del http["properties"]["followRedirects"]
     http["properties"]["insecureSkipTLSVerify"] = {"type": "boolean"}
+    del http["properties"]["url"]["format"]  # Only the rendered URL must be valid.
+    http["properties"]["variants"] = {"type": "integer", "minimum": 1, "maximum": 10_000}
     client = {"type": "object", "default": {}, "properties": workload["client"]["properties"]}
     shared = {name: workload[name] for name in ("kind", "endpoints", "keys")}
     fields(own, "traffic").update(shared, http=http, client=client)
@@ -180,12 +199,15 @@ def _seconds(limits: Mapping[str, str]) -> dict[str, float]:
         raise ValueError(f"p99: expected a duration such as 500ms or 2s: {error}") from None
 
 
+def _template(entry: Object, name: str, directory: Path) -> Template:
+    source = entry[name]
+    is_inline = "\n" in source or source.startswith("{") or ": " in source
+    return Template(source, name) if is_inline else manifests.read_template(directory / source)
+
+
 def _object_set(entry: Object, defaults_s: Mapping[str, float], directory: Path) -> ObjectSet:
-    name, source, churn_per_s = entry["name"], entry["template"], entry["churnPerSecond"]
-    is_inline = "\n" in source or source.startswith("{")
-    template = (
-        Template(source, "template") if is_inline else manifests.read_template(directory / source)
-    )
+    name, churn_per_s = entry["name"], entry["churnPerSecond"]
+    template = _template(entry, "template", directory)
 
     def build(number: int) -> Object:
         obj, *more = manifests.objects(template, {"Replica": number, **entry["inputVars"]})
@@ -208,7 +230,51 @@ def _object_set(entry: Object, defaults_s: Mapping[str, float], directory: Path)
     if ready := entry.get("ready"):
         compile_condition(ready)
     is_explicit, ready_s = bool(ready) or READY in p99_s, p99_s.pop(READY, defaults_s[READY])
-    return ObjectSet(name, entry["count"], churn_per_s, p99_s, build, ready, ready_s, is_explicit)
+    finalize_s = p99_s.pop(FINALIZE, defaults_s.get(FINALIZE, ready_s))
+    spec = ObjectSet(
+        name, entry["count"], churn_per_s, p99_s, build, ready, ready_s, is_explicit, finalize_s
+    )
+    if "update" not in entry:
+        return spec
+    p99_s.setdefault("patch", defaults_s["patch"])
+    return replace(spec, updates_per_s=entry["updatesPerSecond"], patch=_patches(entry, directory))
+
+
+def _patches(entry: Object, directory: Path) -> Callable[[int], Object]:
+    template = _template(entry, "update", directory)
+
+    def patch(number: int) -> Object:
+        match manifests.documents(template, {"Update": number, **entry["inputVars"]}):
+            case [dict(document)]:
+                return document
+        raise ValueError(f"{template.path}: expected one merge patch")
+
+    if all(patch(1) == patch(number) for number in range(2, 20)):
+        raise ValueError("update always gives the same patch; use {{.Update}} in a value")
+    return patch
+
+
+def _requests(http: Object) -> Iterator[tuple[str, str | None, dict[str, str]]]:
+    """Yield the target, body and headers of each variant, so that generators need not render."""
+    parse, size = cache(lambda text: Template(text, "http")), 0
+
+    def render(text: str, variant: int) -> str:
+        values = {"Variant": variant, "RequestID": REQUEST_ID}
+        return parse(text).render(values) if "variants" in http else text
+
+    for variant in range(1, http.get("variants", 1) + 1):
+        url = urlsplit(render(http["url"], variant))
+        if url.netloc != urlsplit(http["url"]).netloc:
+            raise ValueError("the host of http.url cannot vary; add a traffic entry for each host")
+        target = (url.path or "/") + (f"?{url.query}" if url.query else "")
+        if " " in target:
+            raise ValueError("http.url contains a space; write %20, or set variants for a template")
+        body = render(http["body"], variant) if "body" in http else None
+        headers = {name: render(text, variant) for name, text in http.get("headers", {}).items()}
+        size += len(json.dumps([target, body, headers]))
+        if size > REQUESTS_BYTES_MAX and variant > 1:
+            raise ValueError(f"the requests are too large; lower http.variants to {variant - 1}")
+        yield target, body, headers
 
 
 def _traffic(entry: Object, failed_percent: float, directory: Path) -> Traffic:
@@ -217,6 +283,8 @@ def _traffic(entry: Object, failed_percent: float, directory: Path) -> Traffic:
         raise ValueError(f"the name {name} is reserved; choose another one")
     if http and (not (url := urlsplit(http["url"])).hostname or url.port == 0 or url.username):
         raise ValueError("http.url needs a host, and no credentials; use an Authorization header")
+    if http:
+        http = http | {"requests": [*_requests(http)], "body": None}
     workload = {
         "kind": "http", "endpoints": [http and http["url"]], **entry, "namespace": "", "pods": 1,
         "client": {"nodeSelector": {}, **entry["client"]}, "operationsPerSecond": rate,

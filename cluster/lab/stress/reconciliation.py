@@ -10,8 +10,15 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 from cluster.client import Client, Informer
+from cluster.lab.results.health import Aspect, Problem
+from cluster.lab.results.records import (
+    Objective,
+)
 from cluster.lab.stress.latencies import OPERATOR, p99, sampled_objective
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    Series,
+    Subject,
+)
 from cluster.machinery.cel import CelError, Environment, Program
 from cluster.machinery.cel.types import DYN
 from cluster.machinery.meta import Object
@@ -19,7 +26,7 @@ from cluster.machinery.resources import Resource
 
 _OBSERVED = "object.status.observedGeneration >= object.metadata.generation"
 _READY = "object.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')"
-_IDENTITY = ("name", "namespace", "uid", "resourceVersion")
+_IDENTITY = ("name", "namespace", "uid", "resourceVersion", "generation")
 
 
 def compile_condition(text: str) -> Program:
@@ -46,10 +53,11 @@ class _Times:
     ended_s: float | None = None
     """When the object became ready, or was deleted."""
     is_ready: bool = False
+    generation: int = 0
 
 
 class Reconciliations:
-    """Times each object from its create request to the first watch event that shows it ready."""
+    """Times each object from a write request to the first watch event that shows it ready."""
 
     def __init__(self, name: str, condition: str, limit_s: float) -> None:
         self.name, self.condition, self.limit_s = name, condition, limit_s
@@ -58,7 +66,11 @@ class Reconciliations:
         self.backlog: dict[str, _Times] = {}
         """The objects that exist and have not been ready yet, by UID."""
         self.completed = 0
-        self._ready_s: dict[str, float] = {}
+        self._finalizations: list[_Times] = []
+        self.terminating: dict[str, _Times] = {}
+        """The deleted objects that wait for a finalizer, by UID."""
+        self._last_ready: dict[str, tuple[int, float]] = {}
+        """Each object's latest generation that was ready, and when that was seen."""
         self._born_ready, self._error = 0, ""
 
     async def watch(self, client: Client, resource: Resource, selector: str) -> None:
@@ -73,7 +85,8 @@ class Reconciliations:
 
     def _reduce(self, obj: Object) -> Object:
         metadata = {name: obj["metadata"].get(name, "") for name in _IDENTITY}
-        return {"metadata": metadata, "ready": self._is_ready(obj)}
+        is_held = "deletionTimestamp" in obj["metadata"] and "finalizers" in obj["metadata"]
+        return {"metadata": metadata, "ready": self._is_ready(obj), "terminating": is_held}
 
     def _is_ready(self, obj: Object) -> bool:
         try:
@@ -86,25 +99,36 @@ class Reconciliations:
             self._error = f"expected true or false, found {value!r:.40}"
         return value is True
 
-    def created(self, stored: Object, requested_s: float) -> None:
+    def written(self, stored: Object, requested_s: float) -> None:
         uid = stored["metadata"]["uid"]
         self._born_ready += self._is_ready(stored)
-        self.backlog[uid] = _Times(requested_s)
+        self.backlog[uid] = _Times(requested_s, generation=stored["metadata"].get("generation", 0))
         self._all.append(self.backlog[uid])
-        if uid in self._ready_s:  # The watch event has overtaken the response.
-            self._finish(uid, self._ready_s[uid], is_ready=True)
+        self._finish_if_ready(uid)  # The watch event may have overtaken the response.
 
     def deleted(self, uid: str) -> None:
-        self._ready_s.pop(uid, None)
+        self._last_ready.pop(uid, None)
         self._finish(uid, time.monotonic(), is_ready=False)
 
     def _on_event(self, _kind: str, old: Object | None, new: Object | None) -> None:
-        obj = new or old or {}
+        obj, now_s = new or old or {}, time.monotonic()
         uid = obj["metadata"]["uid"]
         if obj["ready"]:
-            self._finish(uid, self._ready_s.setdefault(uid, time.monotonic()), is_ready=True)
+            self._last_ready[uid] = obj["metadata"]["generation"] or 0, now_s
+            self._finish_if_ready(uid)
         if new is None:
             self.deleted(uid)
+            if times := self.terminating.pop(uid, None):
+                times.ended_s, times.is_ready = now_s, True
+        elif obj["terminating"] and uid not in self.terminating:
+            self.terminating[uid] = _Times(now_s)
+            self._finalizations.append(self.terminating[uid])
+
+    def _finish_if_ready(self, uid: str) -> None:
+        generation, at_s = self._last_ready.get(uid, (-1, 0.0))
+        times = self.backlog.get(uid)
+        if times and generation >= times.generation and at_s >= times.created_s:
+            self._finish(uid, at_s, is_ready=True)
 
     def _finish(self, uid: str, at_s: float, *, is_ready: bool) -> None:
         if times := self.backlog.pop(uid, None):
@@ -119,20 +143,26 @@ class Reconciliations:
         cause = f" ({self._error})" * bool(self._error)
         return f"{self.name}: {text}{cause}; check that the operator runs, and the set's `ready`"
 
-    def _during(self, begun_s: float) -> list[_Times]:
-        """Return the objects created since `begun_s`, and those that were still waiting then."""
-        return [each for each in self._all if (each.ended_s or begun_s) >= begun_s]
-
-    def _samples(self, begun_s: float, now_s: float) -> Iterator[tuple[float, float]]:
-        """An object that is not ready contributes its waiting time once that exceeds the limit."""
-        for each in self._during(begun_s):
-            waited_s = (each.ended_s or now_s) - each.created_s
-            if each.is_ready or waited_s > self.limit_s:
-                yield each.created_s, waited_s
-
-    def objective(self, begun_s: float, now_s: float) -> Row:
-        name, samples = f"{self.name}: p99 reconcile latency", [*self._samples(begun_s, now_s)]
+    def objective(self, begun_s: float, now_s: float) -> Objective:
+        samples = _samples(_during(self._all, begun_s), self.limit_s, now_s)
+        name = f"{self.name}: p99 reconcile latency"
         return sampled_objective(name, OPERATOR, self.limit_s, samples) | {"of": self.name}
+
+    def finalization(self, limit_s: float, begun_s: float, now_s: float) -> Iterator[Objective]:
+        """Yield the objective for deletions, if any has waited for a finalizer."""
+        if objects := _during(self._finalizations, begun_s):
+            name, samples = (
+                f"{self.name}: p99 finalization latency",
+                _samples(objects, limit_s, now_s),
+            )
+            yield sampled_objective(name, OPERATOR, limit_s, samples) | {"of": self.name}
+
+    def overdue_deletions(self, limit_s: float, now_s: float) -> Iterator[Problem]:
+        waited_s = max((now_s - each.created_s for each in self.terminating.values()), default=0)
+        if waited_s > limit_s:
+            text = f"{len(self.terminating)} objects are terminating, one for {waited_s:.1f} s"
+            text = f"{self.name}: {text} (p99.finalize: {limit_s:g} s)"
+            yield Problem(Aspect.TERMINATING, self.name, text, waited_s / (limit_s or 1))
 
     def doubts(self, begun_s: float) -> Iterator[str]:
         if problem := self.problem():
@@ -142,23 +172,23 @@ class Reconciliations:
             yield f"{self.name}: {text}; make `ready` test a field that the operator writes"
         if vanished := sum(
             each.ended_s - each.created_s <= self.limit_s
-            for each in self._during(begun_s)
+            for each in _during(self._all, begun_s)
             if each.ended_s and not each.is_ready
         ):
             yield f"{self.name}: another client deleted {vanished} objects before they were ready"
 
-    def measurements(self, begun_s: float, now_s: float) -> Row:
-        objects = self._during(begun_s)
+    def measurements(self, begun_s: float, now_s: float) -> Subject:
+        objects = _during(self._all, begun_s)
         return {
             "name": self.name, "subject": OPERATOR, "about": f"Ready means: {self.condition}",
             "objects": len(objects), "readyObjects": sum(each.is_ready for each in objects),
             "peakBacklog": max((size for _, size in _backlog(objects, now_s)), default=0),
         }  # fmt: skip
 
-    def series(self, begun_s: float, now_s: float) -> Row:
+    def series(self, begun_s: float, now_s: float) -> Series:
         """Return the values of each second since `begun_s`, for the report's timeline."""
         latencies = defaultdict[int, list[float]](list)
-        for at_s, latency_s in self._samples(begun_s, now_s):
+        for at_s, latency_s in _samples(_during(self._all, begun_s), self.limit_s, now_s):
             latencies[int(at_s - begun_s)].append(1000 * latency_s)
         ready = Counter(int((e.ended_s or 0) - begun_s) for e in self._all if e.is_ready)
         peaks, current = [0], 0
@@ -168,8 +198,21 @@ class Reconciliations:
         return {
             "readyPerSecond": sorted(ready.items()),
             "backlog": [*enumerate(peaks)],
-            "p99Milliseconds": [(second, p99(each)) for second, each in sorted(latencies.items())],
+            "p99Milliseconds": [
+                (second, p99(each) or 0) for second, each in sorted(latencies.items())
+            ],
         }
+
+
+def _during(objects: list[_Times], begun_s: float) -> list[_Times]:
+    """Return the objects written since `begun_s`, and those that were still waiting then."""
+    return [each for each in objects if (each.ended_s or begun_s) >= begun_s]
+
+
+def _samples(objects: list[_Times], limit_s: float, now_s: float) -> list[tuple[float, float]]:
+    """Return the latencies. Unfinished work counts once its waiting time exceeds the limit."""
+    waits = ((each, (each.ended_s or now_s) - each.created_s) for each in objects)
+    return [(each.created_s, wait_s) for each, wait_s in waits if each.is_ready or wait_s > limit_s]
 
 
 def _backlog(objects: list[_Times], now_s: float) -> Iterator[tuple[float, int]]:

@@ -28,11 +28,14 @@ class Watchers:
         self._tasks = Tasks()
 
     async def start(self, seams: Seams, config: Config) -> None:
-        client = Client(ClientConfig.from_dict(config["client"]), seams, "raykube-stress")
-        self._session = session = Session(client, "")
-        pods, namespace = resource_of("pods"), config["namespace"]
-        for _ in range(config["count"]):
-            self._tasks.keep("stress", lambda: session.watch(pods, namespace))
+        client = ClientConfig.from_dict(config["client"])
+        self._watch(seams, client, config["namespace"], config["count"])
+
+    def _watch(self, seams: Seams, config: ClientConfig, namespace: str, count: int) -> Session:
+        self._session = session = Session(Client(config, seams, "raykube-stress"), "")
+        for _ in range(count):
+            self._tasks.keep("stress", lambda: session.watch(resource_of("pods"), namespace))
+        return session
 
     async def stop(self) -> None:
         await self._tasks.stop()

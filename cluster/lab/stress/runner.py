@@ -14,10 +14,15 @@ from cluster.client import Client, ClientConfig, ClientError, Informer
 from cluster.lab.chaos import progress
 from cluster.lab.chaos.load.history import Call
 from cluster.lab.chaos.observations import Observations
+from cluster.lab.results.records import (
+    Progress,
+)
 from cluster.lab.results.runs import Run
 from cluster.lab.stress import verdict
 from cluster.lab.stress.pod_tracker import PodTracker, essentials
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    StressJudgement,
+)
 from cluster.lab.stress.session import Aborted, Session
 from cluster.machinery.status import ApiError
 
@@ -42,12 +47,18 @@ class Workload(Protocol):
         """
         ...
 
-    def judge(self, seen: Observations, session: Session) -> Row: ...
+    def judge(self, seen: Observations, session: Session) -> StressJudgement: ...
 
 
 async def run(
-    kubeconfig: str, run_id: str, workload: Workload, say: Say, record: Run | None = None
-) -> Row:
+    kubeconfig: str,
+    run_id: str,
+    workload: Workload,
+    say: Say,
+    record: Run | None = None,
+    *,
+    is_external: bool = False,
+) -> StressJudgement:
     """Run a workload and return its result, even if the task is cancelled.
 
     The caller must delete the objects that the run has created.
@@ -56,7 +67,9 @@ async def run(
     client = Client(
         config, system_seams(), "raykube-stress", timeout_s=REQUEST_S, requests_at_once=CONNECTIONS
     )
-    session, tasks, seen = Session(client, run_id), Tasks(), Observations(time.monotonic())
+    session, tasks = Session(client, run_id, is_external=is_external), Tasks()
+    seen = Observations(time.monotonic(), host=session.host)
+    tasks.run("host load", seen.host.run(time.monotonic))
     informer = Informer(
         client, "pods", label_selector=session.selector, reduce=essentials, compact=True
     )
@@ -80,7 +93,7 @@ async def run(
     return workload.judge(seen, session)
 
 
-def _observations(workload: Workload, begun_s: float, timeline: progress.LoadTimeline) -> Row:
+def _observations(workload: Workload, begun_s: float, timeline: progress.LoadTimeline) -> Progress:
     now_s, tracker = time.monotonic(), workload.tracker
     phase = f"running: {tracker.started:,} pods started, {tracker.pending:,} starting"
     rows = timeline.until(now_s, begun_s, workload.calls)

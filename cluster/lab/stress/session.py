@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Container, Mapping
+from functools import partial
 from typing import Any
 
 from cluster.client import Client, ClientError
@@ -12,6 +13,7 @@ from cluster.client.paths import path, resource_of, with_query
 from cluster.controllers import discovery
 from cluster.lab.chaos.load.call_recording import noted
 from cluster.lab.chaos.load.history import Call
+from cluster.lab.results.starvation import HostLoad
 from cluster.lab.stress import manifests
 from cluster.machinery import meta
 from cluster.machinery.codec import json_codec
@@ -46,7 +48,10 @@ class Session:
     Namespaced objects are created only in namespaces that the run itself has created.
     """
 
-    def __init__(self, client: Client, run_id: str) -> None:
+    def __init__(self, client: Client, run_id: str, *, is_external: bool = False) -> None:
+        self.is_external = is_external
+        """Whether only a kubeconfig is known of the cluster, which thus has no simulated nodes."""
+        self.host = HostLoad()
         self.client, self.run_id = client, run_id
         self.selector = f"{RUN_LABEL}={run_id}"
         self.namespaces: set[str] = set()
@@ -105,7 +110,7 @@ class Session:
                 self._with_account.add(namespace)
             elif time.monotonic() > deadline_s:
                 text = f"namespace {namespace} has no default service account"
-                raise Aborted(f"{text} after {ACCOUNT_S:g} s; see `raykube status`")
+                raise Aborted(f"{text} after {ACCOUNT_S:g} s; check the controller manager")
             else:
                 await asyncio.sleep(POLL_S)
 
@@ -116,7 +121,7 @@ class Session:
         assert not resource.namespaced or meta.namespace(obj) in self.namespaces
         if not resource.namespaced:
             obj["metadata"].pop("namespace", None)
-        manifests.prepare(obj, {**labels, RUN_LABEL: self.run_id})
+        manifests.prepare(obj, {**labels, RUN_LABEL: self.run_id}, simulate=not self.is_external)
         self._defines_kinds |= resource.kind in ("CustomResourceDefinition", "APIService")
         stored: Object | None = await timed(
             calls, "create", meta.name(obj), lambda: self.client.create(resource, obj)
@@ -135,6 +140,17 @@ class Session:
         await timed(calls, "delete", name, send, {"NotFound"})
         if resource == resource_of("namespaces"):
             self.forget_namespace(name)
+
+    async def patch(
+        self, calls: list[Call], resource: Resource, obj: Object, patch: Object
+    ) -> Object | None:
+        """Apply a merge patch. The UID protects a newer object with the same name."""
+        metadata = {**(patch.get("metadata") or {}), "uid": obj["metadata"]["uid"]}
+        metadata["labels"] = {**(metadata.get("labels") or {}), RUN_LABEL: self.run_id}
+        name, patch = meta.name(obj), patch | {"metadata": metadata}
+        send = partial(self.client.patch, resource, name, patch, meta.namespace(obj))
+        stored: Object | None = await timed(calls, "patch", name, send)
+        return stored
 
     async def get(self, calls: list[Call], resource: Resource, obj: Object) -> None:
         name, namespace = meta.name(obj), meta.namespace(obj)

@@ -5,25 +5,34 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 
 from actors import control
-from actors.errors import ActorError
+from actors.errors import ActorError, HostUnavailable
+from actors.placement import Machine
 from actors.tasks import Tasks, end
 from cluster.client.paths import resource_of
 from cluster.lab.chaos.load.history import Call
 from cluster.lab.chaos.observations import Observations
-from cluster.lab.stress import faults, reconciliation, remote_watchers, verdict
+from cluster.lab.results import health
+from cluster.lab.results.records import (
+    Judgement,
+)
+from cluster.lab.stress import faults, ray_generators, reconciliation, remote_watchers, verdict
 from cluster.lab.stress.load import NAMESPACE, SET_LABEL, Plan, Population
 from cluster.lab.stress.pod_tracker import PodTracker
 from cluster.lab.stress.profile import ObjectSet, Profile
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    Load,
+    Series,
+    StressJudgement,
+)
 from cluster.lab.stress.runner import PROGRESS_S, Say
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.step import Step
-from cluster.lab.stress.traffic import Generators
-from cluster.lab.stress.usage import UsageMonitor
+from cluster.lab.stress.traffic import HOSTS_MAX, Generators
+from cluster.lab.stress.usage import UsageMonitor, keep_running
 from cluster.lab.stress.usage_records import UsageRecord
 from cluster.machinery.resources import Resource
 
@@ -42,11 +51,19 @@ class SteadyLoad:
         self.sets += profile.objects
         self._populations: list[Population] = []
         self._traffic = [Generators(each) for each in profile.traffic]
-        self._experiment: Row | None = None
+        self._experiment: Judgement | None = None
         self._watchers = remote_watchers.Progress({})
+        self._final_polls: list[Callable[[], Awaitable[None]]] = []
+        """These show that the watchers' hosts have lasted until the end of a step."""
         self._step = Step(self._populations)
+        self.ray_hosts: Sequence[Machine] = ()
+        """The hosts of the generators, for a cluster that raykube does not manage."""
         self.monitor = UsageMonitor(profile)
         self.findings = verdict.Findings()
+        for each in profile.traffic:
+            if each.http and "variants" not in each.http and "{{" in str(each.http["requests"]):
+                text = "the request is sent as written; set http.variants to render its template"
+                self.findings.warnings.append(f"{each.name}: {text}")
         self.tracker = PodTracker(lambda pod: pod["metadata"]["labels"].get(SET_LABEL, ""))
 
     def use_cluster(self, directory: str, watcher_actors: Sequence[str]) -> None:
@@ -54,13 +71,13 @@ class SteadyLoad:
         self.monitor.directory = directory
         self._watchers = remote_watchers.Progress(dict.fromkeys(watcher_actors, 0))
 
-    def load(self) -> Row:
-        """Return the parameters that must be equal for two runs to be comparable."""
+    def load(self) -> Load:
         return {
             "--watchers": self._plan.watchers,
             "--faults": bool(self._plan.experiment),
             **{f"{each.name}.count": each.count for each in self.sets},
             **{f"{each.name}.rate": each.churn_per_s for each in self.sets},
+            **{f"{s.name}.updates": s.updates_per_s for s in self.sets if s.updates_per_s},
             **{f"{each.name}.rate": each.rate for each in self._profile.traffic},
         }
 
@@ -77,9 +94,11 @@ class SteadyLoad:
         await self.monitor.find_subjects(session.client)
         await session.create_namespace(NAMESPACE)
         await session.await_account(NAMESPACE)
-        tasks.keep("stress", self.monitor.restart_operator)
+        tasks.keep("stress", lambda: keep_running(self.monitor.process))
         tasks.keep("stress", lambda: self._report_progress(say))
-        if self._watchers.received_bytes:
+        if self.ray_hosts:
+            await self._watch_on_ray(session, tasks)
+        elif self._watchers.received_bytes:
             tasks.keep("stress", lambda: self._follow_watchers(session))
         else:
             for _ in range(self._plan.watchers):
@@ -103,7 +122,10 @@ class SteadyLoad:
         await end(*during_fill)  # Lists start again, so that even a short run measures one.
         hosts = {name: entry.get("host", "") for name, entry in self.monitor.actors().items()}
         for generators in self._traffic:
-            await generators.prepare(session, hosts)
+            if self.ray_hosts and not generators.spec.has_image:
+                await generators.prepare_on_ray(session, self.ray_hosts)
+            else:
+                await generators.prepare(session, hosts)
         return True
 
     async def _condition(self, session: Session, spec: ObjectSet, resource: Resource) -> str:
@@ -136,7 +158,8 @@ class SteadyLoad:
         patience_s = max([SETTLE_S, *(each.limit_s + POLL_S for each in operated)])
         done, progress_s = 0, time.monotonic()
         while left := self.tracker.pending + sum([await p.unready() for p in self._populations]):
-            if (total := self.tracker.started + sum(e.completed for e in operated)) != done:
+            total = self.tracker.started + sum(e.completed - len(e.terminating) for e in operated)
+            if total != done:
                 done, progress_s = total, time.monotonic()
             if time.monotonic() - progress_s > patience_s:
                 for each, spec in operated.items():
@@ -165,7 +188,8 @@ class SteadyLoad:
         senders = [tasks.run("stress", each.send(traffic_s)) for each in self._traffic]
         loops = [tasks.keep("stress", lambda: self.monitor.sample(session))]
         for population in self._populations:
-            loops += [tasks.keep("stress", loop) for loop in (population.churn, population.list)]
+            for loop in (population.churn, population.update, population.list):
+                loops.append(tasks.keep("stress", loop))
         if plan.experiment:
             self._experiment = await faults.run(plan.experiment)
         else:
@@ -180,6 +204,33 @@ class SteadyLoad:
                 await asyncio.sleep(POLL_S)
         await self.monitor.scrape(session)
         await asyncio.gather(*senders, return_exceptions=True)  # `tasks` reports exceptions.
+        await asyncio.gather(*(poll() for poll in self._final_polls))
+        await self.monitor.read_logs(session.client, time.monotonic() - self.findings.steady_s)
+
+    async def _watch_on_ray(self, session: Session, tasks: Tasks) -> None:
+        total, received = self._plan.watchers, self._watchers.received_bytes
+        count = min(total, len(self.ray_hosts), HOSTS_MAX)
+        shares = [(session.client.config, len(range(n, total, count))) for n in range(count)]
+        workers = ray_generators.start(self.ray_hosts, ray_generators.WatchGenerator, shares)
+
+        async def poll(name: str) -> None:
+            try:
+                received[name] = await workers[name].call()
+            except HostUnavailable as error:
+                self._watchers.problems[name] = f"the watchers did not run to the end: {error}"
+            session.watched_bytes = sum(received.values())
+
+        async def poll_all() -> None:
+            await asyncio.gather(*map(poll, workers.keys() - self._watchers.problems.keys()))
+
+        async def follow() -> None:
+            while True:
+                await asyncio.sleep(GENERATORS_POLL_S)
+                await poll_all()
+
+        await poll_all()
+        tasks.keep("stress", follow)
+        self._final_polls.append(poll_all)
 
     async def _follow_watchers(self, session: Session) -> None:
         directory = self.monitor.directory
@@ -197,11 +248,11 @@ class SteadyLoad:
             for row in (each.measurements() for each in self._step.traffic):
                 say(f"{row['name']}: {row['requests']} requests, {row['failedRequests']} failed")
 
-    def judge(self, seen: Observations, session: Session) -> Row:
+    def judge(self, seen: Observations, session: Session) -> StressJudgement:
         result = self._complete(self._judge_step(seen, session), seen, session)
         return faults.joined(result, self._experiment) if self._experiment else result
 
-    def _judge_step(self, seen: Observations, session: Session) -> Row:
+    def _judge_step(self, seen: Observations, session: Session) -> StressJudgement:
         plan, record = self._plan, self.monitor.record
         found = replace(
             self.findings, objectives=[], pods=self.tracker.pods, doubts=[*self.findings.doubts],
@@ -216,11 +267,19 @@ class SteadyLoad:
         elif found.pods:
             shortfalls += self._watchers.doubts()
         shortfalls += self._step.shortfalls()
+        problems = [*self.monitor.health.problems(), *self._step.overdue_deletions(seen.ended_s)]
+        if plan.experiment:  # Its faults cause restarts and errors, and it judges the recovery.
+            found.warnings += (problem.text for problem in problems)
+        else:
+            found.claims = [*health.claims(self.monitor.health.evidence, problems)]
+            self._step.problems = problems
         return self._step.judge(seen, found, record.summary(), self._profile.failed_percent)
 
-    def _complete(self, result: Row, seen: Observations, session: Session) -> Row:
+    def _complete(
+        self, result: StressJudgement, seen: Observations, session: Session
+    ) -> StressJudgement:
         """Add the parts of the result that describe the whole run."""
-        plan, seconds = self._plan, result["figures"]["seconds"]
+        plan, seconds = self._plan, result["figures"]["seconds"] or 1
         result["figures"] |= {
             "secondsUntilFull": self.findings.steady_s and result["fillSeconds"],
             "watchedMegabytesPerSecond": round(session.watched_bytes / seconds / 1e6, 2),
@@ -231,13 +290,9 @@ class SteadyLoad:
         }  # fmt: skip
         result["begunUnixSeconds"] = round(time.time() - time.monotonic() + seen.begun_s, 3)
         result["series"] = dict(self._series(seen))
-        if (process := self.monitor.process) and process.ended:
-            text = f"the operator exited {len(process.ended)} times, last with code"
-            output = process.last_output.rpartition("\n")[2]
-            result["warnings"].append(f"{text} {process.ended[-1]}; its last output: {output}")
         return result
 
-    def _series(self, seen: Observations) -> Iterator[tuple[str, Row]]:
+    def _series(self, seen: Observations) -> Iterator[tuple[str, Series]]:
         for own in filter(None, (each.reconciliations for each in self._populations)):
             yield own.name, own.series(seen.begun_s, seen.ended_s)
         for generators in self._traffic:

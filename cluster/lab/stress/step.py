@@ -8,10 +8,20 @@ from statistics import median
 
 from cluster.lab.chaos.load.history import WRITES
 from cluster.lab.chaos.observations import Observations
+from cluster.lab.results.health import Aspect, Problem
+from cluster.lab.results.records import (
+    Figures,
+    Objective,
+    Usage,
+)
+from cluster.lab.results.starvation import STARVED
 from cluster.lab.stress import bottleneck, verdict
 from cluster.lab.stress.latencies import APPLICATION, OPERATOR
 from cluster.lab.stress.load import Population
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    StressJudgement,
+    Subject,
+)
 from cluster.lab.stress.traffic_results import TrafficResults
 from cluster.lab.stress.usage_records import SATURATED
 
@@ -28,23 +38,32 @@ class Step:
     """How long the load lasted, or 0 if the step did not finish."""
     own_cores: float = 0.0
     """The CPU usage of this process, which sends and times the API requests."""
+    problems: Sequence[Problem] = ()
 
     def measures_fill(self) -> bool:
         """Return whether the operator's only work is the burst of objects that the fill creates."""
         operated = [each.spec for each in self.populations if each.reconciliations]
-        return bool(operated) and not any(spec.churn_per_s for spec in operated)
+        return bool(operated) and not any(spec.is_changing for spec in operated)
 
     def shortfalls(self) -> Iterator[str]:
-        """Yield a message for each set that did not reach its rate of replacements."""
+        """Yield a message for each set that did not reach its rate of writes."""
         for each in self.populations:
-            rate = each.spec.churn_per_s
-            if each.replaced < int(CHURN_SHARE_MIN * rate * (self.load_s - CHURN_LAG_S)):
-                reached = f"{each.replaced / self.load_s:.3g} of {rate:g}"
-                yield f"{each.spec.name}: only {reached} objects were replaced per second"
+            for verb, done, rate in (
+                ("replaced", each.replaced, each.spec.churn_per_s),
+                ("ready for an update", each.updated, each.spec.updates_per_s),
+            ):
+                if done < int(CHURN_SHARE_MIN * rate * (self.load_s - CHURN_LAG_S)):
+                    reached = f"{done / self.load_s:.3g} of {rate:g}"
+                    yield f"{each.spec.name}: only {reached} objects were {verb} per second"
+
+    def overdue_deletions(self, now_s: float) -> Iterator[Problem]:
+        for each in self.populations:
+            if each.reconciliations:
+                yield from each.reconciliations.overdue_deletions(each.spec.finalize_s, now_s)
 
     def judge(
-        self, seen: Observations, found: verdict.Findings, usage: Row, failed_percent: float
-    ) -> Row:
+        self, seen: Observations, found: verdict.Findings, usage: Usage, failed_percent: float
+    ) -> StressJudgement:
         """Add the step's objectives and doubts to `found`, and return the result."""
         subjects = [*self._measure(seen, found)]
         growing = [*verdict.growing_backlogs(found.objectives)]
@@ -56,10 +75,21 @@ class Step:
             found.warnings.append("the operator sent no API request; check spec.operator")
         excuses = self._excuse(found.objectives)
         found.doubts += (f"the load generator was saturated: {text}" for text in excuses)
+        if any(problem.aspect is Aspect.PENDING for problem in self.problems):
+            for row in found.objectives:
+                if row["subject"] == OPERATOR and not row["met"]:
+                    row["met"] = None
         result = verdict.judge(seen, found, failed_percent)
         result |= {"subjects": subjects, "usage": usage}
         result["figures"] |= _operator_costs(usage, subjects)
-        if missed := [row for row in result["objectives"] if row["met"] is False]:
+        missed = [row for row in result["objectives"] if row["met"] is False]
+        slowdown = result["figures"]["hostSlowdown"] or 1
+        if cause := bottleneck.of_health(self.problems):
+            result["bottleneck"] = cause
+        elif missed and slowdown >= STARVED:
+            evidence = f"waits for a CPU made it {slowdown:g} times slower"
+            result["bottleneck"] = bottleneck.finding(bottleneck.HOST, "this host", evidence)
+        elif missed:
             api = _api_wait(seen, found, usage), result["figures"]["writeP99Seconds"] or 0.0
             result["bottleneck"] = bottleneck.find(missed, usage, *api)
         elif excuses:
@@ -67,40 +97,41 @@ class Step:
             result["bottleneck"] = bottleneck.finding(bottleneck.GENERATOR, name, excuses[0])
         return result
 
-    def _measure(self, seen: Observations, found: verdict.Findings) -> Iterator[Row]:
+    def _measure(self, seen: Observations, found: verdict.Findings) -> Iterator[Subject]:
         """Add the objectives to `found`, and yield the measurements of the user's programs."""
         for each in self.populations:
             spec, own = each.spec, each.reconciliations
             found.objectives += verdict.set_objectives(spec, each.calls, found, seen.ended_s)
-            if own and found.steady_s and (spec.churn_per_s or spec.expects_operator):
-                since_s = found.steady_s if spec.churn_per_s else each.filled_s
+            if own and found.steady_s and (spec.is_changing or spec.expects_operator):
+                since_s = found.steady_s if spec.is_changing else each.filled_s
                 row = own.objective(since_s, seen.ended_s)
                 # The latency within a burst always grows.
-                found.objectives.append(row if spec.churn_per_s else row | {"growthPercent": None})
+                found.objectives.append(row if spec.is_changing else row | {"growthPercent": None})
+                found.objectives += own.finalization(spec.finalize_s, since_s, seen.ended_s)
                 found.doubts += own.doubts(since_s)
-                is_sampled = bool(spec.churn_per_s) or self.measures_fill()
+                is_sampled = spec.is_changing or self.measures_fill()
                 yield own.measurements(since_s, seen.ended_s) | {"inUsage": is_sampled}
         for results in self.traffic:
             found.objectives += results.objectives()
             found.doubts += results.problems
             yield results.measurements()
 
-    def _excuse(self, objectives: Sequence[Row]) -> list[str]:
+    def _excuse(self, objectives: Sequence[Objective]) -> list[str]:
         """Mark the misses that a saturated generator may have caused, and return the causes."""
         causes = {each.spec.name: each.saturation() for each in self.traffic}
         own = f"`raykube stress` used {self.own_cores:.0%} of a CPU" * (self.own_cores >= SATURATED)
         excuses = []
         for row in objectives:
-            cause = causes[row["of"]] if row["subject"] == APPLICATION else own
+            cause = causes[row["of"] or ""] if row["subject"] == APPLICATION else own
             if row["met"] is False and cause:
                 row["met"] = None
                 excuses.append(cause)
         return [*dict.fromkeys(excuses)]
 
 
-def _operator_costs(usage: Row, subjects: Sequence[Row]) -> Row:
+def _operator_costs(usage: Usage, subjects: Sequence[Subject]) -> Figures:
     objects = sum(each["objects"] for each in subjects if each.get("inUsage"))
-    consumers, costs = [each for each in usage["subjects"] if each["of"] == OPERATOR], {}
+    consumers, costs = [each for each in usage["subjects"] if each["of"] == OPERATOR], Figures()
     if objects and consumers:
         cpu_s = sum(each["cpuSeconds"] for each in consumers)
         costs["operatorCpuMillisecondsPerObject"] = round(1000 * cpu_s / objects, 1)
@@ -110,7 +141,7 @@ def _operator_costs(usage: Row, subjects: Sequence[Row]) -> Row:
     return costs
 
 
-def _api_wait(seen: Observations, found: verdict.Findings, usage: Row) -> float:
+def _api_wait(seen: Observations, found: verdict.Findings, usage: Usage) -> float:
     """Estimate the share of time that the operator's requests took, from our own writes."""
     since_s = found.steady_s or seen.begun_s
     writes = (c for c in seen.calls if c.verb in WRITES and c.outcome == "ok")

@@ -12,15 +12,21 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import cycle, islice
+from typing import Any, Protocol
 
+from actors.errors import HostUnavailable
+from actors.placement import Machine
 from cluster.kubelet.simulated.nodes import FLEET
 from cluster.lab.chaos.consistency import manifests
 from cluster.lab.chaos.consistency.client_pod import RETRY_S, ClientPod, WorkloadError
 from cluster.lab.chaos.consistency.spec import LABEL
 from cluster.lab.chaos.consistency.workload_run import CONNECT_S
+from cluster.lab.stress import ray_generators
 from cluster.lab.stress.load import NAMESPACE
 from cluster.lab.stress.profile import Traffic
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    Series,
+)
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.traffic_results import TrafficResults
 from cluster.machinery import meta
@@ -48,13 +54,17 @@ def agent_settings(spec: Traffic, generators: int, run_id: str) -> Object:
     }  # fmt: skip
 
 
+class Agent(Protocol):
+    async def call(self, request: str, /) -> Any: ...
+
+
 class Generators:
     """The load generators of one entry of `spec.traffic`. The run's namespace contains them."""
 
     def __init__(self, spec: Traffic) -> None:
         self.spec = spec
         self._steps: list[TrafficResults] = []
-        self._pods: dict[str, ClientPod] = {}
+        self._agents: dict[str, Agent] = {}
 
     async def prepare(self, session: Session, hosts: Mapping[str, str]) -> None:
         """Create the pods, and wait until each can use the application. Raises Aborted."""
@@ -75,19 +85,29 @@ class Generators:
             pod = manifests.pod(workload, number, files)
             pod["spec"]["nodeName"] = node
             name = meta.name(await client.create("pods", pod, NAMESPACE))
-            self._pods[f"{name} on {node}"] = ClientPod(client, NAMESPACE, name, settings["token"])
+            self._agents[f"{name} on {node}"] = ClientPod(
+                client, NAMESPACE, name, settings["token"]
+            )
         await self.await_response(CONNECT_S, workload.timeout_s)
+
+    async def prepare_on_ray(self, session: Session, hosts: Sequence[Machine]) -> None:
+        """Like `prepare`, but start the generators outside the cluster."""
+        count = self.spec.generators or min(len(hosts), HOSTS_MAX)
+        settings = agent_settings(self.spec, count, session.run_id)
+        arguments = [(settings, number) for number in range(count)]
+        self._agents.update(ray_generators.start(hosts, ray_generators.TrafficGenerator, arguments))
+        await self.await_response(CONNECT_S, self.spec.workload.timeout_s)
 
     async def await_response(self, within_s: float, latency_s: float) -> None:
         """Probe until a request succeeds within `latency_s`. Raises Aborted if all fail."""
-        for name, pod in self._pods.items():
+        for name, pod in self._agents.items():
             try:
                 error, took_s = await pod.call("probe")
                 deadline_s = time.monotonic() + within_s
                 while (error or took_s > latency_s) and time.monotonic() < deadline_s:
                     await asyncio.sleep(RETRY_S)
                     error, took_s = await pod.call("probe")
-            except WorkloadError as problem:
+            except (WorkloadError, HostUnavailable) as problem:
                 raise Aborted(f"{self.spec.name}: {problem}") from None
             if error:
                 raise Aborted(f"even without load, {name} cannot use {self.spec.target}: {error}")
@@ -101,8 +121,8 @@ class Generators:
         """Send traffic until the time is over or `stop` is called, and collect the results."""
         results, step, rate = self._steps[-1], len(self._steps), round(1000 * self.spec.rate)
 
-        async def follow(name: str, pod: ClientPod) -> None:
-            page: Row = {"done": False}
+        async def follow(name: str, pod: Agent) -> None:
+            page: Object = {"done": False}
             received = 0
             try:
                 await pod.call(f"start/{step}/{rate}/{round(1000 * duration_s)}")
@@ -112,20 +132,20 @@ class Generators:
                     received += len(page["seconds"])
                     for second in page["seconds"]:
                         results.add(name, second)
-            except WorkloadError as error:
+            except (WorkloadError, HostUnavailable) as error:
                 page["problem"] = str(error)
             if page["problem"]:
                 results.problems.append(f"{name} did not send all requests: {page['problem']}")
 
-        await asyncio.gather(*(follow(*each) for each in self._pods.items()))
+        await asyncio.gather(*(follow(*each) for each in self._agents.items()))
 
     async def stop(self) -> None:
-        for pod in self._pods.values():
+        for pod in self._agents.values():
             with contextlib.suppress(WorkloadError):  # `send` reports the lost pod.
                 await pod.call("stop")
 
-    def series(self, begun_s: float) -> Row:
-        joined: Row = {}
+    def series(self, begun_s: float) -> Series:
+        joined: Series = {}
         for step in self._steps:
             for name, values in step.series(begun_s).items():
                 joined.setdefault(name, []).extend(values)

@@ -6,15 +6,34 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import TypedDict
 
 from cluster.lab.agent import histogram
+from cluster.lab.agent.open_loop import count_error
 from cluster.lab.results.claims import objective
+from cluster.lab.results.records import (
+    Objective,
+)
 from cluster.lab.stress.latencies import APPLICATION, Latencies
 from cluster.lab.stress.profile import CONNECTIONS_MAX, Traffic
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    Series,
+    Subject,
+)
 from cluster.lab.stress.usage_records import SATURATED
 
 SLOTS_MAX = 300
+
+
+class Second(TypedDict):
+    """One second of a generator, as `agent.open_loop` sends it."""
+
+    latency: dict[str, int]
+    service: dict[str, int]
+    lag: dict[str, int]
+    service_s: float
+    cpu_s: float
+    errors: dict[str, int]
 
 
 @dataclass
@@ -40,29 +59,29 @@ class TrafficResults:
         self.requests, self.failed = Counter[int](), Counter[int]()
         """By the second in which the requests were due."""
         self.problems: list[str] = []
-        self._error = ""
+        self._errors = Counter[str]()
 
-    def add(self, generator: str, second: Row) -> None:
+    def add(self, generator: str, second: Second) -> None:
         """Add the next second of a generator."""
         own = self._generators[generator]
         self._latencies.add(own.seconds, _counts(second["latency"]))
         self.requests[own.seconds] += sum(second["lag"].values())
-        self.failed[own.seconds] += second["failed"]
-        self._error = self._error or second["error"]
+        for cause, times in second["errors"].items():
+            self.failed[own.seconds] += times
+            count_error(self._errors, cause, times)
         own.lag.update(_counts(second["lag"]))
         own.service.update(_counts(second["service"]))
         own.cpu_s += second["cpu_s"]
         own.service_s += second["service_s"]
         own.seconds += 1
 
-    def objectives(self) -> list[Row]:
+    def objectives(self) -> list[Objective]:
         spec, requests = self.spec, self.requests.total()
         percent = float(f"{100 * self.failed.total() / requests:.3g}") if requests else None
         latency = self._latencies.objective(f"{spec.name}: p99 latency", APPLICATION, spec.p99_s)
-        failures: Row = objective(
-            f"{spec.name}: failed requests", percent, spec.failed_percent, "%"
-        )
-        failures |= {"subject": APPLICATION, "firstError": self._error}
+        failures = objective(f"{spec.name}: failed requests", percent, spec.failed_percent, "%")
+        failures |= {"subject": APPLICATION, "firstError": next(iter(self._errors), "")}
+        failures["errors"] = dict(self._errors.most_common())
         return [row | {"of": spec.name} for row in (latency, failures)]
 
     def saturation(self) -> str:
@@ -81,7 +100,7 @@ class TrafficResults:
                 return f"all {CONNECTIONS_MAX} connections of {name} were busy; raise `generators`"
         return ""
 
-    def measurements(self) -> Row:
+    def measurements(self) -> Subject:
         spec = self.spec
         about = f"{spec.rate:g} requests per second to {spec.target}"
         return {
@@ -90,7 +109,7 @@ class TrafficResults:
             "requests": self.requests.total(), "failedRequests": self.failed.total(),
         }  # fmt: skip
 
-    def series(self, begun_s: float) -> Row:
+    def series(self, begun_s: float) -> Series:
         """Return the values of each second, on a time axis that starts at `begun_s`."""
         offset, latencies = round(self._begun_s - begun_s), self._latencies
         p99_s = {slot: latencies.percentile(99, [slot]) or 0 for slot in latencies.slots}

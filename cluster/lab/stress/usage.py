@@ -14,9 +14,9 @@ from cluster.apiserver.metrics import USER_REQUESTS
 from cluster.client import Client, ClientError
 from cluster.kubelet.runtimes import process_usage
 from cluster.lab.operator_tests.process import OperatorProcess
+from cluster.lab.stress.health_monitor import HealthMonitor
 from cluster.lab.stress.latencies import OPERATOR
 from cluster.lab.stress.profile import Profile
-from cluster.lab.stress.records import Row
 from cluster.lab.stress.session import Aborted, Session
 from cluster.lab.stress.usage_records import UsageRecord
 from cluster.machinery import meta, quantity, selectors
@@ -27,6 +27,7 @@ from cluster.metrics import exposition, samples
 OPERATOR_USER = "raykube-stress-operator"
 """The user of an operator that the test runs as a local process."""
 SAMPLE_S, SCRAPE_EVERY, SCRAPE_TIMEOUT_S = 1.0, 10, 10.0
+LOG_LINES = 5000
 _SERVICE = re.compile(r"([a-z0-9-]+)\.([a-z0-9-]+)(?:\.svc\b|(?=[:/]|$))")
 
 
@@ -37,12 +38,12 @@ class UsageMonitor:
         self._profile = profile
         self.directory = ""
         self.process: OperatorProcess | None = None
-        self.record = UsageRecord()
+        self.record, self.health = UsageRecord(), HealthMonitor()
         self._selectors: set[tuple[str, str, str]] = set()
         """For each group of the user's pods: its owner's name, its namespace, and its labels."""
         self._user = OPERATOR_USER if "command" in profile.operator else ""
 
-    def actors(self) -> dict[str, Row]:
+    def actors(self) -> dict[str, Object]:
         return discovery.read(self.directory) if self.directory else {}
 
     async def find_subjects(self, client: Client) -> None:
@@ -62,12 +63,6 @@ class UsageMonitor:
                     selector = str(selectors.from_labels(labels))
                     self._selectors.add((traffic.name, match[2], selector))
 
-    async def restart_operator(self) -> None:
-        """Restart the operator's process whenever it exits, as a kubelet would."""
-        while self.process is not None:
-            await asyncio.sleep(SAMPLE_S)
-            self.process.tend()
-
     async def sample(self, session: Session) -> None:
         """Take samples until cancelled."""
         while True:
@@ -83,7 +78,11 @@ class UsageMonitor:
             consumer = self.record.consumer("operator process", OPERATOR)
             consumer.add(time.monotonic(), used.cpu_ns / 1e9, used.working_set_bytes)
         scrapes = [self._scrape_pods(session.client, *each) for each in self._selectors]
-        if self._user:
+        if self.process is not None:
+            self.health.add_process(self.process)
+        if self._profile.objects:
+            scrapes.append(self.health.find_pending_pods(session.client))
+        if self._user and not session.is_external:
             servers = [
                 f"https://{entry['addresses'][0]}"
                 for entry in self.actors().values()
@@ -98,7 +97,9 @@ class UsageMonitor:
             await wait_for(scrape, SCRAPE_TIMEOUT_S)
         except (ApiError, ClientError, TimeoutError) as error:
             cause = str(error) or "a request timed out"
-            self.record.warnings[f"the resource usage may be too low: {cause}"] = None
+            self.record.warnings[
+                f"the resource usage and the health may be incomplete: {cause}"
+            ] = None
 
     async def _scrape_server(self, session: Session, url: str) -> None:
         client = Client(replace(session.client.config, servers=(url,)), session.client.seams)
@@ -113,12 +114,25 @@ class UsageMonitor:
 
     async def _scrape_pods(self, client: Client, of: str, namespace: str, selector: str) -> None:
         pods = (await client.list("pods", namespace, label_selector=selector))["items"]
+        self.health.add_pods(of, pods)
         for node in {pod["spec"].get("nodeName") for pod in pods} - {None}:
             text = await _text(client, f"/api/v1/nodes/{node}/proxy/metrics/resource")
             (page := samples.ScrapedPage()).add(exposition.parse(text))
             if scraped := page.of("", time.time()):
                 for pod in pods:
                     self._add(of, pod, scraped.containers.get((namespace, meta.name(pod)), {}))
+
+    async def read_logs(self, client: Client, seconds: float) -> None:
+        """Pass the recent logs of a deployed operator to `health`."""
+
+        async def read(pod: Object, container: str) -> None:
+            query = f"container={container}&sinceSeconds={int(seconds) + 1}&tailLines={LOG_LINES}"
+            target = f"/api/v1/namespaces/{meta.namespace(pod)}/pods/{meta.name(pod)}/log?{query}"
+            self.health.add_output(await _text(client, target))
+
+        for pod in self.health.pods.get(OPERATOR, ()):
+            for container in pod["spec"]["containers"]:
+                await self._attempt(read(pod, container["name"]))
 
     def _add(self, of: str, pod: Object, points: dict[str, samples.Point]) -> None:
         for container in pod["spec"]["containers"]:
@@ -132,6 +146,13 @@ class UsageMonitor:
 async def _text(client: Client, target: str) -> str:
     stream = await client.stream("GET", target)
     try:
-        return b"".join([piece async for piece in stream.chunks()]).decode()
+        return b"".join([piece async for piece in stream.chunks()]).decode(errors="replace")
     finally:
         stream.close()
+
+
+async def keep_running(operator: OperatorProcess | None) -> None:
+    """Restart the operator's process whenever it exits, as a kubelet would."""
+    while operator is not None:
+        await asyncio.sleep(SAMPLE_S)
+        operator.tend()

@@ -7,7 +7,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from statistics import fmean
 
-from cluster.lab.stress.records import Row
+from cluster.lab.results.records import (
+    ComponentUsage,
+    SubjectUsage,
+    Usage,
+)
+from cluster.machinery.meta import Object
 
 SATURATED = 0.85
 """The utilization from which a resource counts as saturated."""
@@ -54,7 +59,7 @@ class UsageRecord:
         """Return the record of a consumer. `of` is "operator" or the name of a traffic entry."""
         return self._consumers.setdefault((name, of), Consumer(limit_cores))
 
-    def add_actors(self, actors: Mapping[str, Row]) -> None:
+    def add_actors(self, actors: Mapping[str, Object]) -> None:
         for name, entry in actors.items():
             facts = entry.get("facts") or {}
             if "cpu_percent" in facts:
@@ -64,15 +69,15 @@ class UsageRecord:
                 host = entry["host"].rpartition("=")[2] or "local"
                 self._hosts[host].append(facts["host_busy_percent"])
 
-    def summary(self) -> Row:
+    def summary(self) -> Usage:
         """Return the mean CPU usage and the peak memory."""
-        subjects = [
+        subjects: list[SubjectUsage] = [
             {"name": name, "of": of, "cpuSeconds": round(each.cpu_s.total, 3),
              "cores": round(each.cpu_s.total / each.cpu_s.seconds, 3),
              "limitCores": each.limit_cores, "megabytes": round(each.memory_bytes / 1e6, 1)}
             for (name, of), each in self._consumers.items() if each.cpu_s.seconds > 0
         ]  # fmt: skip
-        components = [
+        components: list[ComponentUsage] = [
             {"name": name, "kind": kind, "cores": round(fmean(c for c, _ in samples) / 100, 2),
              "megabytes": round(max(size for _, size in samples) / 1e6, 1)}
             for (name, kind), samples in self._components.items()

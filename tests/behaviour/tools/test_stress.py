@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
+import math
+import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,6 +22,7 @@ from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.handle.cluster import Cluster
 from cluster.lab.operator_tests.process import OperatorProcess
+from cluster.lab.results import starvation
 from cluster.lab.stress import cleanup, profile, runner, steady
 from cluster.lab.stress.burner import config
 from cluster.lab.stress.burner.jobs import Jobs
@@ -92,7 +97,8 @@ class Runs:
 
 
 @pytest.fixture
-def runs(kube: Cluster, tmp_path: Path) -> Iterator[Runs]:
+def runs(kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Runs]:
+    monkeypatch.setattr(starvation, "STARVED", math.inf)  # Other tests share the host.
     yield (made := Runs(kube, tmp_path))
     made.clean()
 
@@ -166,7 +172,7 @@ def test_silently_disabled_churn_is_undecided(runs: Runs, monkeypatch: pytest.Mo
     monkeypatch.setattr(Population, "churn", lambda _self: asyncio.sleep(0))
     result = runs.play(SteadyLoad(Plan(1, 5, 0, 0.3), limits()))
     assert result["verdict"] == "Undecided"
-    assert "p99 create latency" in result["reasons"][-1]
+    assert "objective p99 create latency was not measured" in result["reasons"]
 
 
 @pytest.mark.more
@@ -309,7 +315,8 @@ def test_a_selector_or_threshold_that_matches_nothing_is_undecided(runs: Runs) -
     result = runs.jobs({"jobType": "read", "objects": objects}, measurements=LATENCY)
     assert (result["verdict"], result["reasons"]) == ("Undecided", [
         "job job0: the selector typo=x matched no Secret",
-        "objectives without a sample: job0: p99 get latency, all jobs: P99 pod Ready latency",
+        "objective job0: p99 get latency was not measured",
+        "objective all jobs: P99 pod Ready latency was not measured",
     ])  # fmt: skip
 
 
@@ -325,3 +332,43 @@ def test_a_job_whose_pods_never_start_fails(runs: Runs, fields: Row, reason: str
     result = runs.jobs({**fields, "objects": [{"objectTemplate": "pod.yaml"}]})
     assert result["verdict"] == "Failed"
     assert reason in result["reasons"][0]
+
+
+@pytest.mark.usefixtures("slow_operator")
+def test_updates_and_finalizers_that_the_operator_ignores_fail(runs: Runs, kube: Cluster) -> None:
+    held = json.dumps(rate_limited.FOO | {"metadata": {"finalizers": ["a.example/b"]}})
+    updated = {"update": "spec: {replicas: {{.Update}} }", "updatesPerSecond": 5}
+    objects = [
+        rate_limited.FOOS | updated | {"churnPerSecond": 0, "p99": {"ready": "1s"}},
+        rate_limited.FOOS | {"name": "held", "template": held, "p99": {"finalize": "1ms"}},
+    ]
+    reasons = " ".join(runs.play(SteadyLoad(Plan(0, 0, 0, 2), limits(objects=objects)))["reasons"])
+    for foo in kube.list("foos", "stress"):
+        kube.patch("foo", foo["metadata"]["name"], {"metadata": {"finalizers": None}}, "stress")
+    assert "foos: p99 reconcile latency" in reasons
+    assert "objects are terminating" in reasons
+
+
+def test_a_named_context_is_loaded_and_only_own_objects_change(
+    kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("RAYKUBE_HOME", str(tmp_path / "home"))
+    metadata = {"name": "theirs", "labels": {"kube-burner.io/job": "create"}}
+    [theirs] = kube.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    patch = {"kind": "ConfigMap", "labelSelector": metadata["labels"], "objectTemplate": "patch"}
+    patch["patchType"] = "application/merge-patch+json"
+    jobs = [
+        {"name": "create", "namespace": "mine", "objects": [{"objectTemplate": "map"}]},
+        {"name": "patch", "jobType": "patch", "objects": [patch]},
+    ]
+    files = {"map": MAP, "patch": "data: {a: b}", "jobs": yaml.safe_dump({"jobs": jobs})}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    context = yaml.safe_load(Path(kube.kubeconfig).read_text())["current-context"]
+    command = [sys.executable, "-m", "raykube", "stress", f"--config={tmp_path}/jobs"]
+    command += f"--kubeconfig={kube.kubeconfig}", f"--context={context}"
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert "not measured on this cluster" in done.stderr
+    assert "theirs (1 in all) matches the selector but was not patched" in done.stdout
+    assert kube.get("configmap", "theirs") == theirs
+    assert kube.list("namespaces", "", RUN_LABEL) == []

@@ -137,15 +137,9 @@ def start(
             return
         archive = pack(test) if ray_address else b""
         try:
-            address = ray_address or stack.enter_context(ray_temporary.head())
-            from actors.hosts import ray_connection
-
-            ray_connection.connect(
-                address, "operator-tests", None if ray_address else ray_temporary.HOST
-            )
+            stack.enter_context(ray_temporary.connected(ray_address, "operator-tests"))
         except HostUnavailable as error:
             raise Impossible(str(error)) from None
-        stack.callback(ray_connection.disconnect)
         yield RayRunner(jobs, archive, warn)
 
 

@@ -7,12 +7,16 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import cast
 
 from actors.tasks import Tasks, alongside
 from cluster.lab.chaos.load.history import Call
 from cluster.lab.chaos.observations import Observations
 from cluster.lab.results.claims import objective
 from cluster.lab.results.percentiles import percentile
+from cluster.lab.results.records import (
+    Objective,
+)
 from cluster.lab.stress import pod_tracker, verdict
 from cluster.lab.stress.burner import selecting
 from cluster.lab.stress.burner.config import Config, Job, selector
@@ -20,7 +24,10 @@ from cluster.lab.stress.burner.creation import Creation
 from cluster.lab.stress.burner.execution import POLL_S, Execution, JobFailed
 from cluster.lab.stress.pod_tracker import PodTracker
 from cluster.lab.stress.profile import Profile
-from cluster.lab.stress.records import Row
+from cluster.lab.stress.records import (
+    PodLatency,
+    StressJudgement,
+)
 from cluster.lab.stress.runner import Say
 from cluster.lab.stress.session import Session
 from cluster.machinery.meta import Object
@@ -104,7 +111,7 @@ class Jobs:
         ):
             await asyncio.sleep(POLL_S)
 
-    def judge(self, seen: Observations, session: Session) -> Row:
+    def judge(self, seen: Observations, session: Session) -> StressJudgement:
         calls = {execution.job.name: execution.calls for execution in self._executions}
         with_pods = {pod.group for pod in self.tracker.pods}
         shared = [*_thresholds(self._config.settings)]
@@ -121,12 +128,14 @@ class Jobs:
         result = verdict.judge(seen, self.findings, self._profile.failed_percent)
         return result | {"podLatency": [*self._pod_latencies()]}
 
-    def _request_objectives(self, job: Job, calls: Sequence[Call], ended_s: float) -> Iterator[Row]:
+    def _request_objectives(
+        self, job: Job, calls: Sequence[Call], ended_s: float
+    ) -> Iterator[Objective]:
         for verb in [VERBS[job.fields["jobType"]], *["delete"] * job.churns]:
             limit_s = self._profile.p99_s[verb]
             yield verdict.request_objective(f"{job.name}: ", calls, verb, limit_s, ended_s)
 
-    def _pod_objective(self, job: str, threshold: Object, ended_s: float) -> Row:
+    def _pod_objective(self, job: str, threshold: Object, ended_s: float) -> Objective:
         condition, metric = threshold["conditionType"], threshold["metric"]
         pods = (pod for pod in self.tracker.pods if pod.group == job)
         seconds = sorted(pod_tracker.samples(pods, condition, threshold["threshold"], ended_s))
@@ -135,13 +144,14 @@ class Jobs:
             f"{job}: {metric} pod {condition} latency", measured, threshold["threshold"]
         )
 
-    def _pod_latencies(self) -> Iterator[Row]:
+    def _pod_latencies(self) -> Iterator[PodLatency]:
         for job in self._config.jobs:
             pods = [pod.latencies_s for pod in self.tracker.pods if pod.group == job.name]
             for condition in pod_tracker.CONDITIONS:
                 if seconds := sorted(pod[condition] for pod in pods if condition in pod):
                     metrics = {name: round(of(seconds), 3) for name, of in METRICS.items()}
-                    yield {"job": job.name, "condition": condition, "pods": len(seconds), **metrics}
+                    about = {"job": job.name, "condition": condition, "pods": len(seconds)}
+                    yield cast(PodLatency, about | metrics)
 
 
 def _thresholds(section: Object) -> Iterator[Object]:

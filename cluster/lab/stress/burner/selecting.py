@@ -36,12 +36,15 @@ async def _round(execution: Execution, iterations: range, *, pauses: bool) -> No
         if not (items := await execution.select(resource, labels)):
             execution.doubt(f"the selector {labels} matched no {resource.kind}")
         if fields["jobType"] == "delete":
-            await _delete(execution, resource, items)
+            own = _own(execution, resource, items, "deleted")
+            await execution.delete({resource: own}, wait=fields["waitForDeletion"])
         elif fields["jobType"] == "read":
             await execution.send_all(
                 partial(session.get, execution.calls, resource, obj) for obj in items
             )
         else:
+            if session.is_external:
+                items = _own(execution, resource, items, "patched")
             await execution.send_all(
                 partial(_patch, execution, entry, resource, obj, entry.patch(iteration))
                 for iteration in iterations
@@ -55,14 +58,15 @@ async def _round(execution: Execution, iterations: range, *, pauses: bool) -> No
         await wait()
 
 
-async def _delete(execution: Execution, resource: Resource, items: Sequence[Object]) -> None:
-    own = [obj for obj in items if execution.session.owns(obj)]
+def _own(
+    execution: Execution, resource: Resource, items: Sequence[Object], action: str
+) -> list[Object]:
     if others := [obj for obj in items if not execution.session.owns(obj)]:
         execution.doubt(
             f"{resource.kind} {meta.key(others[0])} ({len(others)} in all) matches the selector "
-            "but was not deleted, because this run did not create it"
+            f"but was not {action}, because this run did not create it"
         )
-    await execution.delete({resource: own}, wait=execution.job.fields["waitForDeletion"])
+    return [obj for obj in items if execution.session.owns(obj)]
 
 
 async def _patch(

@@ -18,7 +18,9 @@ Row = dict[str, Any]
     ("subject", "cores", "api_cores", "host_percent", "api_wait", "expected"),
     [
         ("operator", 0.02, 0.1, 20, 0, "the operator"),
-        ("operator", 0.02, 0.1, 100, 0, "the operator"),
+        ("operator", 0.02, 0.1, 100, 0, "the operator or the host"),
+        ("operator", 0.5, 0.1, 20, 0, "unknown"),
+        ("operator", None, 0.1, 20, 0, "unknown"),
         ("operator", 0.02, 0.1, 100, 1, "host a"),
         ("operator", 0.5, 0.1, 100, 0, "host a"),
         ("operator", 1.9, 0.9, 100, 0, "the operator"),
@@ -43,7 +45,8 @@ def test_the_saturated_part_is_named(
 
 
 def test_an_operator_is_not_blamed_while_the_api_stalls() -> None:
-    usage = {"subjects": [], "components": [], "hosts": []}
+    own = {"name": "pod", "of": "operator", "cores": 1, "limitCores": None}
+    usage = {"subjects": [own], "components": [], "hosts": []}
     assert bottleneck.find([{"subject": "operator"}], usage, 0, 0.1)["kind"] == "subject"
     assert bottleneck.find([{"subject": "operator"}], usage, 0, 5)["kind"] == "unknown"
 
@@ -62,6 +65,18 @@ def test_a_regression_fails_and_noise_does_not() -> None:
         assert baseline.compared(run(0.4, seed), before)["verdict"] == "Failed", seed
     assert baseline.compared(run(0.4, 1, samples=2), before)["verdict"] == "Undecided"
     assert "web.rate was 5" in baseline.mismatch(before, {"web.rate": 6})
+
+
+@pytest.mark.parametrize("slower", [{"hostSlowdown": 3}, {"writeP99Seconds": 1.7}])
+def test_a_slower_host_excuses_latency_but_not_memory(slower: Row) -> None:
+    before, now = run(0.1, 1), run(0.4, 2)
+    now["figures"] |= slower
+    assert baseline.compared(now, before)["verdict"] == "Undecided"
+    for result, megabytes in ((before, 21), (now, 294)):
+        result["usage"] = {"subjects": [{"of": "operator", "megabytes": megabytes}]}
+    result = baseline.compared(now, before)
+    assert result["verdict"] == "Failed"
+    assert result["reasons"][0] == "operator: peak memory regressed from 21 to 294 MB"
 
 
 def test_a_limit_regresses_only_if_the_intervals_are_apart() -> None:
@@ -96,7 +111,7 @@ def test_the_report_of_a_search_has_a_dot_for_each_step_and_escapes_text() -> No
         run(mean_s, 1, 20, text) | {"load": load, "atSeconds": load, "forSeconds": 1}
         for load, mean_s in ((1, 0.01), (2, 100))
     ]
-    limit = {"passed": 1, "failed": 2, "unit": "objects", "reasons": [text]}
+    limit = {"passed": 1, "failed": 2, "unit": "objects", "reasons": [text], "usage": None}
     result = steps[0] | {"steps": steps, "limit": limit}
     result |= dict.fromkeys(("experiment", "description", "command", "cluster", "version"), text)
     result["bottleneck"] = bottleneck.finding("subject", text, text)

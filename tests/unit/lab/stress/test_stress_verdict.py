@@ -10,6 +10,8 @@ import pytest
 
 from cluster.lab.chaos.load.history import Call
 from cluster.lab.chaos.observations import Observations
+from cluster.lab.results.claims import Claim, Counterexample, judgement
+from cluster.lab.results.starvation import HostLoad
 from cluster.lab.stress import faults, profile, verdict
 from cluster.lab.stress.pod_tracker import READY, PodTimes
 
@@ -52,7 +54,7 @@ def test_missed_objectives_and_failed_requests_are_named() -> None:
 
 @pytest.mark.parametrize("missing", FAST, ids=lambda each: each.verb)
 def test_an_objective_without_a_sample_is_undecided(missing: Call) -> None:
-    reason = f"objectives without a sample: p99 {missing.verb} latency"
+    reason = f"objective p99 {missing.verb} latency was not measured"
     assert judged([each for each in FAST if each is not missing], [1.0]) == ("Undecided", [reason])
 
 
@@ -87,14 +89,18 @@ def test_a_profile_changes_the_limits_that_it_names(tmp_path: Path) -> None:
         profile.read(str(file))
 
 
-STRESS = {
-    "verdict": "Passed", "reasons": [], "warnings": [], "figures": {}, "objectives": [],
-    "begunUnixSeconds": 100,
-}  # fmt: skip
+def test_a_starved_host_excuses_slow_requests_only(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(HostLoad, "slowdown", lambda *_: 20)
+    assert judged([*FAST, call("create", 3)], [1.0])[0] == "Undecided"
+    assert judged([*FAST, call("create", 0.1, "failed")], [1.0])[0] == "Failed"
+
+
+STRESS = judgement([Claim("fast", "1 s")]) | {"begunUnixSeconds": 100}
 
 
 def test_a_failed_experiment_fails_the_stress_test_and_uses_its_time_base() -> None:
-    experiment = {"verdict": "Failed", "reasons": ["lost"], "faults": [{"atSeconds": 5}]}
+    experiment = judgement([Claim("safe", "", [Counterexample("lost")])])
+    experiment["faults"] = [{"atSeconds": 5}]
     both = faults.joined(STRESS, {**experiment, "begunUnixSeconds": 130})
     assert (both["verdict"], both["reasons"]) == ("Failed", ["experiment: lost"])
     assert both["faults"] == [{"atSeconds": 35}]
@@ -103,4 +109,4 @@ def test_a_failed_experiment_fails_the_stress_test_and_uses_its_time_base() -> N
 def test_an_experiment_without_a_result_or_a_fault_leaves_the_stress_test_undecided() -> None:
     both = faults.joined(STRESS, asyncio.run(faults.run(["false"])))
     assert (both["verdict"], both["figures"]["lostWrites"]) == ("Undecided", None)
-    assert faults.joined(STRESS, {"verdict": "Passed", "reasons": []})["verdict"] == "Undecided"
+    assert faults.joined(STRESS, STRESS)["verdict"] == "Undecided"

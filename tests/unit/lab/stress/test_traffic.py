@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import select
 import threading
 import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +17,7 @@ from patience import eventually
 
 from cluster.lab.agent.histogram import bucket
 from cluster.lab.agent.open_loop import OpenLoop
+from cluster.lab.agent.senders import HttpSender
 from cluster.lab.chaos.observations import Observations
 from cluster.lab.stress import profile, traffic
 from cluster.lab.stress.step import Step
@@ -28,7 +31,12 @@ Row = dict[str, Any]
 
 
 @pytest.fixture
-def url() -> Iterator[str]:
+def posts() -> list[str]:
+    return []
+
+
+@pytest.fixture
+def url(posts: list[str]) -> Iterator[str]:
     """Serve /STATUS/SECONDS. The tenth request freezes the server for that long."""
     lock, paths = threading.Lock(), []
 
@@ -41,7 +49,14 @@ def url() -> Iterator[str]:
                 paths.append(self.path)
                 time.sleep(float(freeze_s) * (len(paths) == 10))
             self.wfile.write(b"HTTP/1.1 %b -\r\nContent-Length: 2\r\n\r\nok" % status.encode())
-            self.close_connection = len(paths) % 7 == 0  # The client is not notified.
+            self.close_connection = status == "201"  # The client is not notified.
+
+        def do_POST(self) -> None:
+            posts.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+            if self.path.startswith("/drop"):
+                self.close_connection = True
+            else:
+                self.do_GET()
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
@@ -86,6 +101,25 @@ def test_wrong_responses_are_failures(url: str, status: int, contains: str, erro
     assert (failures["measured"], error in failures["firstError"]) == (100, True)
 
 
+def test_varied_requests_are_sent_once_and_their_errors_are_counted_by_cause(
+    url: str, posts: list[str]
+) -> None:
+    path = '/{{ index (list 200 200 503 "drop") (sub .Variant 1) }}/0'
+    http = {"url": url + path, "method": "POST", "body": "{{ .RequestID }}", "variants": 4}
+    _, failures = send(entry(http=http, connections=1), 0.2).objectives()
+    assert (len(posts), len({*posts}), failures["measured"]) == (20, 20, 50)
+    assert failures["errors"]["the response has status 503"] == 5
+
+
+def test_a_connection_that_closes_while_idle_is_no_failure(url: str) -> None:
+    spec = entry(http={"url": f"{url}/201/0", "status": 201})
+    sender = HttpSender(traffic.agent_settings(spec, 1, "run"), count())
+    for _ in range(2):
+        assert sender.send(0) == ""
+        eventually(lambda: select.select([sender._connection.sock], [], [], 0)[0])
+    sender.close()
+
+
 CLIENT = """
 class Client:
     def __init__(self, endpoint): self.path = endpoint
@@ -108,7 +142,7 @@ def test_the_operations_of_a_workload_reach_all_endpoints(
 
 def second(latency_s: float, count: int = 100, **more: Any) -> Row:
     counts = {bucket(latency_s): count}
-    usual = {"lag": {0: count}, "service_s": 1, "cpu_s": 0.1, "failed": 0, "error": ""}
+    usual = {"lag": {0: count}, "service_s": 1, "cpu_s": 0.1, "errors": {}}
     return {"latency": counts, "service": counts, **usual, **more}
 
 
@@ -165,6 +199,9 @@ def test_each_host_with_a_usable_node_gets_a_generator() -> None:
         ({"kind": "set", "endpoints": ["a"]}, "exactly one of"),
         ({"http": HTTP, "p99": "11s"}, "below timeout"),
         ({"http": {"url": "http://me:secret@web/"}}, "no credentials"),
+        ({"http": {"url": "http://{{.Variant}}/", "variants": 2}}, "cannot vary"),
+        ({"http": HTTP | {"body": "{{.Varaint}}", "variants": 2}}, "no value is set"),
+        ({"http": HTTP | {"body": "x" * 9000, "variants": 100}}, "too large"),
         ({"http": HTTP | {"contians": "x"}}, "unknown field"),
     ],
 )
