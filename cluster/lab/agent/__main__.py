@@ -1,10 +1,13 @@
 """Serves the runner's requests, `POST /TOKEN/VERB[/NUMBER...]`, all of which are idempotent.
 
+A request's body, if any, is a JSON object with further arguments.
+
 The clients do not depend on the runner between requests, so faults may disconnect the two.
 """
 
 from __future__ import annotations
 
+import base64
 import hmac
 import json
 import os
@@ -13,6 +16,7 @@ import socket
 import socketserver
 import sys
 import time
+from functools import partial
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
@@ -20,10 +24,10 @@ from typing import Any
 from .clients import Clients
 from .clock import clock_id
 from .open_loop import OpenLoop
-from .sessions import describe
+from .jobs import Jobs
 
 
-def _verbs(settings: dict[str, Any], pod: int, directory: Path) -> dict[str, Any]:
+def _verbs(settings: dict[str, Any], pod: int, directory: Path, jobs: Jobs) -> dict[str, Any]:
     """Return the handlers of a stress test's load generator, or of an experiment's clients."""
     if settings.get("open_loop"):
         load = OpenLoop(settings, pod)
@@ -31,7 +35,7 @@ def _verbs(settings: dict[str, Any], pod: int, directory: Path) -> dict[str, Any
     clients = Clients(settings, pod, directory)
     return {
         "clock": lambda: (clock_id(), time.monotonic()),
-        "probe": clients.probe,
+        "round": lambda job, **fields: jobs.poll(job, partial(clients.run_round, **fields)),
         "start": clients.start,
         "stop": clients.stop,
         "journal": clients.journal.page,
@@ -46,7 +50,8 @@ def serve(settings: dict[str, Any], verbs: dict[str, Any], address: str) -> None
             if not hmac.compare_digest(token.encode(), settings["token"].encode()):
                 self.send_error(403)
                 return
-            body = json.dumps(verbs[verb](*map(int, arguments))).encode()
+            fields = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "{}")
+            body = json.dumps(verbs[verb](*map(int, arguments), **fields)).encode()
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -62,13 +67,29 @@ def serve(settings: dict[str, Any], verbs: dict[str, Any], address: str) -> None
     Server((address, settings["port"]), Handler).serve_forever()
 
 
+def _upload(name: str, offset: int, data: str) -> None:
+    """Write a part of one of the user's files into the working directory."""
+    with open(os.open(name, os.O_WRONLY | os.O_CREAT, 0o755), "wb") as file:
+        file.seek(offset)
+        file.write(base64.b64decode(data))
+
+
 def main(pod: str, directory: str) -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
     settings = json.loads(Path(__file__).with_name("settings.json").read_bytes())
-    try:
-        verbs = _verbs(settings, int(pod), Path(directory))
-    except Exception as error:
-        sys.exit(describe(error))
+    jobs, loaded = Jobs(), Path(directory, "loaded")
+
+    def load() -> None:
+        verbs.update(_verbs(settings, int(pod), Path(directory), jobs))
+        loaded.touch()
+
+    verbs: dict[str, Any] = {
+        "ping": lambda: None,
+        "upload": lambda job, **fields: jobs.poll(job, partial(_upload, **fields)),
+        "load": lambda job: jobs.poll(job, load),
+    }
+    if loaded.exists():  # The container has restarted.
+        load()
     serve(settings, verbs, os.environ["POD_IP"])
 
 

@@ -24,6 +24,7 @@ PROBE_TIMEOUT_S = 10.0
 """The minimum for probes, which may create a table or read a large set."""
 OPERATIONS_MAX = 1_000_000
 _VALUES_IN_FLIGHT_MAX = 10_000
+_ROUND_S = 10.0
 
 
 def load_client(settings: dict[str, Any]) -> Any:
@@ -86,40 +87,61 @@ class Clients:
             thread.join()
         return self._problem
 
-    def probe(self) -> list[tuple[int, Completion]]:
-        """Probe each endpoint of this pod's clients through a new connection."""
-        numbers = {self._endpoint(number): number for number in reversed(self._numbers)}
-        with ThreadPoolExecutor(len(numbers)) as pool:
-            return [*pool.map(self._probe, sorted(numbers.values()))]
+    def run_round(
+        self, task: str, keys: list[tuple[int, list[str]]], timeout_s: float
+    ) -> list[list[Any]]:
+        """Let each listed client `probe`, `write`, or `read` its keys, through a new connection.
 
-    def _endpoint(self, number: int) -> str:
-        endpoints: list[str] = self._settings["endpoints"]
-        return endpoints[number % len(endpoints)]
+        Returns the fields of the operations. A client stops reading after an error or `_ROUND_S`.
+        """
+        with ThreadPoolExecutor(len(keys)) as pool:
+            parts = [pool.submit(self._take_part, task, *each, timeout_s) for each in keys]
+        return [operation for part in parts for operation in part.result()]
 
-    def _session(self, number: int) -> Session:
-        connect = partial(self._create, self._endpoint(number), **self._settings["options"])
-        return Session(connect, self._settings["prefix"])
+    def _session(self, number: int, timeout_s: float) -> Session:
+        settings, create = self._settings, self._create
+        if settings["command"]:  # A program is killed some time after its timeout.
+            create = load_client({**settings, "timeout_s": timeout_s})
+        endpoint = settings["endpoints"][number % len(settings["endpoints"])]
+        return Session(partial(create, endpoint, **settings["options"]), settings["prefix"])
 
-    def _probe(self, number: int) -> tuple[int, Completion]:
-        settings, session = self._settings, self._session(number)
+    def _take_part(self, task: str, number: int, keys: list[str], timeout_s: float) -> list[list[Any]]:
+        session, operations = self._session(number, timeout_s), []
 
         def call(function: str, *arguments: Any) -> Completion:
-            return session.call(function, arguments, max(PROBE_TIMEOUT_S, settings["timeout_s"]))
+            invoked_s = time.monotonic()
+            if task == "write":
+                entry = self.journal.invoke(number, function, arguments, is_probe=True)
+            completion = session.call(function, arguments, timeout_s)
+            if task == "write":
+                self.journal.complete(entry, *completion)
+            operations.append([number, function, arguments, invoked_s, time.monotonic(), completion])
+            return completion
 
-        completion = GENERATORS[settings["kind"]](settings, number, self._values, call).probe()
+        generator = GENERATORS[self._settings["kind"]](self._settings, number, self._values, call)
+        if task == "probe":
+            generator.probe()
+        elif task == "write":
+            generator.write()
+        else:
+            deadline_s = time.monotonic() + _ROUND_S
+            for completion in generator.read(keys):
+                if completion.error or time.monotonic() > deadline_s:
+                    break
         session.close()
-        return number, completion
+        return operations
 
     def _run(self, number: int, started_s: float) -> None:
-        settings, session = self._settings, self._session(number)
+        settings, session = self._settings, self._session(number, self._settings["timeout_s"])
 
         def call(function: str, *arguments: Any) -> Completion:
-            operation = self.journal.invoke(number, function, arguments)
+            operation = self.journal.invoke(number, function, arguments, is_probe=False)
             completion = session.call(function, arguments, settings["timeout_s"])
             self.journal.complete(operation, *completion)
             return completion
 
         generator = GENERATORS[settings["kind"]](settings, number, self._values, call)
+        generator.stopping = self._stopping
         period_s = settings["clients"] / settings["operations_per_s"]
         due_s = time.monotonic()
         try:
@@ -127,7 +149,7 @@ class Clients:
                 if self.journal.operations * settings["pods"] >= OPERATIONS_MAX:
                     raise OSError(f"it has {OPERATIONS_MAX:,} operations; lower the rate")
                 begun_s = time.monotonic()
-                generator.step(begun_s - started_s)
+                generator.recorded_step(begun_s - started_s)
                 # Without a pause after a release, one client would keep the lock to itself.
                 due_s = time.monotonic() if settings["kind"] == "lock" else begun_s
                 due_s += random.uniform(0, 2 * period_s)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import random
-import time
-from collections.abc import Callable, Iterator
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from .sessions import Completion
 
 _STEPS_MAX = 4
+_NEW_REGISTERS_PER_S, _NEW_REGISTERS_SHARE_MAX = 3, 0.1
 _TRANSACTIONS_PER_LIST = 24
 """Lists are replaced regularly, because each read returns a whole list."""
 
@@ -27,12 +28,25 @@ class Generator:
         self._settings, self._values, self._call = settings, values, call
         self._random = random.Random(f"{settings['seed']}/{client}")
         self._last_read: dict[str, int | None] = {}
+        self.stopping = threading.Event()
 
     def step(self, elapsed_s: float) -> None:
         raise NotImplementedError
 
     def probe(self) -> Completion:
         """Test whether the application responds, without changing the data of the history."""
+        raise NotImplementedError
+
+    def recorded_step(self, elapsed_s: float) -> None:
+        """Take a step of a workload whose history is checked."""
+        self.step(elapsed_s)
+
+    def write(self) -> None:
+        """Call each method that changes data, until one does not succeed."""
+        raise NotImplementedError
+
+    def read(self, keys: Sequence[str]) -> Iterator[Completion]:
+        """Read the keys, with one call for each item of the iterator."""
         raise NotImplementedError
 
 
@@ -44,6 +58,12 @@ class Set(Generator):
 
     def probe(self) -> Completion:
         return self._call("members", "set")
+
+    def write(self) -> None:
+        self.step(0)
+
+    def read(self, keys: Sequence[str]) -> Iterator[Completion]:
+        return (self._call("members", key) for key in keys)
 
 
 class Register(Generator):
@@ -61,19 +81,45 @@ class Register(Generator):
     def probe(self) -> Completion:
         return self._call("read", "k0")
 
+    def recorded_step(self, elapsed_s: float) -> None:
+        """Write some registers only once, because a later write would hide the loss of a value."""
+        share = _NEW_REGISTERS_PER_S / self._settings["operations_per_s"]
+        if self._random.random() < min(share, _NEW_REGISTERS_SHARE_MAX):
+            value = next(self._values)
+            self._call("write", self._own_key(value), value)
+        else:
+            self.step(elapsed_s)
+
+    def write(self) -> None:
+        kept, old, new = (next(self._values) for _ in range(3))
+        for value in (kept, old):
+            if self._call("write", self._own_key(value), value).error:
+                return
+        self._call("cas", self._own_key(old), old, new)
+
+    def read(self, keys: Sequence[str]) -> Iterator[Completion]:
+        return (self._call("read", key) for key in keys)
+
+    def _own_key(self, value: int) -> str:
+        return f"k{self._settings['keys'] + value}"
+
 
 class Lock(Generator):
     methods = ("acquire", "release")
 
     def step(self, elapsed_s: float) -> None:
         if self._call("acquire", "lock").result:
-            time.sleep(self._settings["hold_s"])
+            self.stopping.wait(self._settings["hold_s"])
             self._call("release", "lock")
 
     def probe(self) -> Completion:
         key = f"probe{next(self._values)}"
         acquired = self._call("acquire", key)
         return self._call("release", key) if acquired.result else acquired
+
+    def write(self) -> None:
+        if self._call("acquire", "lock").result:
+            self._call("release", "lock")
 
 
 class ListAppend(Generator):
@@ -91,6 +137,15 @@ class ListAppend(Generator):
 
     def probe(self) -> Completion:
         return self._call("transact", [("read", "k0", None)])
+
+    def write(self) -> None:
+        value = next(self._values)
+        self._call("transact", [("append", f"probe{value}", value)])
+
+    def read(self, keys: Sequence[str]) -> Iterator[Completion]:
+        for first in range(0, len(keys), _STEPS_MAX):
+            steps = [("read", key, None) for key in keys[first : first + _STEPS_MAX]]
+            yield self._call("transact", steps)
 
 
 GENERATORS: dict[str, type[Generator]] = {

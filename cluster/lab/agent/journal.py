@@ -1,7 +1,7 @@
 """Records operations in a file that survives a restart of the container.
 
-An invocation is the line `["invoked", number, time, client, function, arguments]`. It is written
-before the operation begins. A completion is `[outcome, number, time, result, error]`.
+An invocation is the line `["invoked", number, time, client, function, arguments, is_probe]`. It is
+written before the operation begins. A completion is `[outcome, number, time, result, error, cause]`.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ class Journal:
         self._numbers = itertools.count(self.initial_bytes)
         self.operations = 0
 
-    def invoke(self, client: int, function: str, arguments: Any) -> int:
+    def invoke(self, client: int, function: str, arguments: Any, is_probe: bool) -> int:
         number = next(self._numbers)
         self.operations += 1
-        self._append("invoked", number, time.monotonic(), client, function, arguments)
+        self._append("invoked", number, time.monotonic(), client, function, arguments, is_probe)
         return number
 
-    def complete(self, number: int, outcome: str, result: Any, error: str) -> None:
-        self._append(outcome, number, time.monotonic(), result, error)
+    def complete(self, number: int, outcome: str, result: Any, error: str, cause: str) -> None:
+        self._append(outcome, number, time.monotonic(), result, error, cause)
 
     def page(self, offset: int) -> str:
         return os.pread(self._file, _PAGE_BYTES, offset).decode("ascii")

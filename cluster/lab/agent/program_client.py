@@ -11,6 +11,8 @@ import subprocess
 from functools import partial
 from typing import Any
 
+from .sessions import InvalidResponse
+
 
 class Rejected(Exception):
     """The program reported that the operation had no effect."""
@@ -45,7 +47,7 @@ class ProgramClient:
             response = json.loads(line)
             outcome = response["outcome"]
         except (ValueError, KeyError, TypeError):
-            raise ValueError(f"expected a JSON object with an outcome, found {line!r}") from None
+            raise InvalidResponse(f"expected a JSON object with an outcome, found {line!r}") from None
         if outcome == "ok":
             return response.get("result")
         raise (Rejected if outcome == "failed" else OSError)(response.get("error", outcome))

@@ -3,21 +3,42 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import queue
 import threading
+import traceback
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-INVALID_RESULT = "invalid result"
 _CONNECTIONS_MAX = 16
 """Bounds the threads of one session that still wait for calls which have timed out."""
-_ERROR_CHARACTERS = 200
+_ERROR_CHARACTERS, _FRAMES_MAX = 200, 6
+_MISTAKES = (
+    AttributeError,
+    ImportError,
+    IndexError,
+    KeyError,
+    ModuleNotFoundError,
+    NameError,
+    NotImplementedError,
+    RecursionError,
+    TypeError,
+    UnboundLocalError,
+    ZeroDivisionError,
+)
+"""The exceptions that suggest a bug in the client. A driver's subclasses of them do not."""
+
+
+class InvalidResponse(ValueError):
+    """A client program has violated its protocol."""
 
 
 class Completion(NamedTuple):
     outcome: str
     result: Any = None
     error: str = ""
+    cause: str = ""
+    """`timeout`, `code` for a likely bug in the client, `result` for an invalid one, or empty."""
 
 
 class Session:
@@ -31,11 +52,12 @@ class Session:
     def call(self, function: str, arguments: Sequence[Any], timeout_s: float) -> Completion:
         if self._connection is None:
             if not self._slots.acquire(timeout=timeout_s):
-                return Completion("failed", error="too many earlier calls have not returned")
+                return Completion("failed", None, "too many earlier calls have not returned", "timeout")
             self._connection = _Connection(self._connect, self._slots.release)
-            if error := self._connection.wait(timeout_s).error:
+            connected = self._connection.wait(timeout_s)
+            if connected.error:
                 self.close()
-                return Completion("failed", error=error)
+                return connected._replace(outcome="failed")
         self._connection.requests.put((function, self._with_prefix(function, arguments)))
         completion = self._connection.wait(timeout_s)
         if completion.outcome == "unknown":
@@ -66,7 +88,7 @@ class _Connection:
         try:
             return self._completions.get(timeout=timeout_s)
         except queue.Empty:
-            return Completion("unknown", error=f"no response within {timeout_s:g} s")
+            return Completion("unknown", None, f"no response within {timeout_s:g} s", "timeout")
 
     def _serve(self, connect: Callable[[], Any], on_exit: Callable[[], None]) -> None:
         try:
@@ -77,7 +99,7 @@ class _Connection:
             with contextlib.suppress(Exception):  # The method is optional.
                 client.close()
         except Exception as error:
-            self._completions.put(Completion("unknown", error=describe(error)))
+            self._completions.put(_unknown(error))
         finally:
             on_exit()
 
@@ -86,16 +108,38 @@ def describe(error: BaseException) -> str:
     return " ".join(f"{type(error).__name__}: {error}".split())[:_ERROR_CHARACTERS]
 
 
+def describe_with_traceback(error: BaseException) -> str:
+    """Describe an error in one line, with the innermost frames that are not the agent's."""
+    hidden = os.path.dirname(__file__), "<frozen"
+    frames = [
+        f"{os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name}"
+        for frame, line in traceback.walk_tb(error.__traceback__)
+        if not frame.f_code.co_filename.startswith(hidden)
+        and frame.f_globals.get("__name__") not in ("importlib", "concurrent.futures.thread")
+    ]
+    if not frames:
+        return describe(error)
+    return f"{describe(error)} (traceback: {' > '.join(frames[-_FRAMES_MAX:])})"
+
+
+def _unknown(error: Exception) -> Completion:
+    if type(error) in (*_MISTAKES, InvalidResponse):
+        return Completion("unknown", None, describe_with_traceback(error), "code")
+    return Completion("unknown", error=describe(error))
+
+
 def _execute(client: Any, function: str, arguments: list[Any]) -> Completion:
     try:
         result = getattr(client, function)(*arguments)
     except Exception as error:
-        is_rejected = isinstance(error, getattr(client, "rejections", ()))
-        return Completion("failed" if is_rejected else "unknown", error=describe(error))
+        if isinstance(error, getattr(client, "rejections", ())):
+            return Completion("failed", error=describe(error))
+        return _unknown(error)
     try:
         return Completion("ok", _normalize(function, arguments, result))
     except (TypeError, ValueError) as error:
-        return Completion("unknown", error=f"{INVALID_RESULT} of {function}: {describe(error)}")
+        text = f"invalid result of {function}: {describe(error)}"
+        return Completion("unknown", None, text, "result")
 
 
 def _normalize(function: str, arguments: list[Any], result: Any) -> Any:

@@ -21,7 +21,7 @@ from cluster.lab.chaos import cleanup, coverage, progress, verdict
 from cluster.lab.chaos.checks.monitor import CheckMonitor, not_holding
 from cluster.lab.chaos.checks.names import Names
 from cluster.lab.chaos.consistency.client_pod import WorkloadError
-from cluster.lab.chaos.consistency.workload_run import WorkloadRun
+from cluster.lab.chaos.consistency.workload_run import WorkloadRun, together
 from cluster.lab.chaos.faults import disk_preparation, targets
 from cluster.lab.chaos.faults.actions import Actions
 from cluster.lab.chaos.faults.components import RunningComponents
@@ -202,7 +202,8 @@ class Runner:
         await self._verify_checks(namespace)
         for clients in self._clients:
             self._run.record("CreateClients", clients.workload.namespace)
-            await clients.prepare(self._id, self._seed, {cleanup.LABEL: self._id})
+        labels = {cleanup.LABEL: self._id}
+        await together(each.prepare(self._id, self._seed, labels) for each in self._clients)
         await self._verify_faults(self._experiment)
         await self._store.start(self._admin.seams)
         stack.push_async_callback(self._store.stop)

@@ -17,10 +17,11 @@ from cluster.lab.results.claims import (
     REASONS_MAX,
     Claim,
     Counterexample,
+    conclude,
     judgement,
     objective_claim,
 )
-from cluster.lab.results.records import CheckRecord, Judgement
+from cluster.lab.results.records import CheckRecord, Judgement, WorkloadRecord
 
 COMPLETE = "the run was complete"
 
@@ -48,8 +49,9 @@ def judge(experiment: Experiment, seen: Observations) -> Judgement:
             _completion(seen),
             *(_fault_claim(place, action, seen) for place, action in faults.items()),
         ]
+    result = judgement(claim.excused(seen.host.explain) for claim in claims)
     return {
-        **judgement(claim.excused(seen.host.explain) for claim in claims),
+        **result,
         "warnings": [*_warnings(seen), *(text for _, text in side_effects[:REASONS_MAX])],
         "interrupted": seen.interrupted,
         "baseline": not experiment.faults,
@@ -60,9 +62,15 @@ def judge(experiment: Experiment, seen: Observations) -> Judgement:
         "faults": seen.faults,
         "leaders": seen.leaders,
         "checks": seen.checks,
-        "histories": [*seen.histories],
+        "histories": [_with_final_claims(each, result) for each in seen.histories],
         "timeline": observations.timeline(seen),
     }
+
+
+def _with_final_claims(workload: WorkloadRecord, result: Judgement) -> WorkloadRecord:
+    """Repeat a workload's own verdict, now that failures with another cause are excused."""
+    own = {claim["claim"] for claim in workload["claims"]}
+    return {**workload, **conclude([each for each in result["claims"] if each["claim"] in own])}
 
 
 def unjudged(reason: str, warnings: Sequence[str] = ()) -> Judgement:

@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import TypeVar
 
 from cluster.lab.results import effects, summaries
+from cluster.lab.results.drawing import OUTCOME_NAMES
 from cluster.lab.results.markup import Content, Html, join, tag
 from cluster.lab.results.records import (
     CheckRecord,
@@ -19,6 +20,7 @@ from cluster.lab.results.records import (
     LeaderRecord,
     LogRecord,
     Moment,
+    OperationStatistics,
     Period,
     Timeline,
     WorkloadRecord,
@@ -28,7 +30,7 @@ COLUMNS = 300
 """Longer runs are reduced to this many values in each lane."""
 LABEL_PERCENT = 9.0
 """The width that the label of a marker or an outage needs."""
-LOG_LANES_MAX = 8
+LOG_LANES_MAX = ENDPOINT_LANES_MAX = 8
 LOG_LEVELS = ("error", "change", "warning", "")
 """The levels of log lines, most important first."""
 Timed = TypeVar("Timed", bound=Moment)
@@ -187,20 +189,32 @@ class Chart:
         return _lane(check["name"], result, (self._bands(), latency, strip), "check")
 
     def _workload_lane(self, history: WorkloadRecord) -> Html:
-        """Draw the operations of each second, the unsuccessful ones on top, and the anomalies."""
-        seconds = [*enumerate(history["timeline"])]
-        totals, succeeded = (
-            [(n, sum(row.values())) for n, row in seconds],
-            [(n, row["ok"]) for n, row in seconds],
-        )
-        bars = self._bands(), self._bars(totals, "late", "", front=succeeded)
-        lane = _lane(history["name"], "operations per second; orange: no success", bars, "plot")
+        """Draw the operations of each second by endpoint, their latency, and the anomalies."""
+        name, endpoints = history["name"], history.get("endpoints", ())
+        lanes = [self._outcome_lane(name, history)]
+        if 1 < len(endpoints) <= ENDPOINT_LANES_MAX:
+            lanes = [self._outcome_lane(f"{name} at {each['name']}", each) for each in endpoints]
+        if latency := history.get("slowestMilliseconds"):
+            lanes.append(self._plot(f"{name}: latency", "slowest response, ms", latency, "latency"))
         marks = [
             (a["atSeconds"], "event error", a["kind"], a["explanation"])
             for a in history["anomalies"]
         ]
         anomalies = _lane("Anomalies", history["name"], self._markers(marks), "marks")
-        return join(lane, anomalies if marks else None)
+        return join(lanes, anomalies if marks else None)
+
+    def _outcome_lane(self, title: str, statistics: OperationStatistics) -> Html:
+        """Stack the outcomes of each second. Lost writes are in front, so nothing hides them."""
+        outcomes = [name for name in OUTCOME_NAMES if statistics["operations"].get(name)]
+        outcomes.sort(key=lambda name: name != "lost")
+        heights = [0] * len(statistics["timeline"])
+        layers: list[tuple[str, Series]] = []
+        for name in outcomes:
+            heights = [heights[n] + row[name] for n, row in enumerate(statistics["timeline"])]
+            layers.insert(0, (f"is-{name}", [*enumerate(heights)]))
+        legend = ((" ", tag(f"span.key.is-{name}", OUTCOME_NAMES[name])) for name in outcomes)
+        bars = self._bars([*enumerate(heights)], "", "", layers)
+        return _lane(title, join("operations per second:", legend), (self._bands(), bars), "plot")
 
     def _log_lanes(self) -> Iterator[Html]:
         by_pod: dict[str, list[LogRecord]] = {}
@@ -252,13 +266,13 @@ class Chart:
     def _plot(self, title: str, unit: str, series: Series, kind: str) -> Html:
         return _lane(title, unit, (self._bands(), self._bars(series, kind, "")), "plot")
 
-    def _bars(self, series: Series, kind: str, unit: str, front: Series = ()) -> Html:
-        """Draw a bar chart on a linear scale from 0. The lower bars of `front` cover `series`."""
+    def _bars(self, series: Series, kind: str, unit: str, layers: Sequence[tuple[str, Series]] = ()) -> Html:
+        """Draw a bar chart on a linear scale from 0. `layers` divide the bars by CSS class."""
         if not series:
             return Html()
         highest = max(1, *(value for _, value in series))
         top = _round_up(highest, [n * 10 ** int(math.log10(highest)) for n in (1, 2, 4, 6, 8, 10)])
-        paths = [tag("path", d=self._path(each, top)) for each in (series, front) if each]
+        paths = [tag(f"path.{name}", d=self._path(each, top)) for name, each in layers or [("", series)]]
         svg = tag(
             "svg", paths, viewBox=f"0 0 {self._seconds:g} {top:g}", preserveAspectRatio="none"
         )

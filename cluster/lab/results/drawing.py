@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster.lab.results.markup import Content, Html, folded, soft, tag
-from cluster.lab.results.records import AnomalyRecord, WitnessRecord, WorkloadRecord
+from cluster.lab.results.markup import Content, Html, folded, soft, table, tag
+from cluster.lab.results.records import AnomalyRecord, EndpointRecord, WitnessRecord, WorkloadRecord
 
 _TITLES = {
     "lost-write": "Lost data",
@@ -19,11 +19,19 @@ _TITLES = {
     "G2-item": "G2-item (anti-dependency cycle)",
 }
 _OUTCOMES = {"ok": "", "failed": " (rejected)", "unknown": " (outcome unknown)"}
+OUTCOME_NAMES = {
+    "ok": "succeeded",
+    "lost": "lost",
+    "refused": "lock taken",
+    "failed": "rejected",
+    "unknown": "unknown",
+}
 
 
 def html(workload: WorkloadRecord) -> Iterator[Content]:
     """Draw the first anomaly of each kind. Further examples and client errors are collapsed."""
-    yield tag("h2", f"Workload {workload['name']}")
+    verdict = tag(f"span.verdict.{workload['verdict']}", workload["verdict"])
+    yield tag("h2", f"Workload {workload['name']} ", verdict)
     if all(each["explanation"] != workload["summary"] for each in workload["anomalies"]):
         yield tag("p", workload["summary"])
     kinds, more = set[str](), []
@@ -33,14 +41,25 @@ def html(workload: WorkloadRecord) -> Iterator[Content]:
         else:
             yield _anomaly(anomaly)
         kinds.add(anomaly["kind"])
-    counts = "Operations: {ok:,} succeeded, {failed:,} had no effect, {unknown:,} unknown."
-    yield soft(counts.format_map(workload["operations"]))
+    totals = workload["operations"]
+    outcomes = [name for name in OUTCOME_NAMES if totals.get(name)]
+    head = ["Endpoint", *(OUTCOME_NAMES[name].capitalize() for name in outcomes), "p50", "p99"]
+    rows = [_endpoint_row(each, outcomes) for each in workload.get("endpoints", ())]
+    if outcomes and len(rows) != 1:
+        rows.append(["all", *(totals[name] for name in outcomes), "", ""])
+    yield table(head, rows)
     yield folded("More examples", len(more), more)
     errors = [
         soft(each["count"], f" × from {each['atSeconds']:.1f} s: ", tag("code", each["error"]))
         for each in workload["errors"]
     ]
     yield folded("First errors of the clients", len(errors), errors)
+
+
+def _endpoint_row(endpoint: EndpointRecord, outcomes: list[str]) -> list[Content]:
+    latencies_ms = endpoint["p50Milliseconds"], endpoint["p99Milliseconds"]
+    counts = (endpoint["operations"][name] for name in outcomes)
+    return [endpoint["name"], *counts, *(f"{ms:,g} ms" if ms else "" for ms in latencies_ms)]
 
 
 def _anomaly(anomaly: AnomalyRecord) -> Html:

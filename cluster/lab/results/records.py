@@ -148,15 +148,27 @@ class ErrorCount(Moment):
     count: int
 
 
-class WorkloadRecord(Decision):
+class OperationStatistics(TypedDict):
+    operations: dict[str, int]
+    """The number of operations that are `ok`, `failed`, `unknown`, `refused` and `lost`."""
+    timeline: list[dict[str, int]]
+    """The same numbers for each second."""
+    slowestMilliseconds: list[list[float]]
+
+
+class EndpointRecord(OperationStatistics):
+    name: str
+    p50Milliseconds: float
+    p99Milliseconds: float
+
+
+class WorkloadRecord(Decision, OperationStatistics):
     name: str
     kind: str
     summary: str
-    operations: dict[str, int]
     errors: list[ErrorCount]
     anomalies: list[AnomalyRecord]
-    timeline: list[dict[str, int]]
-    """The number of operations with each outcome, for each second."""
+    endpoints: list[EndpointRecord]
 
 
 class LeaderRecord(Moment):

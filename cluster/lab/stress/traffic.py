@@ -20,7 +20,8 @@ from cluster.kubelet.simulated.nodes import FLEET
 from cluster.lab.chaos.consistency import manifests
 from cluster.lab.chaos.consistency.client_pod import RETRY_S, ClientPod, WorkloadError
 from cluster.lab.chaos.consistency.spec import LABEL
-from cluster.lab.chaos.consistency.workload_run import CONNECT_S
+from cluster.lab.chaos.consistency.phases import CONNECT_S
+from cluster.lab.chaos.consistency.workload_run import together
 from cluster.lab.stress import ray_generators
 from cluster.lab.stress.load import NAMESPACE
 from cluster.lab.stress.profile import Traffic
@@ -81,13 +82,16 @@ class Generators:
         except OSError as error:
             raise Aborted(f"{spec.name}: failed to read the client's files: {error}") from None
         files = await client.create("secrets", files, NAMESPACE)
+        starts = []
         for number, node in enumerate(nodes):
-            pod = manifests.pod(workload, number, files)
-            pod["spec"]["nodeName"] = node
-            name = meta.name(await client.create("pods", pod, NAMESPACE))
-            self._agents[f"{name} on {node}"] = ClientPod(
-                client, NAMESPACE, name, settings["token"]
-            )
+            name = workload.pod_name(number)
+            pod = ClientPod(client, NAMESPACE, name, settings["token"])
+            self._agents[f"{name} on {node}"] = pod
+            starts.append(pod.create(workload, number, files, node=node))
+        try:
+            await together(starts)
+        except WorkloadError as error:
+            raise Aborted(f"{spec.name}: {error.args[0]}") from None
         await self.await_response(CONNECT_S, workload.timeout_s)
 
     async def prepare_on_ray(self, session: Session, hosts: Sequence[Machine]) -> None:

@@ -1,10 +1,15 @@
-"""Controls the agent in one client pod, through the API server's pod proxy."""
+"""Creates one client pod, and controls its agent through the API server's pod proxy."""
 
 from __future__ import annotations
 
 import asyncio
+import base64
+import itertools
+import math
 import time
-from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import orjson
@@ -12,6 +17,9 @@ import orjson
 from cluster.client import Client, ClientError
 from cluster.lab.agent.clock import clock_id
 from cluster.lab.chaos.consistency.manifests import PORT
+from cluster.lab.chaos.consistency import manifests
+from cluster.lab.chaos.consistency.spec import Workload
+from cluster.machinery.errors import PatchError
 from cluster.lab.verify.consistency.operations import Operation
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -19,11 +27,18 @@ from cluster.machinery.status import ApiError
 RETRY_S = 0.5
 _PATIENCE_S = 120.0
 _CLOCK_SAMPLES = 8
+_UPLOAD_BYTES = 1 << 20
+_JSON = {"Content-Type": "application/json"}
+_MORE_CPU = "if the host is busy, request more CPU in client.podTemplate"
 _FATAL = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError")
 
 
 class WorkloadError(Exception):
     """The clients could not run, or their history is incomplete."""
+
+
+class _AgentExited(WorkloadError):
+    """The container exited before its first response."""
 
 
 class ClientPod:
@@ -32,17 +47,90 @@ class ClientPod:
     def __init__(self, client: Client, namespace: str, name: str, token: str) -> None:
         self._client, self._namespace, self._name = client, namespace, name
         self._path = f"/api/v1/namespaces/{namespace}/pods/{name}:{PORT}/proxy/{token}"
+        self._jobs, self._has_responded = itertools.count(), False
         self._clock_id: str | None = None
         self._offsets_s: list[float] = []
         """Bounds for the difference between our monotonic clock and the pod's."""
 
-    async def call(self, verb: str) -> Any:
+    async def create(
+        self,
+        workload: Workload,
+        number: int,
+        secret: Object,
+        *,
+        node: str = "",
+        python_image: str = manifests.HOST_FILES,
+    ) -> None:
+        """Create the pod, upload the user's files, and wait until the client is loaded."""
+        build = partial(manifests.pod, workload, number, secret, python_image=python_image)
+        try:
+            try:
+                await self._start(build, node)
+            except _AgentExited:  # A program's image need not have Python.
+                if "command" not in workload.client:
+                    raise
+                await self._client.delete("pods", self._name, self._namespace, grace_period_s=0)
+                await self._start(partial(build, brings_python=True), node)
+            for path in workload.paths:
+                await self._upload(path)
+        except (ApiError, PatchError, OSError) as error:
+            raise WorkloadError(f"failed to create the client pod {self._name}: {error}") from None
+        await self._run_job("load", "load the client", _PATIENCE_S)
+
+    async def _start(self, build: Callable[[Object], Object], node: str) -> None:
+        """Create the first variant of the pod that the namespace admits, and wait for its agent."""
+        path = f"/api/v1/namespaces/{self._namespace}/pods?fieldValidation=Strict"
+        for concession in manifests.CONCESSIONS:
+            pod = {"apiVersion": "v1", "kind": "Pod", **build(concession)}
+            if node:
+                pod["spec"]["nodeName"] = node
+            response = await self._client.raw("POST", path, body=orjson.dumps(pod), headers=_JSON)
+            if response.status != 403:
+                break
+        if response.status >= 300:
+            cause = ApiError(orjson.loads(response.body)).message
+            remedy = "; adjust client.podTemplate" if response.status in (400, 403, 422) else ""
+            raise WorkloadError(f"failed to create the client pod {self._name}: {cause}{remedy}")
+        await self.call("ping")
+
+    async def _upload(self, path: Path) -> None:
+        with await asyncio.to_thread(path.open, "rb") as file:
+            for offset in itertools.count(0, _UPLOAD_BYTES):
+                part = file.read(_UPLOAD_BYTES)
+                fields = {"name": path.name, "offset": offset, "data": base64.b64encode(part).decode()}
+                await self._run_job("upload", f"store {path.name}", _PATIENCE_S, **fields)
+                if len(part) < _UPLOAD_BYTES:
+                    return
+
+    async def run_round(self, begun_s: float, **fields: Any) -> list[Operation]:
+        """Call `agent.clients.Clients.run_round`, whose operations have their own timeouts."""
+        rows = await self._run_job("round", "run its clients", math.inf, **fields)
+        early_s, late_s = min(self._offsets_s) - begun_s, max(self._offsets_s) - begun_s
+        operations = []
+        for client, function, arguments, invoked_s, returned_s, completion in rows:
+            details = invoked_s + early_s, returned_s + late_s, *completion, True
+            operations.append(Operation(client, function, arguments, *details))
+        return operations
+
+    async def _run_job(self, verb: str, purpose: str, within_s: float, **fields: Any) -> Any:
+        request, deadline_s = f"{verb}/{next(self._jobs)}", time.monotonic() + within_s
+        failure = f"the client pod {self._name} failed to {purpose}"
+        while not (response := await self.call(request, **fields)):
+            if time.monotonic() > deadline_s:
+                raise WorkloadError(f"{failure} within {within_s:g} s; {_MORE_CPU}")
+        if "error" in response:
+            raise WorkloadError(f"{failure}: {response['error']}")
+        return response["result"]
+
+    async def call(self, verb: str, **fields: Any) -> Any:
         """Send a request, and retry while the pod starts or is unreachable."""
         deadline_s = time.monotonic() + _PATIENCE_S
+        body = orjson.dumps(fields) if fields else None
         while True:
             try:
-                response = await self._client.raw("POST", f"{self._path}/{verb}")
+                response = await self._client.raw("POST", f"{self._path}/{verb}", body=body)
                 if response.status == 200:
+                    self._has_responded = True
                     return orjson.loads(response.body)
                 problem = await self._diagnose()
             except (ApiError, ClientError) as error:
@@ -59,10 +147,9 @@ class ClientPod:
                 f"the client pod {self._name} was deleted or evicted, with its history; use "
                 "client.nodeSelector to keep it off nodes that are drained"
             )
-        if self._clock_id is None and (failure := _startup_failure(pod)):
-            raise WorkloadError(f"the client pod {self._name} failed to start: {failure}")
-        messages = (each.get("message") for each in pod["status"].get("conditions", ()))
-        return next(filter(None, messages), f"NetworkPolicies must allow ingress on port {PORT}")
+        if not self._has_responded:
+            _check_start(pod)
+        return _why_silent(pod)
 
     async def compare_clocks(self) -> None:
         """Bound the offset of the pod's clock. Calls before and after the run cover its drift."""
@@ -107,19 +194,41 @@ def parse_journal(
         else:
             completions[number] = at_s, outcome, *fields
     operations = []
-    for number, (invoked_s, client, function, arguments) in invocations.items():
-        killed = invoked_s, "unknown", None, "the client was killed"
-        returned_s, outcome, result, error = completions.get(number, killed)
-        times_s = invoked_s + min_offset_s, returned_s + max_offset_s
-        operations.append(Operation(client, function, arguments, *times_s, outcome, result, error))
+    for number, (invoked_s, client, function, arguments, is_probe) in invocations.items():
+        killed = invoked_s, "unknown", None, "the client was killed", ""
+        returned_s, *completion = completions.get(number, killed)
+        details = invoked_s + min_offset_s, returned_s + max_offset_s, *completion, is_probe
+        operations.append(Operation(client, function, arguments, *details))
     return operations
 
 
-def _startup_failure(pod: Object) -> str:
-    for status in pod["status"].get("containerStatuses", ()):
+def _statuses(pod: Object) -> list[Object]:
+    status = pod["status"]
+    return [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+
+
+def _check_start(pod: Object) -> None:
+    """Raise WorkloadError if a container has failed to start."""
+    failure = f"the client pod {pod['metadata']['name']} failed to start"
+    for status in _statuses(pod):
         states = status.get("lastState", {}) | status.get("state", {})
-        if exited := states.get("terminated"):
-            return exited.get("message", "").strip() or f"exit code {exited['exitCode']}"
-        if (waiting := states.get("waiting", {})).get("reason") in _FATAL:
-            return f"{waiting['reason']}: {waiting.get('message')}"
-    return ""
+        exited, waiting = states.get("terminated", {}), states.get("waiting", {})
+        if exited.get("exitCode"):
+            cause = exited.get("message", "").strip() or f"exit code {exited['exitCode']}"
+            raise _AgentExited(f"{failure}: {cause}")
+        if waiting.get("reason") in ("CreateContainerError", "RunContainerError"):
+            raise _AgentExited(f"{failure}: {waiting.get('message')}")
+        if waiting.get("reason") in _FATAL:
+            raise WorkloadError(f"{failure}: {waiting['reason']}: {waiting.get('message')}")
+
+
+def _why_silent(pod: Object) -> str:
+    status = next((each for each in _statuses(pod) if each["name"] == "client"), None)
+    if status is None:
+        messages = (each.get("message") for each in pod["status"].get("conditions", ()))
+        return next(filter(None, messages), "no node has started it; see `kubectl get nodes`")
+    if waiting := status["state"].get("waiting"):
+        return f"its container is waiting ({waiting.get('reason')}); see `kubectl get events`"
+    if not status.get("started"):
+        return f"its agent is still starting; {_MORE_CPU}"
+    return f"its agent has started, but port {PORT} is unreachable; check the NetworkPolicies"

@@ -1,4 +1,4 @@
-"""Builds the objects of a workload: its client pods, and the Secret with their files."""
+"""Builds the objects of a workload: its client pods, and the Secret with their agent."""
 
 from __future__ import annotations
 
@@ -6,15 +6,29 @@ import base64
 import json
 import sys
 from importlib import resources
-from pathlib import Path
 
 from cluster.lab import agent
 from cluster.lab.chaos.consistency.spec import LABEL, Workload
 from cluster.machinery.meta import Object
+from cluster.machinery.patch import strategic
 
 PORT = 8470
+HOST_FILES = "raykube.dev/host-files"
 _ROOT = "/raykube-workload"
 _FIND_PYTHON = '[ -x "$0" ] && exec "$0" "$@"; exec python3 "$@"'
+_RESTRICTED: Object = {
+    "securityContext": {
+        "runAsNonRoot": True,
+        "runAsUser": 65534,
+        "allowPrivilegeEscalation": False,
+        "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+}
+_REQUESTS = {"cpu": "50m", "memory": "64Mi"}
+_LIMITED: Object = {"resources": {"requests": _REQUESTS, "limits": {"cpu": "500m", "memory": "512Mi"}}}
+CONCESSIONS: tuple[Object, ...] = ({}, _RESTRICTED, _LIMITED, _RESTRICTED | _LIMITED)
+"""The containers' fields that Pod Security or a quota may demand, in the order to try them."""
 
 
 def agent_settings(workload: Workload, run_id: str, seed: int, token: str) -> Object:
@@ -31,54 +45,83 @@ def agent_settings(workload: Workload, run_id: str, seed: int, token: str) -> Ob
 
 
 def secret(workload: Workload, settings: Object, labels: dict[str, str]) -> Object:
-    """Pack the agent, its settings and the user's files. Raises OSError.
-
-    A key has the form `DIRECTORY.FILE`.
-    """
+    """Pack the agent and its settings. Raises OSError if a file of the user is unusable."""
     modules = (each for each in resources.files(agent).iterdir() if each.name.endswith(".py"))
-    files = {f"raykube_agent.{module.name}": module.read_bytes() for module in modules}
-    files["raykube_agent.settings.json"] = json.dumps(settings).encode()
-    for name in workload.files:
-        path = Path(workload.directory or "", name)
-        if f"client.{path.name}" in files:
+    files = {module.name: module.read_bytes() for module in modules}
+    files["settings.json"] = json.dumps(settings).encode()
+    for path in workload.paths:
+        path.open("rb").close()
+        if sum(other.name == path.name for other in workload.paths) > 1:
             raise OSError(f"two of the client's files are named {path.name}; rename one")
-        files[f"client.{path.name}"] = path.read_bytes()
     return {
         "metadata": {"generateName": f"{workload.name}-client-", "labels": labels},
         "data": {key: base64.b64encode(content).decode() for key, content in files.items()},
     }
 
 
-def pod(workload: Workload, number: int, files: Object) -> Object:
-    """Build a client pod that mounts the Secret `files`."""
-    client = workload.client
-    # The drivers are installed in raykube's environment, which may not be first on the PATH.
-    python = ["python3"] if "image" in client else ["sh", "-c", _FIND_PYTHON, sys.executable]
-    container = {
-        "name": "client",
-        "image": client.get("image", "raykube.dev/host-files"),
-        "command": [*python, "-uBm", "raykube_agent", str(number), f"{_ROOT}/history"],
-        "workingDir": f"{_ROOT}/files/client" if workload.files else f"{_ROOT}/files",
+def pod(
+    workload: Workload,
+    number: int,
+    files: Object,
+    concession: Object,
+    python_image: str = HOST_FILES,
+    *,
+    brings_python: bool = False,
+) -> Object:
+    """Build a client pod that mounts the Secret `files`. Raises PatchError for a wrong template.
+
+    With `brings_python`, an init container copies the Python of `python_image` for the agent.
+    """
+    client, directories = workload.client, ("history", "client", "python")
+    common = {
         "env": [
             {"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
             {"name": "PYTHONPATH", "value": f"{_ROOT}/files"},
             *client.get("env", ()),
         ],
-        "volumeMounts": [{"name": n, "mountPath": f"{_ROOT}/{n}"} for n in ("files", "history")],
-        "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
+        "volumeMounts": [{"name": n, "mountPath": f"{_ROOT}/{n}"} for n in ("files", *directories)],
+        "resources": {"requests": _REQUESTS},
         "terminationMessagePolicy": "FallbackToLogsOnError",
+        **concession,
     }
-    items = [{"key": key, "path": key.replace(".", "/", 1)} for key in files["data"]]
-    source = {"secretName": files["metadata"]["name"], "items": items, "defaultMode": 0o555}
-    labels = client.get("labels", {}) | files["metadata"]["labels"] | {LABEL: workload.name}
-    return {
-        "metadata": {"name": workload.pod_name(number), "labels": labels},
-        "spec": {
-            "containers": [container],
-            "volumes": [{"name": "files", "secret": source}, {"name": "history", "emptyDir": {}}],
-            "nodeSelector": client.get("nodeSelector", {}),
-            "automountServiceAccountToken": False,
-            "enableServiceLinks": False,
-            "terminationGracePeriodSeconds": 1,
-        },
+    image, init_containers = client.get("image", python_image), []
+    python = _python(image)
+    if brings_python:
+        copy = f"{_ROOT}/python"
+        command = [*_python(python_image), "-Bm", "raykube_agent.portable_python", copy]
+        init_containers.append(common | {"name": "python", "image": python_image, "command": command})
+        python = [f"{copy}/loader", "--library-path", f"{copy}/lib", f"{copy}/bin/python", "-S"]
+    container = common | {
+        "name": "client",
+        "image": image,
+        "command": [*python, "-uBm", "raykube_agent", str(number), f"{_ROOT}/history"],
+        "workingDir": f"{_ROOT}/client",
+        # The probe distinguishes a slow start from a blocked port.
+        "startupProbe": {"tcpSocket": {"port": PORT}, "periodSeconds": 1, "failureThreshold": 3600},
     }
+    items = [{"key": key, "path": f"raykube_agent/{key}"} for key in files["data"]]
+    source = {"secretName": files["metadata"]["name"], "items": items}
+    spec = {
+        "initContainers": init_containers,
+        "containers": [container],
+        "volumes": [
+            {"name": "files", "secret": source},
+            *({"name": name, "emptyDir": {}} for name in directories),
+        ],
+        "nodeSelector": client.get("nodeSelector", {}),
+        "enableServiceLinks": False,
+        "terminationGracePeriodSeconds": 1,
+    }
+    template = client.get("podTemplate", {})
+    if "serviceAccountName" not in template.get("spec", {}):
+        spec["automountServiceAccountToken"] = False
+    manifest = strategic.apply({"metadata": {}, "spec": spec}, template, "io.k8s.api.core.v1.Pod")
+    labels = manifest["metadata"].get("labels", {}) | client.get("labels", {})
+    labels |= files["metadata"]["labels"] | {LABEL: workload.name}
+    manifest["metadata"] |= {"name": workload.pod_name(number), "labels": labels}
+    return manifest
+
+
+def _python(image: str) -> list[str]:
+    # The drivers are installed in raykube's environment, which may not be first on the PATH.
+    return ["sh", "-c", _FIND_PYTHON, sys.executable] if image == HOST_FILES else ["python3"]

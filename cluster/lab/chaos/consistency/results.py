@@ -1,107 +1,201 @@
-"""Decides a workload's verdict, and builds its entry in the result. This module does no I/O."""
+"""Derives a workload's claims, and builds its entry in the result. This module does no I/O."""
 
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
-from cluster.lab.agent.sessions import INVALID_RESULT
+from cluster.lab.chaos.consistency import statistics
+from cluster.lab.chaos.consistency.checker_process import UNCHECKED
+from cluster.lab.chaos.consistency.phases import Recovery, writable
 from cluster.lab.chaos.consistency.spec import Workload
+from cluster.lab.chaos.spec.action_types import OnComponents
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.results.claims import Claim, Counterexample, decide
-from cluster.lab.results.records import AnomalyRecord, ErrorCount, FaultRecord, WorkloadRecord
+from cluster.lab.results.effects import listed
+from cluster.lab.results.records import AnomalyRecord, FaultRecord, WorkloadRecord
 from cluster.lab.verify.consistency.operations import Anomaly, Findings, Operation, Witness
 
-_OUTCOMES = ("ok", "failed", "unknown")
-_ERRORS_MAX, _WITNESSES_MAX = 8, 40
+_WITNESSES_MAX = 40
+
+
+@dataclass
+class _Aspect:
+    """The material for one claim. `predicate` completes "workload NAME"."""
+
+    predicate: str
+    evidence: str = ""
+    anomalies: list[Anomaly] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
+    excess: float = math.inf
+    summary: str = ""
+    """Replaces the explanations of the anomalies."""
+
+    def claim(self, workload: Workload) -> Claim:
+        name, counterexamples = f"workload {workload.name}", dict[str, Counterexample]()
+        for anomaly in self.anomalies:
+            text = f"{name}: {self.summary or anomaly.explanation}"
+            end_s = max(witness.operation.returned_s for witness in anomaly.witnesses)
+            counterexamples.setdefault(text, Counterexample(text, 0, end_s, self.excess))
+        doubts = [f"{name}: {text}" for text in self.doubts]
+        return Claim(f"{name} {self.predicate}", self.evidence, [*counterexamples.values()], doubts)
 
 
 def judge(
-    workload: Workload, history: Sequence[Operation], probes: Sequence[Operation],
-    findings: Findings, faults: Sequence[FaultRecord] = (),
-) -> tuple[WorkloadRecord, list[Claim]]:  # fmt: skip
-    """Combine the checker's findings with the outcomes of the operations and the final probes."""
-    outages = [*_availability(workload, history, probes)]
-    failures = [findings.summary] * bool(findings.anomalies) + [a.explanation for a in outages]
-    doubts = [*findings.doubts, *_doubts([*history, *probes], faults)]
-    seconds: Counter[tuple[int, str]] = Counter(
-        (max(0, int(each.returned_s)), each.outcome) for each in history
-    )
-    length = max((second + 1 for second, _ in seconds), default=0)
-    anomalies = [_anomaly(workload, each) for each in (*findings.anomalies, *outages)]
-    at_s = min((anomaly["atSeconds"] for anomaly in anomalies), default=math.inf)
-    name = f"workload {workload.name}"
-    claim = Claim(
-        f"{name} kept its guarantees",
-        findings.summary,
-        [Counterexample(f"{name}: {text}", end_s=at_s) for text in failures],
-        [] if failures else [f"{name}: {text}" for text in doubts],
-    )
+    workload: Workload,
+    history: Sequence[Operation],
+    recovery: Recovery,
+    findings: Findings,
+    faults: Sequence[FaultRecord] = (),
+) -> tuple[WorkloadRecord, list[Claim]]:
+    """Combine the checker's findings with the outcomes of the operations and the recovery."""
+    regular = [operation for operation in history if not operation.is_probe]
+    summary = findings.summary
+    aspects = [
+        _Aspect("is consistent", summary, findings.anomalies, findings.doubts, summary=summary),
+        _recovery(workload, recovery),
+        _activity(regular, faults),
+    ]
+    if workload.kind != "lock":
+        aspects.insert(0, _durability(recovery, faults))
+    if workload.success_percent:
+        aspects.append(_success_rate(workload, regular))
+    if workload.kind == "set" and recovery.reads:
+        summary = f"none of {len(recovery.read_back.verified):,} acknowledged writes was lost"
+    failures = [each.summary or each.anomalies[0].explanation for each in aspects if each.anomalies]
+    lost = {write.operation for write in (*recovery.read_back.lost, *recovery.read_back.diverged)}
+    return _result(workload, aspects, failures[0] if failures else summary, history, lost)
+
+
+def unchecked(workload: Workload, reason: str) -> tuple[WorkloadRecord, list[Claim]]:
+    """Return the result of a workload whose history could not be collected."""
+    return _result(workload, [_Aspect("is consistent", doubts=[reason])], UNCHECKED, [], set())
+
+
+def _result(
+    workload: Workload,
+    aspects: Sequence[_Aspect],
+    summary: str,
+    history: Sequence[Operation],
+    lost: set[Operation],
+) -> tuple[WorkloadRecord, list[Claim]]:
+    claims = [aspect.claim(workload) for aspect in aspects]
     record: WorkloadRecord = {
-        **decide([claim]),
+        **decide(claims),
+        **statistics.summarize(history, lost),
         "name": workload.name,
         "kind": workload.kind,
-        "reasons": failures or doubts,
-        "summary": findings.summary,
-        "operations": {name: sum(each.outcome == name for each in history) for name in _OUTCOMES},
-        "errors": _errors(history),
-        "anomalies": anomalies,
-        "timeline": [{name: seconds[n, name] for name in _OUTCOMES} for n in range(length)],
+        "summary": summary,
+        "errors": statistics.first_errors(history),
+        "anomalies": [_anomaly(workload, each) for aspect in aspects for each in aspect.anomalies],
+        "endpoints": statistics.by_endpoint(workload, history, lost),
     }
-    return record, [claim]
+    return record, claims
 
 
-def _application_errors(operations: Sequence[Operation]) -> list[Operation]:
-    return [each for each in operations if each.error and not each.error.startswith(INVALID_RESULT)]
-
-
-def _availability(
-    workload: Workload, history: Sequence[Operation], probes: Sequence[Operation]
-) -> Iterator[Anomaly]:
-    for probe in _application_errors(probes):
-        text = f"{workload.endpoint(probe.client)} did not recover: {probe.error}"
-        yield Anomaly("no-recovery", text, [Witness(probe, "final read", is_wrong=True)])
-    errors = _application_errors(history)
-    if 100 * (len(history) - len(errors)) < workload.success_percent * len(history):
-        first = min(errors, key=lambda each: each.returned_s)
-        text = (
-            f"{len(errors):,} of {len(history):,} operations did not succeed, but successPercent "
-            f"is {workload.success_percent:g}; the first error was {first.error}"
+def _durability(recovery: Recovery, faults: Sequence[FaultRecord]) -> _Aspect:
+    aspect = _Aspect("lost no write", anomalies=[*recovery.read_back.anomalies()])
+    verified = recovery.read_back.verified
+    first_s = min((fault["atSeconds"] for fault in faults), default=math.inf)
+    earlier = sum(write.operation.returned_s < first_s for write in verified)
+    aspect.evidence = f"{earlier:,} writes were read back"
+    if faults:
+        aspect.evidence = (
+            f"{earlier:,} writes from before the first fault were read back, "
+            f"and {len(verified) - earlier:,} later ones"
         )
-        yield Anomaly("errors", text, [Witness(first, first.function, is_wrong=True)])
+    if recovery.unread_keys:
+        aspect.doubts.append(f"{recovery.unread_keys:,} key(s) were not read at every endpoint")
+    elif not (earlier or aspect.anomalies):
+        aspect.doubts.append("no write from before the faults was read back")
+    if not recovery.read_back.lost:
+        aspect.excess = 1  # On a faster host, the replicas might have caught up in time.
+    return aspect
 
 
-def _doubts(history: Sequence[Operation], faults: Sequence[FaultRecord]) -> Iterator[str]:
-    if invalid := next((each for each in history if each.error.startswith(INVALID_RESULT)), None):
+def _recovery(workload: Workload, recovery: Recovery) -> _Aspect:
+    endpoints = writable(workload, recovery.last_writes)
+    aspect = _Aspect("recovered", excess=1)
+    if endpoints and recovery.last_reads:
+        success = "the lock was acquired" if workload.kind == "lock" else "writes succeeded"
+        aspect.evidence = f"{success} again at {listed(sorted(endpoints))}"
+    failures = {}
+    if len(endpoints) < len(recovery.writable_before):
+        failures = {workload.endpoint(n): last for n, last in recovery.last_writes.items()}
+        failures = {name: failures[name] for name in sorted(recovery.writable_before - endpoints)}
+    for client, read in recovery.last_reads.items():
+        endpoint = workload.endpoint(client)
+        if not read.error or endpoint in failures:
+            continue
+        if read.cause == "timeout" and recovery.last_writes[client].cause != "timeout":
+            text = f"{endpoint} responds to writes, but the final {read.function} got {read.error}"
+            aspect.doubts.append(f"{text}; raise objectives.recovery, or lower operationsPerSecond")
+        else:
+            failures[endpoint] = read
+    for endpoint, last in failures.items():
+        if last.is_clients_mistake:
+            aspect.doubts.append(_mistake(last))
+        else:
+            text = f"{endpoint} did not recover: {last.function} still fails: {last.problem}"
+            witness = Witness(last, f"last {last.function}", is_wrong=True)
+            aspect.anomalies.append(Anomaly("no-recovery", text, [witness]))
+    return aspect
+
+
+def _mistake(operation: Operation) -> str:
+    return f"the client's own code failed in {operation.function}: {operation.error}"
+
+
+def _success_rate(workload: Workload, history: Sequence[Operation]) -> _Aspect:
+    errors = sorted((each for each in history if each.error), key=lambda each: each.returned_s)
+    share = f"{len(errors):,} of {len(history):,} operations did not succeed"
+    aspect = _Aspect("met successPercent", share)
+    allowed = len(history) * (100 - workload.success_percent) / 100
+    genuine = [each for each in errors if not each.is_clients_mistake]
+    if len(genuine) > allowed:
+        first, limit = genuine[0], f"successPercent is {workload.success_percent:g}"
+        text = f"{share}, but {limit}; the first error was {first.error}"
+        aspect.anomalies.append(Anomaly("errors", text, [Witness(first, first.function, True)]))
+        # A slow host causes timeouts, and lengthens the outages in which other errors occur.
+        definite = sum(each.cause != "timeout" for each in genuine)
+        aspect.excess = definite / max(allowed, 1e-9)
+    elif len(errors) > allowed:
+        aspect.doubts.append(_mistake(next(each for each in errors if each.is_clients_mistake)))
+    return aspect
+
+
+def _activity(history: Sequence[Operation], faults: Sequence[FaultRecord]) -> _Aspect:
+    succeeded = sum(not each.error for each in history)
+    evidence = f"{succeeded:,} of {len(history):,} operations got a result" if history else ""
+    return _Aspect("ran throughout", evidence, doubts=[*_inactivity(history, faults)])
+
+
+def _inactivity(history: Sequence[Operation], faults: Sequence[FaultRecord]) -> Iterator[str]:
+    if invalid := next((each for each in history if each.cause == "result"), None):
         yield f"the client returned an {invalid.error}"
     succeeded = {each.function for each in history if each.outcome == "ok"}
-    for function, error in {each.function: each.error for each in history}.items():
+    for function, last in {each.function: each for each in history}.items():
         if function not in succeeded:
-            yield f"no {function} succeeded: {error}"
+            remedy = "; raise the workload's timeout" if last.cause == "timeout" else ""
+            yield f"no {function} succeeded: {last.error}{remedy}"
     for fault in faults:
-        start_s, end_s = fault["atSeconds"], fault["atSeconds"] + fault["forSeconds"]
+        start_s = fault["atSeconds"]
+        end_s = start_s + fault.get("injectionSeconds", 0) + fault["forSeconds"]
         overlaps = (each.invoked_s <= end_s and each.returned_s >= start_s for each in history)
-        # These faults test what was written earlier, and may stop the clients too.
-        is_crash = fault["action"] in ("PowerOff", "SwitchOffHost")
-        if fault["forSeconds"] and not is_crash and not any(overlaps):
+        if fault["forSeconds"] and not _may_stop_clients(fault) and not any(overlaps):
             yield f"no operation ran during {fault['place']}; raise operationsPerSecond or pods"
             return
 
 
-def _errors(history: Sequence[Operation]) -> list[ErrorCount]:
-    """Count the first few distinct errors."""
-    rows: dict[str, ErrorCount] = {}
-    for each in sorted(history, key=lambda each: each.returned_s):
-        if each.error in rows:
-            rows[each.error]["count"] += 1
-        elif each.error and len(rows) < _ERRORS_MAX:
-            at_s = round(each.returned_s, 2)
-            rows[each.error] = {"error": each.error, "atSeconds": at_s, "count": 1}
-    return [*rows.values()]
+def _may_stop_clients(fault: FaultRecord) -> bool:
+    """Return whether a fault is the loss of a host, which tests what was written earlier."""
+    variant = ACTIONS[fault["action"]].variant(OnComponents)
+    return variant is not None and variant.process == "exits with its pods"
 
 
 def _anomaly(workload: Workload, anomaly: Anomaly) -> AnomalyRecord:
-    wrong = [each for each in anomaly.witnesses if each.is_wrong and workload.kind != "set"]
+    wrong = [each for each in anomaly.witnesses if each.is_wrong]
     return {
         "kind": anomaly.kind,
         "atSeconds": round((wrong or anomaly.witnesses)[0].operation.invoked_s, 2),

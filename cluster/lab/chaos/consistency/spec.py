@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from cluster.lab.chaos.spec.fault_settings import seconds, size_bytes
 from cluster.machinery.meta import Object
@@ -38,6 +39,10 @@ class Workload:
         """The user's files that the client pods need."""
         module = self.client.get("python", "").rpartition(":")[0]
         return [*dict.fromkeys(filter(None, [module, *self.client.get("files", ())]))]
+
+    @property
+    def paths(self) -> list[Path]:
+        return [Path(self.directory or "", name) for name in self.files]
 
     def pod_name(self, client: int) -> str:
         return f"{self.name}-client-{client % self.pods}"

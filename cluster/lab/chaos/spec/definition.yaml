@@ -198,11 +198,17 @@ spec:
                         python: {type: string, pattern: '^.+\.py:\w+$', description: "FILE:CLASS, relative to the experiment's file."}
                         command: {type: array, minItems: 1, items: {type: string}, description: A program that speaks JSON lines.}
                         options: {type: object, x-kubernetes-preserve-unknown-fields: true, description: Keyword arguments of the client.}
-                        files: {type: array, items: {type: string, minLength: 1}, description: "Files to copy into the clients' working directory, up to about 1 MB."}
-                        image: {type: string, minLength: 1, description: "An image with Python 3.9 or later and the client's libraries. By default, the host's files."}
+                        files: {type: array, items: {type: string, minLength: 1}, description: "Files to copy into the clients' working directory, such as a compiled program."}
+                        image: {type: string, minLength: 1, description: "By default, the host's files. Except with command, the image needs Python 3.9 or later."}
                         env: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}, description: "As in a container. Use secretKeyRef for passwords."}
                         labels: *texts
                         nodeSelector: *texts
+                        podTemplate:
+                          description: A strategic merge patch for the pods, whose container is named client.
+                          type: object
+                          properties:
+                            metadata: {type: object, properties: {labels: *texts, annotations: *texts}}
+                            spec: {type: object, x-kubernetes-preserve-unknown-fields: true}
                       x-kubernetes-validations:
                       - rule: "[has(self.driver), has(self.python), has(self.command)].filter(x, x).size() == 1"
                         message: give exactly one of driver, python and command
@@ -214,7 +220,7 @@ spec:
                     successPercent: {type: number, minimum: 0, maximum: 100, description: "The share of operations that must succeed. By default, errors are tolerated."}
                     keys: {type: integer, minimum: 1, maximum: 10000, description: "For register and list-append: the keys in use at a time. The default is 3."}
                     hold: {type: string, format: duration, description: "For lock: how long a client holds the lock. The default is 500ms."}
-                    settle: {type: string, format: duration, description: "For set: how long all endpoints must lack an element before it counts as lost. The default is 5s. Raise it if all endpoints may lag."}
+                    settle: {type: string, format: duration, description: "For set and list-append: how long all endpoints must lack an element before it counts as lost. The default is 5s. Raise it if all endpoints may lag."}
                     consistency:
                       description: "For list-append: the guarantee to check. The default is serializable."
                       type: string
@@ -235,8 +241,8 @@ spec:
                     message: checker.timeout must be positive
                   - rule: "!has(self.hold) || (self.kind == 'lock' && self.hold > duration('0s') && self.hold <= duration('1m'))"
                     message: hold belongs to the kind lock, and must be positive and at most 1m
-                  - rule: "!has(self.settle) || (self.kind == 'set' && self.settle >= duration('0s'))"
-                    message: settle belongs to the kind set, and must not be negative
+                  - rule: "!has(self.settle) || (self.kind in ['set', 'list-append'] && self.settle >= duration('0s'))"
+                    message: settle belongs to the kinds set and list-append, and must not be negative
                   - rule: "!has(self.keys) || self.kind in ['register', 'list-append']"
                     message: keys belongs to the kinds register and list-append
                   - rule: "!has(self.consistency) || self.kind == 'list-append'"

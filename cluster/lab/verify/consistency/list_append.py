@@ -72,7 +72,9 @@ def check(history: Sequence[Operation], model: str = "serializable") -> Findings
     for anomaly in anomalies:
         examples[anomaly.kind].append(anomaly)
     total = f"{len(index.committed):,} committed transactions"
-    doubts = [] if edges else ["no transaction depends on another; raise the duration"]
+    regular = {number for number, each in enumerate(index.history) if not each.is_probe}
+    has_dependency = any(edge.source in regular and edge.target in regular for edge in edges)
+    doubts = [] if has_dependency else ["no transaction depends on another; raise the duration"]
     if examples:
         shown = [anomaly for each in examples.values() for anomaly in each[:EXAMPLES_MAX]]
         return Findings(f"{total} violate {model}: {', '.join(examples)}", shown, doubts)

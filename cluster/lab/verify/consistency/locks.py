@@ -27,9 +27,13 @@ def check(history: Sequence[Operation]) -> Findings:
     if anomalies:
         summary = f"the lock had two holders after {len(anomalies):,} of {total}"
         return Findings(summary, anomalies[:EXAMPLES_MAX])
-    holders = {hold.client for holds in groups for hold in holds}
-    doubt = "fewer than two clients ever held the lock; raise the duration, or lower `hold`"
-    return Findings(f"the lock had one holder in all {total}", doubts=[doubt] * (len(holders) < 2))
+    attempts = [each for each in history if each.function == "acquire" and not each.is_probe]
+    holders = {hold.client for holds in groups for hold in holds if not hold.is_probe}
+    refused = [each.client for each in attempts if each.result is False]
+    summary = f"the lock had one holder in all {total}, and was refused {len(refused):,} times"
+    if holders and len(holders.union(refused)) > 1:
+        return Findings(summary)
+    return Findings(summary, doubts=["no two clients competed for the lock; raise the duration"])
 
 
 def _holds(operations: Sequence[Operation]) -> Iterator[Operation]:

@@ -26,6 +26,21 @@ class Operation:
     """A failed operation had no effect. An unknown one may take effect at any later time."""
     result: Any = None
     error: str = ""
+    cause: Literal["", "timeout", "code", "result"] = ""
+    """Classifies the error: see `agent.sessions.Completion`."""
+    is_probe: bool = False
+    """Whether the call was made before or after the faults, through a connection of its own."""
+
+    @property
+    def is_clients_mistake(self) -> bool:
+        return self.cause in ("code", "result")
+
+    @property
+    def problem(self) -> str:
+        """Why the call did not have the requested effect, or an empty string."""
+        if self.result is not False:
+            return self.error
+        return "the lock is taken" if self.function == "acquire" else "it returns false"
 
     @property
     def latest_effect_s(self) -> float:

@@ -1,8 +1,12 @@
-"""Checks that a set finally has every acknowledged element, and no element that was not added."""
+"""Checks that a set finally has no element twice, and no element that was not added.
+
+`read_back` finds the missing elements.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 
 from cluster.lab.verify.consistency.operations import Anomaly, Findings, Operation, Witness
 
@@ -10,43 +14,28 @@ from cluster.lab.verify.consistency.operations import Anomaly, Findings, Operati
 def check(history: Sequence[Operation]) -> Findings:
     """Compare the calls of `add(key, element)` with the final calls of `members(key)`."""
     adds = {each.arguments[1]: each for each in history if each.function == "add"}
-    acknowledged = {element for element, add in adds.items() if add.outcome == "ok"}
     reads = [each for each in history if each.function == "members" and each.outcome == "ok"]
-    total = f"{len(acknowledged):,} acknowledged writes"
     if not reads:
-        return Findings(f"{total} were not verified", doubts=["no final read succeeded"])
-    anywhere = set().union(*(read.result for read in reads))
-    anomalies = []
-    if lost := acknowledged - anywhere:
-        text = f"{len(lost):,} of {total} were lost"
-        anomalies.append(Anomaly("lost-write", text, _absence([adds[e] for e in lost], reads[0])))
-    for read in reads:
-        if missing := acknowledged - lost - set(read.result):
-            text = f"{len(missing):,} of {total} are missing at some endpoints"
-            anomalies.append(
-                Anomaly("divergence", text, _absence([adds[e] for e in missing], read))
-            )
-            break
-    if extra := sorted(e for e in anywhere if e not in adds or adds[e].outcome == "failed"):
-        element = extra[0]
-        read = next(each for each in reads if element in each.result)
-        witnesses = [Witness(adds[element], f"add {element}")] if element in adds else []
-        witnesses.append(Witness(read, f"final read: {element} is present", is_wrong=True))
+        return Findings("the set was not read", doubts=["no final read succeeded"])
+    by_kind = {anomaly.kind: anomaly for read in reads for anomaly in _anomalies(adds, read)}
+    summary = "; ".join(anomaly.explanation for anomaly in by_kind.values())
+    size = max(len(read.result) for read in reads)
+    return Findings(summary or f"none of {size:,} elements is unexpected or repeated", [*by_kind.values()])
+
+
+def _anomalies(adds: dict[int, Operation], read: Operation) -> Iterator[Anomaly]:
+    def witnesses(element: int, observation: str) -> list[Witness]:
+        wrong = Witness(read, f"final read: {element} {observation}", is_wrong=True)
+        return [Witness(adds[element], f"add {element}"), wrong] if element in adds else [wrong]
+
+    counts = Counter(read.result)
+    if extra := [e for e in counts if e not in adds or adds[e].outcome == "failed"]:
         text = f"the set has {len(extra):,} element(s) that were rejected or never added"
-        anomalies.append(Anomaly("unexpected-element", text, witnesses))
-    summary = "; ".join(anomaly.explanation for anomaly in anomalies)
-    return Findings(summary or f"none of {total} was lost", anomalies)
-
-
-def _absence(adds: list[Operation], read: Operation) -> list[Witness]:
-    """Return the first and the last missing write, and the read that lacks them."""
-    adds.sort(key=lambda add: add.invoked_s)
-    shown = {"first": adds[0], "last": adds[-1]} if len(adds) > 1 else {"only": adds[0]}
-    elements = " and ".join(str(add.arguments[1]) for add in shown.values())
-    return [
-        *(
-            Witness(add, f"add {add.arguments[1]}: acknowledged, the {which} missing write")
-            for which, add in shown.items()
-        ),
-        Witness(read, f"final read: {len(read.result):,} elements, without {elements}", True),
-    ]
+        yield Anomaly("unexpected-element", text, witnesses(extra[0], "is present"))
+    if repeated := [element for element, count in counts.items() if count > 1]:
+        text = (
+            f"the set has {len(repeated):,} element(s) more than once (if duplicates are "
+            "acceptable, remove them in the client's `members`)"
+        )
+        observation = f"appears {counts[repeated[0]]} times"
+        yield Anomaly("duplicate-elements", text, witnesses(repeated[0], observation))

@@ -102,6 +102,8 @@ class Transactions:
         """Yield an edge to each transaction from its client's previous committed transaction."""
         previous: dict[int, int] = {}
         for number, transaction in enumerate(self.history):
+            if transaction.is_probe:
+                continue
             if transaction.client in previous:
                 yield Edge(previous[transaction.client], number, "process")
             if transaction.outcome == "ok":
