@@ -22,7 +22,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from actors.errors import ActorError, HostUnavailable
+from actors.errors import ActorError, HostUnavailable, reason_of, with_reason
 
 REQUEST_SIZE_MAX = 4 << 20
 LOCK = "supervisor.lock"
@@ -35,14 +35,14 @@ def socket_path(folder: str) -> str:
 
 
 async def serve(folder: str, handler: Handler) -> asyncio.Server:
-    """Serve requests with `handler`. An ActorError is sent to the client as text."""
+    """Serve requests with `handler`. An ActorError is sent as its text and reason code."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             request = json.loads(await reader.readline())
             reply = {"result": await handler(request)}
         except (ActorError, ValueError) as error:
-            reply = {"error": str(error)}
+            reply = {"error": str(error), "reason": reason_of(error)}
         with contextlib.suppress(ConnectionError):  # The client may have disconnected.
             writer.write(json.dumps(reply).encode() + b"\n")
             await writer.drain()
@@ -95,5 +95,5 @@ def call(folder: str, request: dict[str, Any], *, timeout_s: float = 30.0) -> An
         except (OSError, ValueError) as error:
             raise HostUnavailable(f"the supervisor does not respond: {error}") from error
     if "error" in reply:
-        raise ActorError(reply["error"])
+        raise with_reason(reply["error"], reply.get("reason", ""))
     return reply.get("result")

@@ -34,6 +34,12 @@ class JoinRefused(HostUnavailable):
     """The Ray cluster rejected this process because of a missing token or a version mismatch."""
 
 
+def with_reason(message: str, reason: str) -> ActorError:
+    error = ActorError(message)
+    error.failure_reason = reason
+    return error
+
+
 def reason_of(error: BaseException) -> str:
     """Return an exception's `failure_reason`, or "" if it has none."""
     return str(getattr(error, "failure_reason", ""))

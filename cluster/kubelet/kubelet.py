@@ -48,7 +48,7 @@ from cluster.kubelet.pods.static_pods import StaticPods
 from cluster.kubelet.pods.status_manager import StatusManager
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.probing.handlers import Handlers
-from cluster.kubelet.runtimes import choice, records
+from cluster.kubelet.runtimes import choice, power_loss, records
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.interactive import Interactive
 from cluster.kubelet.serving import certificate_rotation
@@ -103,6 +103,8 @@ class Kubelet:
         data_dir = os.path.abspath(config["data_dir"])
         os.makedirs(data_dir, mode=0o755, exist_ok=True)
         await wiring.join_network(config, data_dir, seams, self._tasks)
+        if power_loss.is_marked(data_dir):
+            await asyncio.to_thread(power_loss.wait_for_node_cut, data_dir)
         self._link_faults = PodLinkFaults(data_dir, seams.randomness)
         groups = choice.groups(config, data_dir)
         self._runtime = choice.make(config, data_dir, seams, groups)

@@ -18,7 +18,7 @@ def kill(name: str, component: str, hold_s: float, *, power_off: bool = False) -
     before = status.observe(directory, cluster)[0] if cluster.in_namespaces else {}
     with supervisors.reporting_errors(name):
         if power_off:
-            pid = power.cut(directory, component, hold_s)
+            pid = power.cut(directory, component, hold_s).pid
         else:
             pid = control.call(directory, {"verb": "kill", "name": component, "hold_s": hold_s})
     return int(before.get(component, {}).get("pid") or pid)

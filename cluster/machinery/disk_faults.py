@@ -6,6 +6,8 @@ from cluster.machinery.meta import Object
 
 ANNOTATION = "chaos.raykube.dev/prepare-volumes"
 NOT_PREPARED = "is not prepared for disk faults"
+PREPARED_VOLUMES = "prepared volumes"
+"""The entry in the evidence of a power cut that counts them."""
 REMEDY = (
     "use `raykube chaos run --prepare-volumes` to restart its containers, or list the volume in "
     f"the annotation {ANNOTATION} of the pod's template"

@@ -122,6 +122,9 @@ class Netlink:
     def set_up(self, index: int) -> None:
         self._socket.change(_NEW_LINK, _LINK.pack(0, 0, index, _UP, _UP))
 
+    def set_down(self, index: int) -> None:
+        self._socket.change(_NEW_LINK, _LINK.pack(0, 0, index, 0, _UP))
+
     def set_hardware_address(self, index: int, address: bytes) -> None:
         body = _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_ADDRESS, address)
         self._socket.change(_NEW_LINK, body)

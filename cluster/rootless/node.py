@@ -42,15 +42,14 @@ def launcher(data_dir: str) -> list[str]:
     return own.enter
 
 
-def call_inside(data_dir: str, function: str, *arguments: Any) -> None:
-    """Call `module:function` where a node's pods run. Raises OSError.
+def call_inside(data_dir: str, function: str, *arguments: Any) -> Any:
+    """Call `module:function` where a node's pods run, and return its JSON result. Raises OSError.
 
     If the node's namespaces are gone, new ones are created, because the files of its containers
     may belong to subordinate IDs.
     """
     if namespaces.read(Path(data_dir)) is None:
-        component.call(function, *arguments)
-        return
+        return component.call(function, *arguments)
     if (own := namespaces.recorded(Path(data_dir))) is None:
         own = namespaces.make()
         own.save(data_dir)
@@ -58,11 +57,12 @@ def call_inside(data_dir: str, function: str, *arguments: Any) -> None:
     done = subprocess.run([*own.enter, *command], capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(done.stderr.strip().rpartition("\n")[2])
+    return json.loads(done.stdout.splitlines()[-1])
 
 
 def _call(call: str) -> None:
     try:
-        component.call(*json.loads(call))
+        sys.stdout.write(json.dumps(component.call(*json.loads(call)), default=repr))
     except OSError as error:
         sys.exit(str(error))
 

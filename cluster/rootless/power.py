@@ -3,21 +3,54 @@
 from __future__ import annotations
 
 import os
+import uuid
+from typing import Any, NamedTuple
 
 from actors import control
-from cluster.kubelet.runtimes import reap
+from actors.errors import ActorError
+from actors.injection import Evidence
+from actors.injection.inject import EVIDENCE, STATUS
+from cluster.kubelet.runtimes import power_loss, reap
 from cluster.rootless.node import call_inside
 
+_FREEZE_TIMEOUT_S = 10.0
 
-def cut(folder: str, node: str, hold_s: float = 0.0, unsynced: str = "Discard") -> int:
-    """Cut the power of a node on this host, and return its kubelet's PID. Raises ActorError.
 
-    `folder` is the cluster's directory. See `reap.cut_power` for `unsynced`.
-    """
+class PowerCut(NamedTuple):
+    pid: int
+    evidence: Evidence
+    warnings: list[str]
+    """The ways in which the node's pods did not experience a real power cut."""
+
+
+def cut(
+    folder: str,
+    node: str,
+    hold_s: float = 0.0,
+    unsynced: str = "Discard",
+    connections: str = "Drop",
+) -> PowerCut:
+    """Cut the power of a node of the cluster in `folder`. Raises ActorError."""
+    warnings = _freeze_pods(folder, node, connections)
     pid: int = control.call(folder, {"verb": "kill", "name": node, "hold_s": hold_s})
     data_dir = os.path.join(folder, "nodes", node)
     function = f"{call_inside.__module__}:{call_inside.__name__}"
-    arguments = [data_dir, f"{reap.__name__}:{reap.cut_power.__name__}", data_dir, unsynced]
+    inside = f"{reap.__name__}:{reap.cut_power.__name__}"
+    arguments = [data_dir, inside, data_dir, unsynced, connections]
     request = {"verb": "call", "name": node, "function": function, "arguments": arguments}
-    control.call(folder, request)
-    return pid
+    return PowerCut(pid, control.call(folder, request) or {}, warnings)
+
+
+def _freeze_pods(folder: str, node: str, connections: str) -> list[str]:
+    """Stop the pods at once, and return the warnings. A call on their host can take seconds."""
+    name = uuid.uuid4().hex
+
+    def inject(fault: str, for_s: float, settings: dict[str, Any]) -> Any:
+        request = {"verb": "inject", "name": node, "id": name, "fault": fault, "for_s": for_s}
+        return control.call(folder, request | {"settings": settings}, timeout_s=_FREEZE_TIMEOUT_S)
+
+    try:
+        inject("node-freeze", power_loss.NODE_CUT_S, {"connections": connections})
+        return [*inject(EVIDENCE, 0, {STATUS: True})[name][STATUS]["warnings"]]
+    except ActorError as error:
+        return [f"its pods lost their power late, because the kubelet did not freeze them: {error}"]

@@ -1,4 +1,4 @@
-"""Lists the faults that a kubelet can inject into its pods, keyed by their names in experiments."""
+"""Lists the faults that a kubelet can inject into its pods."""
 
 from __future__ import annotations
 
@@ -6,7 +6,16 @@ from collections.abc import Mapping
 
 from actors.injection import Fault, Injection, Undo
 from actors.tasks import Tasks
-from cluster.kubelet.faults import clock, disks, stopping, stress, targets, volume_io
+from cluster.kubelet.faults import (
+    clock,
+    corruption,
+    disks,
+    power,
+    stopping,
+    stress,
+    targets,
+    volume_io,
+)
 from cluster.kubelet.faults.helper_pool import HelperPool
 from cluster.kubelet.faults.lasting import LastingFault, Planner
 from cluster.kubelet.faults.pids import PidExhaustion
@@ -43,8 +52,13 @@ class PodFaults:
             "pod-clock": self._lasting(clock.plan),
             "pod-io": self._lasting(volume_io.plan),
             "pod-power-off": Fault(
-                lambda i: disks.power_off(self._pod(i), i),
-                lambda i: disks.check_power_off(self._pod(i), i),
+                lambda i: power.cut(self._node, self._pods(i), i),
+                lambda i: power.check(self._pods(i), i),
+            ),
+            "node-freeze": Fault(lambda i: power.freeze_node(self._node, self._all_pods(), i)),
+            "pod-corrupt": Fault(
+                lambda i: corruption.corrupt(self._any_pod(i), i),
+                lambda i: corruption.check(self._any_pod(i), i),
             ),
             # These two are not faults, but precede disk faults and take their settings.
             "check-volumes": Fault(
@@ -55,7 +69,18 @@ class PodFaults:
         }
 
     def _pod(self, injection: Injection) -> targets.TargetPod:
-        return targets.find(self._node, self._runners, injection)
+        return self._any_pod(injection).require_running()
+
+    def _any_pod(self, injection: Injection) -> targets.TargetPod:
+        named, containers = injection.settings["pod"], injection.settings.get("containers", ())
+        return targets.find(self._node, self._runners, named, containers)
+
+    def _pods(self, injection: Injection) -> list[targets.TargetPod]:
+        pods = (targets.find(self._node, self._runners, n) for n in injection.settings["pods"])
+        return [pod.require_running() for pod in pods]
+
+    def _all_pods(self) -> list[targets.TargetPod]:
+        return [targets.TargetPod(self._node, runner, ()) for runner in self._runners.values()]
 
     def _check_pod(self, injection: Injection) -> None:
         self._pod(injection)

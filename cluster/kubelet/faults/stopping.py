@@ -18,13 +18,20 @@ _KILL_TIMEOUT_S = 20.0
 
 async def kill(pod: TargetPod, injection: Injection) -> Undo:
     _count_killed(pod, injection, "containers exited")
+    await end_containers(pod)
+    return lambda: None
+
+
+async def end_containers(pod: TargetPod) -> None:
+    """Kill the selected containers, and wait until they have exited. Raises ActorError."""
+    killed = {container.container_id for container in pod.running()}
     try:
         async with asyncio.timeout(_KILL_TIMEOUT_S):
-            await asyncio.gather(*(pod.node.runtime.end(c.container_id, 0) for c in pod.running()))
+            while alive := killed & {container.container_id for container in pod.running()}:
+                await asyncio.gather(*(pod.node.runtime.end(each, 0) for each in alive))
     except TimeoutError:
         text = f"the containers of {pod} did not exit within {_KILL_TIMEOUT_S:g} s of SIGKILL"
         raise ActorError(f"{text}; check the node's container runtime") from None
-    return lambda: None
 
 
 def check_failure(pod: TargetPod) -> None:

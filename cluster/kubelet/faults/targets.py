@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from actors.errors import ActorError
-from actors.injection import Injection
+from actors.errors import ActorError, with_reason
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.pods.pod_runner import PodRunner
 from cluster.kubelet.runtimes.base import Container, HostProcesses, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import linux
-from cluster.machinery import meta
+from cluster.machinery import fault_reasons, meta
 from cluster.machinery.meta import Object
 
 
@@ -31,30 +30,40 @@ class TargetPod:
         containers = self.node.runtime.containers(self.runner.uid)
         return [each for each in containers if each.running and each.name in self.names]
 
+    def with_sidecars(self) -> TargetPod:
+        """Select the containers that run for the pod's whole life."""
+        sidecars = filter(pod_worker.is_sidecar, pod_worker.init_containers(self.runner.pod))
+        containers = *pod_worker.app_containers(self.runner.pod), *sidecars
+        return replace(self, names=[each["name"] for each in containers])
+
+    def whole(self) -> TargetPod:
+        return replace(self, names=[c["name"] for c in pod_worker.all_containers(self.runner.pod)])
+
+    def require_running(self) -> TargetPod:
+        if not self.running():
+            text = f"no selected container of {self} ({', '.join(self.names)}) is running"
+            raise with_reason(f"{text}; wait for one", fault_reasons.NOT_RUNNING)
+        return self
+
     def spec(self, name: str) -> Object:
         containers = pod_worker.all_containers(self.runner.allocated_pod)
         return next(each for each in containers if each["name"] == name)
 
 
-def find(node: Node, runners: Mapping[str, PodRunner], injection: Injection) -> TargetPod:
-    """Find the pod that a fault injection targets.
-
-    Raises ActorError unless the pod is on this node and at least one selected container is running.
-    """
-    named = injection.settings["pod"]
+def find(
+    node: Node, runners: Mapping[str, PodRunner], named: Object, containers: Sequence[str] = ()
+) -> TargetPod:
+    """Find a pod by its namespace, name and UID. Raises ActorError unless it is on this node."""
     key = f"{named['namespace']}/{named['name']}"
     runner = runners.get(named["uid"]) or _static(runners, named["uid"])
     if runner is None:
         raise ActorError(f"pod {key} is not running on node {node.name}; select a running pod")
     known = [each["name"] for each in pod_worker.all_containers(runner.pod)]
     regular = [each["name"] for each in pod_worker.app_containers(runner.pod)]
-    target = TargetPod(node, runner, injection.settings.get("containers") or regular)
+    target = TargetPod(node, runner, containers or regular)
     for name in target.names:
         if name not in known:
             raise ActorError(f"{target} has no container {name!r}; it has: {', '.join(known)}")
-    if not target.running():
-        names = ", ".join(target.names)
-        raise ActorError(f"no selected container of {target} ({names}) is running; wait for one")
     return target
 
 

@@ -80,7 +80,7 @@ def _settings(injection: Injection, volume_path: str) -> Json:
         text = "set a delay, errno, freeSpace, attributes or mistake"
         raise ActorError(f"the I/O fault has no effect; {text}")
     path, share = (
-        _glob(given.get("path") or "", volume_path),
+        checked_glob(given.get("path") or "", volume_path),
         number(injection, "share", 1e-6, 1, 1),
     )
     return effects | {
@@ -97,7 +97,7 @@ def _methods(names: list[str]) -> list[str]:
     return usable
 
 
-def _glob(glob: str, volume_path: str) -> str:
+def checked_glob(glob: str, volume_path: str) -> str:
     literal = re.split(r"[*?[]", glob)[0]
     is_above = literal != glob and volume_path.startswith(literal)
     if glob and not is_above and not f"{literal}/".startswith(f"{volume_path}/"):

@@ -77,7 +77,8 @@ class PodLinkFaults:
             )
         try:
             settings = read(PodLinksSettings, injection.settings)
-            return node, PacketRule(settings, _links(node, settings.pods), injection.observed)
+            links = _links(node, settings.pods)
+            return node, PacketRule(settings, links, injection.observed, _link_name)
         except ValueError as error:
             raise ActorError(f"cannot impair the links of pods: {error}") from error
 
@@ -142,6 +143,13 @@ def _links(node: NodeNetwork, pods: Iterable[str]) -> dict[bytes, int]:
     if not links:
         raise ValueError(f"no running pod of this node has one of the addresses {list(pods)}")
     return links
+
+
+def _link_name(index: int) -> str:
+    try:
+        return socket.if_indextoname(index)
+    except OSError:  # The link was just removed.
+        return str(index)
 
 
 def _families(links: Mapping[bytes, int]) -> set[Family]:

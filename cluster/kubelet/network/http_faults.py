@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+import contextlib
+import os
 from ipaddress import ip_address
 from weakref import WeakValueDictionary
 
 from actors.errors import ActorError
 from actors.injection import Fault, Injection, Undo
 from actors.seams import Randomness
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from cluster.kubelet.network import namespaces, pod_networks
 from cluster.kubelet.network.http_interceptor import Interceptor, table_content
 from cluster.kubelet.network.http_rules import HttpRule
@@ -24,8 +25,8 @@ class PodHttpFaults:
 
     def __init__(self, data_dir: str, randomness: Randomness) -> None:
         self._data_dir, self._randomness = data_dir, randomness
-        self._interceptors: dict[tuple[str, int], Interceptor] = {}
-        self._changing: WeakValueDictionary[tuple[str, int], asyncio.Lock] = WeakValueDictionary()
+        self._interceptors: dict[tuple[int, int], Interceptor] = {}
+        self._changing: WeakValueDictionary[tuple[int, int], asyncio.Lock] = WeakValueDictionary()
         self._tasks = Tasks()
 
     def fault(self) -> Fault:
@@ -62,7 +63,20 @@ class PodHttpFaults:
 
     async def _begin(self, injection: Injection) -> Undo:
         rule, path = self._prepare(injection)
-        key = path, rule.settings.port
+        namespace, is_over = _namespace_id(path), asyncio.Event()
+        await self._add(injection, rule, path, namespace)
+        following = self._tasks.run(
+            "HTTP fault", self._follow(injection, rule, path, namespace, is_over), path
+        )
+
+        async def end() -> None:
+            is_over.set()
+            await asyncio.wait([following])
+
+        return end
+
+    async def _add(self, injection: Injection, rule: HttpRule, path: str, namespace: int) -> None:
+        key = namespace, rule.settings.port
         async with self._changing.setdefault(key, asyncio.Lock()):
             interceptor = self._interceptors.get(key) or Interceptor(
                 path, rule.settings.addresses, rule.settings.port, self._randomness
@@ -74,33 +88,49 @@ class PodHttpFaults:
                 except OSError as error:
                     raise _refusal(injection, str(error)) from error
                 self._interceptors[key] = interceptor
-        deleted = self._tasks.run("HTTP fault", self._end_with_pod(interceptor, rule), path)
-        return partial(self._end, interceptor, rule, deleted)
 
-    async def _end_with_pod(self, interceptor: Interceptor, rule: HttpRule) -> None:
-        """Remove the fault when its pod is deleted.
-
-        Otherwise, the proxy's sockets would keep the pod's network namespace alive.
-        """
-        while namespaces.is_held(interceptor.path):  # noqa: ASYNC110
-            await asyncio.sleep(_POLL_S)
-        await self._remove(interceptor, rule)
-
-    async def _end(
-        self, interceptor: Interceptor, rule: HttpRule, watching: asyncio.Task[None]
+    async def _follow(
+        self,
+        injection: Injection,
+        rule: HttpRule,
+        path: str,
+        namespace: int,
+        is_over: asyncio.Event,
     ) -> None:
-        if rule in interceptor.rules:
-            watching.cancel()
-            await self._remove(interceptor, rule)
-        await asyncio.wait([watching])
+        """Keep the rule in the pod's current network namespace, which a power cut replaces.
 
-    async def _remove(self, interceptor: Interceptor, rule: HttpRule) -> None:
+        The proxy's sockets would keep a former namespace alive.
+        """
+        while not is_over.is_set():
+            with contextlib.suppress(TimeoutError):
+                await wait_for(is_over.wait(), _POLL_S)
+            current = 0 if is_over.is_set() else _namespace_id(path)
+            if current == namespace:
+                continue
+            if namespace:
+                await self._remove(rule, namespace)
+            if namespace := current:
+                try:
+                    await self._add(injection, rule, path, namespace)
+                except ActorError as error:
+                    injection.warn(str(error))
+                    return
+
+    async def _remove(self, rule: HttpRule, namespace: int) -> None:
+        key = namespace, rule.settings.port
+        interceptor = self._interceptors[key]
         interceptor.rules.pop(rule).set()
-        key = interceptor.path, rule.settings.port
         async with self._changing.setdefault(key, asyncio.Lock()):
             if not interceptor.rules and self._interceptors.get(key) is interceptor:
                 del self._interceptors[key]
                 await interceptor.stop()
+
+
+def _namespace_id(path: str) -> int:
+    """Return the inode of the namespace that is mounted at `path`, or 0."""
+    with contextlib.suppress(FileNotFoundError):
+        return os.stat(path).st_ino if namespaces.is_held(path) else 0
+    return 0
 
 
 def _refusal(injection: Injection, cause: str) -> ActorError:

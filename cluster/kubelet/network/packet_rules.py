@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 
@@ -84,13 +84,20 @@ class PacketRule:
     """The state of one injected network fault. An invalid peer raises ValueError.
 
     `links` maps the packed IP address of each target pod to the index of its network interface. A
-    later pod with the same address has a different interface, and so is not affected.
+    later pod with the same address has a different interface, and so is not affected. After a
+    power cut, a pod has a new interface with the same name, which `name_of` looks up by index.
     """
 
     def __init__(
-        self, settings: PodLinksSettings, links: Mapping[bytes, int], observed: Evidence
+        self,
+        settings: PodLinksSettings,
+        links: Mapping[bytes, int],
+        observed: Evidence,
+        name_of: Callable[[int], str] = str,
     ) -> None:
-        self.settings, self.links, self.observed = settings, links, observed
+        self.settings, self.links, self.observed = settings, dict(links), observed
+        self._name_of = name_of
+        self._link_names = {pod: name_of(link) for pod, link in links.items()}
         self._peers: dict[tuple[int, int], set[int]] = defaultdict(set)
         for peer in (ip_network(each, strict=False) for each in settings.peers):
             host_bits = peer.max_prefixlen - peer.prefixlen
@@ -109,6 +116,9 @@ class PacketRule:
         """
         inward = packet.hook == POSTROUTING
         pod = packet.header.destination if inward else packet.header.source
+        is_new_link = self.links.get(pod, packet.link) != packet.link
+        if is_new_link and self._name_of(packet.link) == self._link_names[pod]:
+            self.links[pod] = packet.link
         return (pod, inward) if self.links.get(pod) == packet.link else None
 
     def lane(self, packet: Packet) -> Lane | None:

@@ -38,7 +38,7 @@ from cluster.kubelet.pods.pod_worker import Decision, Kill, ObservedPod, Start, 
 from cluster.kubelet.pods.sandbox import AddressesExhausted
 from cluster.kubelet.probing.handlers import Target
 from cluster.kubelet.probing.prober import ContainerProber
-from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes import power_loss, records
 from cluster.kubelet.runtimes.base import Container, RuntimeFailure, SandboxFailure
 from cluster.kubelet.stats.probe_results import ProbeResults
 from cluster.machinery.meta import Object
@@ -73,6 +73,7 @@ class PodRunner:
         self._status: Object = {}
         self._failures: dict[str, StartFailure] = {}
         self._holds: list[Sequence[str]] = []
+        self._has_lost_power = power_loss.is_marked(node.data_dir, self.uid)
         self._backoffs: dict[str, Backoff] = {}
         self._probers: dict[str, ContainerProber] = {}
         self.probe_results = ProbeResults()
@@ -180,6 +181,11 @@ class PodRunner:
         self.wake()
         return release
 
+    def cut_power(self) -> Callable[[], None]:
+        """Like `hold`, for all containers of a pod that `power_loss` has marked."""
+        self._has_lost_power = power_loss.is_marked(self._node.data_dir, self.uid)
+        return self.hold([each["name"] for each in pod_worker.all_containers(self.pod)])
+
     def warn(self, reason: str, message: str, container: str) -> None:
         self._event("Warning", reason, message, container)
 
@@ -267,6 +273,8 @@ class PodRunner:
         await self._resize()
         self._kill_held()
         pod, decision = self._decide()
+        if decision.starts_containers and power_loss.is_marked(self._node.data_dir, self.uid):
+            return await self._restore_power(pod)
         if await self._must_initialize_again(pod, decision):
             self._records.record(self._records.intent.with_next_generation())
             return 0.0
@@ -306,6 +314,20 @@ class PodRunner:
             self._records.record(decision.intent)
         return pod, decision
 
+    async def _restore_power(self, pod: Object) -> float:
+        """Remove what a simulated power cut destroys, and return the delay of the next sync."""
+        node = self._node
+        running = [each for each in node.runtime.containers(self.uid) if each.running]
+        await asyncio.gather(*(node.runtime.end(each.container_id, 0) for each in running))
+        await asyncio.to_thread(power_loss.remove_remains, node.data_dir, self.uid)
+        await node.runtime.stop_pod(self.uid)
+        await node.volumes.restore_power(pod)
+        if pod_worker.init_containers(pod):
+            self._records.record(self._records.intent.with_next_generation())
+        power_loss.unmark(node.data_dir, self.uid)
+        self._has_lost_power = False
+        return 0.0
+
     async def _must_initialize_again(self, pod: Object, decision: Decision) -> bool:
         """Whether a container is about to start without the sandbox that was prepared for it."""
         if not pod_worker.init_containers(pod) or not decision.starts_containers:
@@ -328,7 +350,10 @@ class PodRunner:
         self._records.record(self._observed().intent.with_kill(container, reason, deadline_s))
 
     def _kill_held(self) -> None:
-        for name in {name for names in self._holds for name in names}:
+        held = {name for names in self._holds for name in names}
+        if self._has_lost_power:  # A frozen container must die even if its hold is over.
+            held.update(each["name"] for each in pod_worker.all_containers(self.pod))
+        for name in held:
             for each in self.containers(name):
                 if each.running:
                     self._record_kill(each, KillReason.FAULT, 0.0)

@@ -15,9 +15,10 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from actors import state_files
+from actors.injection import Evidence
 from cluster.kubelet.cgroups import detection
 from cluster.kubelet.network import node_network, pod_networks
-from cluster.kubelet.runtimes import launcher, pod_directories, records, root_copies
+from cluster.kubelet.runtimes import launcher, pod_directories, power_loss, records, root_copies
 from cluster.kubelet.runtimes.helpers import external, linux
 from cluster.kubelet.runtimes.helpers.shim import KILL_NOW
 from cluster.kubelet.runtimes.host_mounts import mounts
@@ -136,11 +137,22 @@ def power_off(data_dir: str) -> int:
     return _managed(data_dir, remove=False) + _kill_all(data_dir)
 
 
-def cut_power(data_dir: str, unsynced: str) -> None:
-    """Kill the node's processes, and Discard, Tear or Keep their writes to prepared volumes."""
-    power_off(data_dir)
-    if unsynced != "Keep":
-        prepared.discard_unsynced(data_dir, torn=unsynced == "Tear")
+def cut_power(data_dir: str, unsynced: str, connections: str = "Drop") -> Evidence:
+    """Complete a node's power cut, which a responsive kubelet has begun by freezing its pods.
+
+    The arguments are the fields of a fault's `powerOff`.
+    """
+    uids = records.pod_uids(data_dir)
+    power_loss.mark(data_dir)
+    try:
+        for uid in uids:
+            power_loss.mark(data_dir, uid)
+            if connections == "Drop":
+                power_loss.disconnect(data_dir, uid)
+        power_off(data_dir)
+        return prepared.cut_power(data_dir, uids, unsynced)
+    finally:
+        power_loss.unmark(data_dir)
 
 
 def _thaw(data_dir: str) -> None:
@@ -193,7 +205,7 @@ def kill_container(folder: str) -> int:
     found: list[records.Process] = []
     for process in (records.process_of(folder), records.init_of(folder)):
         if process is not None and process.is_alive() and process not in found:
-            found += [process, *_stop_family(process.pid)]
+            found += [process, *stop_family(process.pid)]
     # proot comes last, because its tracees would otherwise continue on the host's paths.
     tracer = (records.read_json(folder, "init.json") or {}).get("tracer")
     _kill(sorted(found, key=lambda process: process.pid == tracer))
@@ -210,7 +222,7 @@ def _kill_all(data_dir: str) -> int:
     strays = _find_processes(_is_marked, data_dir)
     if not all(map(records.process_of, folders)):
         for helper in _find_processes(_is_helper, data_dir):
-            strays += [helper, *_stop_family(helper.pid)]
+            strays += [helper, *stop_family(helper.pid)]
     _kill(strays)
     _wait_gone(strays)
     groups = detection.recorded(data_dir)
@@ -218,7 +230,7 @@ def _kill_all(data_dir: str) -> int:
     return killed + len(strays) + last
 
 
-def _stop_family(pid: int) -> list[records.Process]:
+def stop_family(pid: int) -> list[records.Process]:
     """Stop a process and its descendants, so that none forks unseen, and list the descendants."""
     found, parents = [], [pid]
     while parents:

@@ -13,6 +13,7 @@ from typing import Protocol, runtime_checkable
 from actors import prometheus
 from cluster.client import Client
 from cluster.kubelet.containers.environment import ConfigError, expand
+from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.stats.snapshot import VolumeUsage
 from cluster.kubelet.volumes import (
@@ -126,6 +127,21 @@ class VolumeManager:
         """Return the directory of a volume that is prepared for disk faults, or ""."""
         directory = prepared.directory(self._data_dir, uid, name) if self._prepared else ""
         return directory if directory in self._prepared else ""
+
+    def writable_path(self, uid: str, name: str) -> str:
+        """Return the real path of a volume that its pod may write, or ""."""
+        placed = self._placements.get(uid, name)
+        return os.path.realpath(placed.path) if placed and not placed.read_only else ""
+
+    async def restore_power(self, pod: Object) -> None:
+        """Empty a pod's memory volumes after a simulated power cut. Raises OSError."""
+        uid = pod["metadata"]["uid"]
+        await asyncio.to_thread(mounting.unmount, self._sub_paths(uid))  # A subPath may be gone.
+        await asyncio.to_thread(prepared.set_writeback, self._data_dir, [uid], enabled=True)
+        for volume in pod["spec"].get("volumes") or ():
+            path = self.writable_path(uid, volume["name"])
+            if path and (volume.get("emptyDir") or {}).get("medium") == "Memory":
+                await asyncio.to_thread(_empty, path)
 
     async def _serve_if_prepared(self, uid: str, name: str) -> None:
         if self.prepared_directory(uid, name) and (placed := self._placements.get(uid, name)):
@@ -388,6 +404,15 @@ class VolumeManager:
         """Return the handles of a plugin's volumes that any pod has mounted."""
         found = (placed for placed in self._placements.all() if placed.plugin == plugin)
         return {str(placed.details.get("handle")) for placed in found}
+
+
+def _empty(directory: str) -> None:
+    for entry in [*os.scandir(directory)] if os.path.isdir(directory) else ():
+        if entry.is_dir(follow_symlinks=False):
+            mounting.unmount(entry.path)  # A privileged container may have mounted a disk there.
+            records.remove_tree(entry.path)
+        else:
+            os.unlink(entry.path)
 
 
 def _part(root: str, text: str, name: str, place: str) -> str:

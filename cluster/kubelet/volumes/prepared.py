@@ -13,11 +13,16 @@ import importlib.util
 import os
 import shutil
 import subprocess
+import time
+from collections import Counter
+from collections.abc import Sequence
 
+from actors.injection import Evidence
 from cluster.kubelet.faults import helper_pool
 from cluster.kubelet.faults.helpers import volume_control
 from cluster.kubelet.runtimes import isolation
 from cluster.kubelet.volumes import mounting
+from cluster.machinery import disk_faults
 from cluster.machinery.meta import Object
 
 _START_TIMEOUT_S = 60.0
@@ -89,11 +94,36 @@ def serve(source: str, directory: str) -> None:
         raise OSError(f"failed to start the volume's file server: {cause}") from None
 
 
-def discard_unsynced(data_dir: str, pod_uid: str = "*", *, torn: bool) -> int:
-    """Discard the unsynced writes of stopped containers, and return their size in bytes."""
-    request = {"discard": True, "torn": torn}
-    mounted = (d for d in directories(data_dir, pod_uid) if mounting.is_mounted(mount_point(d)))
-    return sum(volume_control.request(each, request) for each in mounted)
+def _mounted(data_dir: str, pod_uids: Sequence[str]) -> list[str]:
+    every = (each for uid in pod_uids for each in directories(data_dir, uid))
+    return [each for each in every if mounting.is_mounted(mount_point(each))]
+
+
+def set_writeback(data_dir: str, pod_uids: Sequence[str], *, enabled: bool) -> None:
+    """Stop or resume the writeback of the pods' volumes. `cut_power` reports a failed server."""
+    for each in _mounted(data_dir, pod_uids):
+        with contextlib.suppress(OSError):
+            volume_control.request(each, {"rules": {}, "power": enabled})
+
+
+def cut_power(data_dir: str, pod_uids: Sequence[str], unsynced: str) -> Evidence:
+    """Discard, Tear or Keep the unsynced writes of stopped pods, and describe the losses."""
+    mounted = _mounted(data_dir, pod_uids)
+    totals = Counter({disk_faults.PREPARED_VOLUMES: len(mounted)})
+    files, names = Counter[str](), Counter[str]()
+    for each in mounted if unsynced != "Keep" else ():
+        volume = os.path.basename(each)
+        losses = volume_control.request(each, {"discard": True, "torn": unsynced == "Tear"})
+        if isinstance(losses, int):
+            raise OSError(f"an older release serves the volume {volume}; recreate its pod")
+        totals["unsynced bytes discarded"] += losses["bytes"]
+        totals["directory changes undone"] += losses["changes"]
+        files.update({f"bytes of {volume}{path}": size for path, size in losses["files"].items()})
+        names.update(f"changes of the name {volume}{path}" for path in losses["names"])
+    if names:
+        time.sleep(volume_control.NAME_CACHE_S)
+    most = volume_control.NAMED_FILES_MAX
+    return dict([*totals.items(), *files.most_common(most), *names.most_common(most)])
 
 
 def stop_all(data_dir: str, pod_uid: str = "*") -> None:

@@ -23,8 +23,8 @@ from typing import Any
 
 from .clients import Clients
 from .clock import clock_id
-from .open_loop import OpenLoop
 from .jobs import Jobs
+from .open_loop import OpenLoop
 
 
 def _verbs(settings: dict[str, Any], pod: int, directory: Path, jobs: Jobs) -> dict[str, Any]:

@@ -63,13 +63,14 @@ class Clients:
         used = self.journal.initial_bytes and self.journal.initial_bytes + _VALUES_IN_FLIGHT_MAX
         self._values = itertools.count(used * settings["pods"] + pod + 1, settings["pods"])
         self._started = directory / "started"
-        self._stopping = threading.Event()
+        self._stopping, self._has_result = threading.Event(), threading.Event()
         self._threads: list[threading.Thread] = []
         self._problem = ""
         if self._started.exists():
             self.start()
 
     def start(self) -> None:
+        """Start the clients, and give them the time for a first result before a fault begins."""
         if not self._started.exists():
             self._started.touch()
         if not self._threads:
@@ -78,6 +79,7 @@ class Clients:
                 thread = threading.Thread(target=self._run, args=(number, started_s), daemon=True)
                 self._threads.append(thread)
                 thread.start()
+            self._has_result.wait(self._settings["timeout_s"])
 
     def stop(self) -> str:
         """Wait for the operations in progress. Return the cause if a client stopped early."""
@@ -105,7 +107,9 @@ class Clients:
         endpoint = settings["endpoints"][number % len(settings["endpoints"])]
         return Session(partial(create, endpoint, **settings["options"]), settings["prefix"])
 
-    def _take_part(self, task: str, number: int, keys: list[str], timeout_s: float) -> list[list[Any]]:
+    def _take_part(
+        self, task: str, number: int, keys: list[str], timeout_s: float
+    ) -> list[list[Any]]:
         session, operations = self._session(number, timeout_s), []
 
         def call(function: str, *arguments: Any) -> Completion:
@@ -115,7 +119,9 @@ class Clients:
             completion = session.call(function, arguments, timeout_s)
             if task == "write":
                 self.journal.complete(entry, *completion)
-            operations.append([number, function, arguments, invoked_s, time.monotonic(), completion])
+            operations.append(
+                [number, function, arguments, invoked_s, time.monotonic(), completion]
+            )
             return completion
 
         generator = GENERATORS[self._settings["kind"]](self._settings, number, self._values, call)
@@ -138,6 +144,8 @@ class Clients:
             operation = self.journal.invoke(number, function, arguments, is_probe=False)
             completion = session.call(function, arguments, settings["timeout_s"])
             self.journal.complete(operation, *completion)
+            if not completion.error:
+                self._has_result.set()
             return completion
 
         generator = GENERATORS[settings["kind"]](settings, number, self._values, call)

@@ -1,7 +1,7 @@
 """Records operations in a file that survives a restart of the container.
 
 An invocation is the line `["invoked", number, time, client, function, arguments, is_probe]`. It is
-written before the operation begins. A completion is `[outcome, number, time, result, error, cause]`.
+written before the call begins. A completion is `[outcome, number, time, result, error, cause]`.
 """
 
 from __future__ import annotations

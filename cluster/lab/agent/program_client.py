@@ -47,7 +47,9 @@ class ProgramClient:
             response = json.loads(line)
             outcome = response["outcome"]
         except (ValueError, KeyError, TypeError):
-            raise InvalidResponse(f"expected a JSON object with an outcome, found {line!r}") from None
+            raise InvalidResponse(
+                f"expected a JSON object with an outcome, found {line!r}"
+            ) from None
         if outcome == "ok":
             return response.get("result")
         raise (Rejected if outcome == "failed" else OSError)(response.get("error", outcome))

@@ -52,7 +52,9 @@ class Session:
     def call(self, function: str, arguments: Sequence[Any], timeout_s: float) -> Completion:
         if self._connection is None:
             if not self._slots.acquire(timeout=timeout_s):
-                return Completion("failed", None, "too many earlier calls have not returned", "timeout")
+                return Completion(
+                    "failed", None, "too many earlier calls have not returned", "timeout"
+                )
             self._connection = _Connection(self._connect, self._slots.release)
             connected = self._connection.wait(timeout_s)
             if connected.error:

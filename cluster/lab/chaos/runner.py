@@ -38,6 +38,7 @@ from cluster.lab.results import summaries
 from cluster.lab.results.claims import Claim
 from cluster.lab.results.records import Judgement, LeaderRecord, Progress
 from cluster.lab.results.runs import Run
+from cluster.machinery.disk_faults import PREPARED_VOLUMES
 from cluster.machinery.status import ApiError
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError
@@ -164,6 +165,7 @@ class Runner:
         seen.faults = [occurrence.summary() for occurrence in self.occurrences]
         if failures := [failure for each in self.occurrences for failure in each.failures]:
             seen.claims.append(Claim("the assertions of the steps held", counterexamples=failures))
+        seen.has_prepared_volumes = any(PREPARED_VOLUMES in f["evidence"] for f in seen.faults)
         seen.checks = [monitor.history.summary() for monitor in self.monitors]
         for row, monitor in zip(seen.checks, self.monitors, strict=True):
             if not (seen.interrupted or seen.stopped):
@@ -223,8 +225,7 @@ class Runner:
         stack.push_async_callback(self._tasks.stop)
         if self._load:
             await self._load.start(self._tasks)
-        for clients in self._clients:
-            await clients.start()
+        await together(clients.start() for clients in self._clients)
         return workloads
 
     async def _verify_cluster(self) -> None:
@@ -348,6 +349,8 @@ class Runner:
             await self._actions.do(occurrence)
             for monitor in disturbed:
                 monitor.expects_reset = False
+            if self._experiment.tests_application:
+                occurrence.incomplete += occurrence.incomplete_in_pods
             for each in self._unprepared:  # A kubelet that has lost its power cannot warn.
                 if each.fault is fault and each.node in occurrence.targets:
                     occurrence.incomplete.append(f"{each.node}: {each.warning}")

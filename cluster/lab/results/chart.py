@@ -266,13 +266,17 @@ class Chart:
     def _plot(self, title: str, unit: str, series: Series, kind: str) -> Html:
         return _lane(title, unit, (self._bands(), self._bars(series, kind, "")), "plot")
 
-    def _bars(self, series: Series, kind: str, unit: str, layers: Sequence[tuple[str, Series]] = ()) -> Html:
+    def _bars(
+        self, series: Series, kind: str, unit: str, layers: Sequence[tuple[str, Series]] = ()
+    ) -> Html:
         """Draw a bar chart on a linear scale from 0. `layers` divide the bars by CSS class."""
         if not series:
             return Html()
         highest = max(1, *(value for _, value in series))
         top = _round_up(highest, [n * 10 ** int(math.log10(highest)) for n in (1, 2, 4, 6, 8, 10)])
-        paths = [tag(f"path.{name}", d=self._path(each, top)) for name, each in layers or [("", series)]]
+        paths = [
+            tag(f"path.{name}", d=self._path(each, top)) for name, each in layers or [("", series)]
+        ]
         svg = tag(
             "svg", paths, viewBox=f"0 0 {self._seconds:g} {top:g}", preserveAspectRatio="none"
         )

@@ -147,12 +147,12 @@ class SimulatedComponents:
         holder = (found.get("spec") or {}).get("holderIdentity") or ""
         return bool(holder.partition("_")[0] == machine)
 
-    async def kill(self, name: str, for_s: float, *, power_off: str) -> None:
+    async def kill(self, name: str, for_s: float, *, power_off: Mapping[str, str]) -> None:
         store, other = ("power_loss", "power_off") if power_off else ("kill", "kill")
         await self._break(name, store if name in self._members else other, for_s)
 
     async def restart(self, name: str) -> None:
-        await self.kill(name, RESTART_S, power_off="")
+        await self.kill(name, RESTART_S, power_off={})
         await asyncio.sleep(2 * RESTART_S)
 
     async def _break(self, name: str, kind: str, for_s: float) -> None:

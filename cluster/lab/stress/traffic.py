@@ -19,8 +19,8 @@ from actors.placement import Machine
 from cluster.kubelet.simulated.nodes import FLEET
 from cluster.lab.chaos.consistency import manifests
 from cluster.lab.chaos.consistency.client_pod import RETRY_S, ClientPod, WorkloadError
-from cluster.lab.chaos.consistency.spec import LABEL
 from cluster.lab.chaos.consistency.phases import CONNECT_S
+from cluster.lab.chaos.consistency.spec import LABEL
 from cluster.lab.chaos.consistency.workload_run import together
 from cluster.lab.stress import ray_generators
 from cluster.lab.stress.load import NAMESPACE

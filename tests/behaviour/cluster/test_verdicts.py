@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import json
 import os
 import random
 import re
+import select
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -198,6 +201,8 @@ EVERY_ACTION = [
     {"action": "SwitchOffHost", "target": NODE},
     {"action": "UnplugHost", "target": NODE},
     {"action": "DeletePod", "target": pods("web")},
+    {"action": "Corrupt", "target": pods("web"), "corrupt": {"volumePath": "/data"}},
+    {"action": "PowerOff", "target": pods("web")},
     {"action": "EvictPod", "target": pods("web")},
 ]  # fmt: skip
 IN_PODS = {
@@ -420,3 +425,39 @@ def test_the_tutorial_finds_two_weaknesses_and_passes_once_they_are_fixed(shop: 
         assert outages("-o", "json", "--repeat", "2") == ("Passed", [0, 0])
     finally:
         shop.kubectl("delete", "namespace", "shop", "--wait=false")
+
+
+@pytest.mark.needs("pod-networks")
+@pytest.mark.parametrize("of_nodes", [False, pytest.param(True, marks=pytest.mark.more)])
+def test_the_peers_of_pods_without_power_notice_nothing_until_they_send(
+    shop: Cluster, of_nodes: bool
+) -> None:
+    start_pods(shop, *(names := ["dark-0", "dark-1"]))
+    victims = shop.get("pods", "-n", SHOP, *names)["items"]
+    target = {"kind": "node"} if of_nodes else {"pods": {"namespace": SHOP, "names": names}}
+    cut = {"action": "PowerOff", "powerOff": {"unsynced": "Keep"}, "for": "0s"}
+    checks = [check(name, longestOutage="10m", timeout="2s") for name in names]
+    with contextlib.ExitStack() as stack:
+        stack.callback(shop.kubectl, "delete", "pods,services", "-n", SHOP, *names)
+        addresses = [(pod["status"]["podIP"], 8080) for pod in victims]
+        peers = [stack.enter_context(socket.create_connection(a, seconds())) for a in addresses]
+        [result] = perform(
+            shop, document(cut | {"target": target | {"percent": 100}}, checks=checks)
+        )
+        assert result["verdict"] == "Passed", result["reasons"]
+        assert select.select(peers, [], [], 0)[0] == []
+        for peer in peers:
+            peer.send(b"GET")
+            with pytest.raises(ConnectionResetError):
+                peer.recv(1)
+
+
+@pytest.mark.more
+@pytest.mark.needs("pod-networks")
+@pytest.mark.parametrize("name", ["cut", "http"])
+def test_a_fault_in_the_traffic_of_a_pod_outlasts_its_power_cut(shop: Cluster, name: str) -> None:
+    cut = {"action": "PowerOff", "powerOff": {"unsynced": "Keep"}, "after": "2s", "for": "0s"}
+    faults = (each | {"target": pods("web")} for each in (IN_PODS[name] | {"for": "20s"}, cut))
+    checks = [check("web", longestOutage="10m", timeout="1s")]
+    [result] = perform(shop, document(*faults, checks=checks, duration="3s"))
+    assert result["checks"][0]["outages"][-1]["untilSeconds"] > 19

@@ -100,7 +100,7 @@ class FaultyPod:
     ) -> str:
         """Return the injection's ID."""
         pod = {"namespace": "default", "name": "target", "uid": self.uid}
-        settings = {"pod": pod, "containers": []} | settings
+        settings = {"pod": pod, "pods": [pod], "containers": [], "connections": "Drop"} | settings
         injection = Injection(fault, settings, for_s, uuid.uuid4().hex, dry_run)
         await inject(system_seams(), injection, self.rig.kubelet.faults())
         return injection.id

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 from typing import Any
 
@@ -15,7 +16,8 @@ from cluster.machinery import disk_faults
 
 pytestmark = pytest.mark.needs("mounts", "fuse", "cgroups")
 WRITE_AND_SYNC = """
-cd /data; for f in appended dsync fsync mapped msync overwritten; do printf old >$f; done; sync -f .
+cd /data; for f in appended dsync fsync mapped msync overwritten replaced; do printf old >$f; done
+rm -f created; sync -f .
 """
 WRITE_IN_MANY_WAYS = """
 import mmap, os
@@ -31,9 +33,23 @@ with mmap.mmap(write("msync", b"", os.O_APPEND), 3) as page:
 mmap.mmap(write("mapped", b""), 3)[:] = b"new"
 write("appended", b"new", os.O_APPEND)
 write("overwritten", b"new")
-write("temporary", b"new"); os.rename("temporary", "renamed")
+os.fsync(write("temporary", b"new")); os.rename("temporary", "published")
+os.fsync(os.open(".", os.O_RDONLY))
+os.fsync(write("temporary", b"new")); os.rename("temporary", "replaced")
+write("created", b"new")
 """
-AFTER_POWER_CUT = "appended=old dsync=new fsync=new mapped=old msync=new overwritten=old renamed="
+AFTER_POWER_CUT = (
+    "appended=old dsync=new fsync=new mapped=old msync=new overwritten=old "
+    "published=new replaced=old temporary=new"
+)
+FAIL_TO_SYNC = """
+import ctypes, os, time
+fsync, names = ctypes.CDLL(None).fsync, ("reopened", "retried", "rewritten")
+files = [os.open(f"/data/{name}", os.O_WRONLY | os.O_CREAT) for name in names]
+for file in files: os.write(file, b"new"); fsync(file)
+while fsync(files[1]): time.sleep(0.05)
+os.pwrite(files[2], b"new", 0); fsync(files[2])
+"""
 USE_AN_OPEN_FILE = """
 import os, signal, sys, time
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
@@ -85,6 +101,28 @@ def test_a_power_cut_discards_exactly_what_was_not_synced(rig: Rig) -> None:
         assert "=old " not in await cut("Keep")
         await pod.delete()
         await comes_true(lambda: not mounting.below(str(rig.data_dir / "pods")))
+
+    with_pod(rig, test)
+
+
+def test_a_failed_fsync_loses_writes_only_if_it_is_retried_without_them(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        async def cut() -> bool:  # A writeback just before the failure saves the data.
+            await pod.shell("rm -f /data/*")
+            fault = await pod.inject(
+                "pod-io", volume_path="/data", methods=["fsync"], errno=errno.EIO
+            )
+            writing = asyncio.ensure_future(pod.execute("python3", "-Sc", FAIL_TO_SYNC))
+            await pod.observes(fault, "operations failed", 3)
+            await pod.heal(fault)
+            await writing
+            assert await pod.shell("sync /data/*; cat /data/*") == "newnewnew"
+            evidence = await pod.evidence(await restarted(pod, "pod-power-off", unsynced="Discard"))
+            return evidence.get("bytes of data/retried") == 3
+
+        await create(pod)
+        assert await cut() or await cut()
+        assert await pod.shell("cat /data/*") == "new\0\0\0new"
 
     with_pod(rig, test)
 

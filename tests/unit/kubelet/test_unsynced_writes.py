@@ -19,7 +19,9 @@ def test_each_sector_has_its_synced_or_its_latest_content(tmp_path: Path, torn: 
         log, descriptor, synced = UnsyncedWrites(descriptors), file.fileno(), b""
         for step in rng.choices(["write", "sync", "truncate", "cut"], [6, 1, 1, 1], k=2000):
             if step == "write":
-                log.write(descriptor, rng.randbytes(rng.randint(1, 6000)), rng.randrange(20_000))
+                log.write(
+                    descriptor, rng.randbytes(rng.randint(1, 6000)), rng.randrange(20_000), ""
+                )
             elif step == "sync":
                 log.forget(path.stat())
                 synced = path.read_bytes()

@@ -140,10 +140,7 @@ class Passthrough:
         status = os.lstat(path) if os.path.lexists(path) else None
         yield
         if status is not None and status.st_nlink == 1:
-            self._deleted(path, status)
-
-    def _deleted(self, path: str, status: os.stat_result) -> None:
-        self._rules.allocate(path, -_space(status.st_size))
+            self._rules.allocate(path, -_space(status.st_size))
 
     def _resize(self, path: str, file: File, size_bytes: int, *, may_shrink: bool = False) -> None:
         """Account for a file's new size. Raises OSError if a fault has filled the volume."""
@@ -165,13 +162,19 @@ class Passthrough:
             self.unlink(old)  # The hidden name stays virtual, so that the client cannot see it.
             self._expect("rename", old)
         else:
-            self._begin("" if self._is_expected("rename", new) else "rename", old)
-            names = _AT_FDCWD, os.fsencode(old), _AT_FDCWD, os.fsencode(new)
-            with contextlib.nullcontext() if flags & _RENAME_EXCHANGE else self._deleting(new):
-                _check(_libc.renameat2(*names, flags))
+            replaces_open_file = self._is_expected("rename", new)
+            self._begin("" if replaces_open_file else "rename", old)
+            self._rename(
+                old, new, flags, is_plain=not (replaces_open_file or flags & _RENAME_EXCHANGE)
+            )
         for descriptor, path in self._paths.copy().items():
             if f"{path}/".startswith(f"{old}/"):
                 self._paths[descriptor] = new + path.removeprefix(old)
+
+    def _rename(self, old: str, new: str, flags: int, *, is_plain: bool) -> None:
+        """Rename a real file. A plain rename is no exchange, and replaces no open file."""
+        with self._deleting(new) if is_plain else contextlib.nullcontext():
+            _check(_libc.renameat2(_AT_FDCWD, os.fsencode(old), _AT_FDCWD, os.fsencode(new), flags))
 
     @contextlib.contextmanager
     def _setattr(self, file: File) -> Iterator[File]:
@@ -227,15 +230,15 @@ class Passthrough:
         self._resize(path, info.fh, offset + len(data))
         data = self._rules.data("write", path, data)
         if not (info.writepage and fcntl(info.fh, F_GETFL) & os.O_APPEND):
-            return self._write(info.fh, data, offset)
+            return self._write(info.fh, data, offset, path)
         # A page of a mapping must not be appended.
         descriptor = os.open(str(info.fh), os.O_WRONLY, dir_fd=self._own_descriptors)
         try:
-            return self._write(descriptor, data, offset)
+            return self._write(descriptor, data, offset, path)
         finally:
             os.close(descriptor)
 
-    def _write(self, descriptor: int, data: bytes, offset: int) -> int:
+    def _write(self, descriptor: int, data: bytes, offset: int, _path: str) -> int:
         return os.pwrite(descriptor, data, offset)
 
     def fallocate(self, _path: None, mode: int, offset: int, size: int, info: Any) -> None:

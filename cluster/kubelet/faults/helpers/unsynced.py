@@ -1,7 +1,7 @@
 """Remembers what files contained at their last sync, so that a power cut can restore that.
 
 Writes go to the real files at once, so only a power cut loses data, and a crash of this process
-does not. Changes to directories and truncations count as durable.
+does not. Truncations count as durable.
 """
 
 from __future__ import annotations
@@ -9,16 +9,21 @@ from __future__ import annotations
 import os
 import random
 import threading
+from collections import Counter
 from dataclasses import dataclass, field
 
 PAGE_BYTES, SECTOR_BYTES = 4096, 512
 _PAGES_MAX, _FILES_MAX = 16_384, 512
 """Beyond these limits the oldest files count as synced, as after the kernel's writeback."""
+_ZEROS_MAX = 16 * PAGE_BYTES
+Extent = tuple[int, bytes]
+"""An offset in a file, and the content from there on."""
 
 
 @dataclass
 class _DirtyFile:
     descriptor: int
+    path: str
     synced_bytes: int
     pages: dict[int, bytes] = field(default_factory=dict)
     """The synced content of each overwritten page, by offset."""
@@ -34,19 +39,21 @@ class UnsyncedWrites:
         self._pages = 0
         self._lock = threading.Lock()
 
-    def write(self, descriptor: int, data: bytes, offset: int) -> int:
+    def write(self, descriptor: int, data: bytes, offset: int, path: str) -> int:
         with self._lock:
             while self._pages > _PAGES_MAX or len(self._files) > _FILES_MAX:
                 self._forget(next(iter(self._files)))
             status = os.fstat(descriptor)
             if status.st_nlink:
-                self._save(descriptor, status, offset, offset + len(data))
+                self._save(descriptor, path, status, offset, offset + len(data))
             return os.pwrite(descriptor, data, offset)
 
-    def _save(self, descriptor: int, status: os.stat_result, start: int, end: int) -> None:
-        if (file := self._files.get(_identity(status))) is None:
+    def _save(
+        self, descriptor: int, path: str, status: os.stat_result, start: int, end: int
+    ) -> None:
+        if (file := self._files.get(identity(status))) is None:
             own = os.open(str(descriptor), os.O_RDWR, dir_fd=self._own_descriptors)
-            file = self._files[_identity(status)] = _DirtyFile(own, status.st_size)
+            file = self._files[identity(status)] = _DirtyFile(own, path, status.st_size)
         if start < file.synced_bytes:
             for offset in range(
                 start - start % PAGE_BYTES, min(end, file.synced_bytes), PAGE_BYTES
@@ -55,39 +62,51 @@ class UnsyncedWrites:
                     file.pages[offset] = os.pread(file.descriptor, PAGE_BYTES, offset)
                     self._pages += 1
 
+    def on_disk(self, status: os.stat_result) -> list[Extent]:
+        """Return the disk's content where a file has unsynced writes."""
+        with self._lock:
+            if (file := self._files.get(identity(status))) is None:
+                return []
+            end = file.synced_bytes
+            extents = [(end, bytes(min(max(0, status.st_size - end), _ZEROS_MAX)))]
+            extents += ((at, page[: end - at]) for at, page in file.pages.items() if at < end)
+            return [(offset, content) for offset, content in extents if content]
+
     def truncated(self, status: os.stat_result) -> None:
         with self._lock:
-            if file := self._files.get(_identity(status)):
+            if file := self._files.get(identity(status)):
                 file.synced_bytes = min(file.synced_bytes, status.st_size)
 
     def forget(self, status: os.stat_result) -> None:
         """Stop tracking a file that was synced or deleted."""
         with self._lock:
-            self._forget(_identity(status))
+            self._forget(identity(status))
 
     def forget_all(self) -> None:
         with self._lock:
-            for identity in [*self._files]:
-                self._forget(identity)
+            for key in [*self._files]:
+                self._forget(key)
 
-    def _forget(self, identity: tuple[int, int]) -> None:
-        if file := self._files.pop(identity, None):
+    def _forget(self, key: tuple[int, int]) -> None:
+        if file := self._files.pop(key, None):
             self._pages -= len(file.pages)
             os.close(file.descriptor)
 
-    def discard(self, tearing: random.Random | None = None) -> int:
-        """Undo the unsynced writes, and return the number of bytes that were discarded.
+    def discard(self, tearing: random.Random | None = None) -> Counter[str]:
+        """Undo the unsynced writes, and return the number of discarded bytes by path.
 
         With `tearing`, each overwritten sector survives with a probability of one half, and so
         does a random number of the sectors that were appended to each file.
         """
+        discarded: Counter[str] = Counter()
         with self._lock:
-            discarded = sum(_restore(file, tearing) for file in self._files.values())
+            for file in self._files.values():
+                discarded[file.path] += _restore(file, tearing)
         self.forget_all()
         return discarded
 
 
-def _identity(status: os.stat_result) -> tuple[int, int]:
+def identity(status: os.stat_result) -> tuple[int, int]:
     return status.st_dev, status.st_ino
 
 

@@ -1,7 +1,8 @@
 """Sends requests to the server of a prepared volume. These functions block and raise OSError.
 
 `{"rules": RULES}` sets the connection's I/O fault rules, and returns their effects since the last
-request. `{"discard": true, "torn": BOOL}` returns the number of unsynced bytes that it discarded.
+request. `{"discard": true, "torn": BOOL}` discards the unsynced writes, and describes them.
+With `"power": BOOL`, a request for rules also stops or resumes the writeback.
 `{"stop": true}` makes the server exit.
 """
 
@@ -17,6 +18,9 @@ from cluster.kubelet.runtimes.helpers.bundle import Json
 
 SOCKET, MOUNT = "control", "mount"
 TIMEOUT_S = 20.0
+NAMED_FILES_MAX = 3
+NAME_CACHE_S = 1
+"""How long the kernel remembers that a name exists."""
 
 
 def connect(directory: str) -> socket.socket:

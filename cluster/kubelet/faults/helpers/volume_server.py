@@ -63,7 +63,11 @@ class _Control:
         if "stop" in request:
             os._exit(0)
         if "discard" in request:
-            return self._files.unsynced.discard(random.Random() if request["torn"] else None)
+            return self._files.discard(random.Random() if request["torn"] else None)
+        if request.get("power"):
+            self._files.restore_power()
+        elif "power" in request:
+            self._files.has_power = False
         keys = {*self._connections[connection], *request["rules"]}
         self._connections[connection] = request["rules"]
         self._rules.replace(

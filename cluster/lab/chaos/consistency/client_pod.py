@@ -7,20 +7,20 @@ import base64
 import itertools
 import math
 import time
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from collections.abc import Callable, Iterable
 from typing import Any
 
 import orjson
 
 from cluster.client import Client, ClientError
 from cluster.lab.agent.clock import clock_id
-from cluster.lab.chaos.consistency.manifests import PORT
 from cluster.lab.chaos.consistency import manifests
+from cluster.lab.chaos.consistency.manifests import PORT
 from cluster.lab.chaos.consistency.spec import Workload
-from cluster.machinery.errors import PatchError
 from cluster.lab.verify.consistency.operations import Operation
+from cluster.machinery.errors import PatchError
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -97,7 +97,11 @@ class ClientPod:
         with await asyncio.to_thread(path.open, "rb") as file:
             for offset in itertools.count(0, _UPLOAD_BYTES):
                 part = file.read(_UPLOAD_BYTES)
-                fields = {"name": path.name, "offset": offset, "data": base64.b64encode(part).decode()}
+                fields = {
+                    "name": path.name,
+                    "offset": offset,
+                    "data": base64.b64encode(part).decode(),
+                }
                 await self._run_job("upload", f"store {path.name}", _PATIENCE_S, **fields)
                 if len(part) < _UPLOAD_BYTES:
                     return
@@ -108,7 +112,7 @@ class ClientPod:
         early_s, late_s = min(self._offsets_s) - begun_s, max(self._offsets_s) - begun_s
         operations = []
         for client, function, arguments, invoked_s, returned_s, completion in rows:
-            details = invoked_s + early_s, returned_s + late_s, *completion, True
+            details: list[Any] = [invoked_s + early_s, returned_s + late_s, *completion, True]
             operations.append(Operation(client, function, arguments, *details))
         return operations
 

@@ -9,6 +9,7 @@ from importlib import resources
 
 from cluster.lab import agent
 from cluster.lab.chaos.consistency.spec import LABEL, Workload
+from cluster.machinery import schema
 from cluster.machinery.meta import Object
 from cluster.machinery.patch import strategic
 
@@ -26,7 +27,9 @@ _RESTRICTED: Object = {
     }
 }
 _REQUESTS = {"cpu": "50m", "memory": "64Mi"}
-_LIMITED: Object = {"resources": {"requests": _REQUESTS, "limits": {"cpu": "500m", "memory": "512Mi"}}}
+_LIMITED: Object = {
+    "resources": {"requests": _REQUESTS, "limits": {"cpu": "500m", "memory": "512Mi"}}
+}
 CONCESSIONS: tuple[Object, ...] = ({}, _RESTRICTED, _LIMITED, _RESTRICTED | _LIMITED)
 """The containers' fields that Pod Security or a quota may demand, in the order to try them."""
 
@@ -89,7 +92,9 @@ def pod(
     if brings_python:
         copy = f"{_ROOT}/python"
         command = [*_python(python_image), "-Bm", "raykube_agent.portable_python", copy]
-        init_containers.append(common | {"name": "python", "image": python_image, "command": command})
+        init_containers.append(
+            common | {"name": "python", "image": python_image, "command": command}
+        )
         python = [f"{copy}/loader", "--library-path", f"{copy}/lib", f"{copy}/bin/python", "-S"]
     container = common | {
         "name": "client",
@@ -115,7 +120,9 @@ def pod(
     template = client.get("podTemplate", {})
     if "serviceAccountName" not in template.get("spec", {}):
         spec["automountServiceAccountToken"] = False
-    manifest = strategic.apply({"metadata": {}, "spec": spec}, template, "io.k8s.api.core.v1.Pod")
+    pod_type = schema.type_for("v1", "Pod")
+    assert pod_type is not None
+    manifest = strategic.apply({"metadata": {}, "spec": spec}, template, pod_type)
     labels = manifest["metadata"].get("labels", {}) | client.get("labels", {})
     labels |= files["metadata"]["labels"] | {LABEL: workload.name}
     manifest["metadata"] |= {"name": workload.pod_name(number), "labels": labels}

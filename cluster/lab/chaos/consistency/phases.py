@@ -108,6 +108,10 @@ class Phases:
                 break
         return {probe.client: probe for probe in probes}
 
+    async def compete(self) -> None:
+        """Try to acquire the lock, which a client may have held since before the faults."""
+        await self._round("write", dict.fromkeys(self._clients, ()), self._timeout_s)
+
     async def write_again(self, within_s: float) -> None:
         """Write until as many endpoints accept writes as before. A failover may change which."""
         within_s, needed = max(within_s, RETRY_MIN_S), len(self.recovery.writable_before)
@@ -166,7 +170,10 @@ class Phases:
                 return
 
     async def _read(
-        self, unread: dict[int, set[str]], latest: dict[tuple[int, str], Operation], timeout_s: float
+        self,
+        unread: dict[int, set[str]],
+        latest: dict[tuple[int, str], Operation],
+        timeout_s: float,
     ) -> None:
         """Move keys from `unread` to `latest`, for as long as the reads make progress."""
         deadline_s, clients = time.monotonic() + _READING_MAX_S, {*unread}

@@ -80,7 +80,9 @@ class WorkloadRun:
         deadline_s = time.monotonic() + recovery_s
         try:
             if workload.kind != "set":  # Only further operations reveal what the faults have left.
-                await phases.await_responses(recovery_s)
+                probes = await phases.await_responses(recovery_s)
+                if workload.kind == "lock" and not all(each.error for each in probes.values()):
+                    await phases.compete()
                 await asyncio.sleep(AFTER_RECOVERY_S)
             problems = await together(pod.call("stop") for pod in self._pods)
             await phases.write_again(deadline_s - time.monotonic())

@@ -24,12 +24,14 @@ def faults(owners: Sequence[Object]) -> Iterator[Object]:
     for owner in owners:
         replicas, group = owner["spec"].get("replicas", 1), _pods_of(owner)
         for fault, variant in _variants(owner):
+            if variant.injector == "files" and replicas < 3:
+                continue  # Only a majority of intact copies can repair the damage.
             if fault["action"] == "Partition" and (replicas > 1 or len(owners) > 1):
                 # Clients still reach the member, which is how a deposed primary accepts writes.
                 fault["to"] = {"pods": {"namespace": meta.namespace(owner)}}
             yield from (fault | {"target": member} for member in _members(owner))
             is_instant = variant.persistence == "once" and isinstance(variant.injector, InKubelet)
-            is_crash = is_instant and fault.keys() == {"action"}
+            is_crash = variant.injector == "power" or (is_instant and fault.keys() == {"action"})
             if is_crash and (replicas > 1 or owner["kind"] == "DaemonSet"):
                 yield fault | {"target": group | {"percent": 100}}
         for shape, fewest in partitions.SIZE_MIN.items():
@@ -44,6 +46,8 @@ def left_out(applicable: Sequence[Object]) -> Iterator[tuple[str, str]]:
             yield name, "not for pods"
         elif isinstance(variant.explored, str):
             yield name, variant.explored
+        elif variant.injector == "files":
+            yield name, "no data volume has three replicas"
         elif EACH_HTTP_PORT in str(variant.explored):
             yield name, "no pod has a port named http, or an HTTP readiness probe"
         else:

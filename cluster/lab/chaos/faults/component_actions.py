@@ -70,6 +70,8 @@ class ComponentActions:
                 await (self._cut_among(names) if self._fault.shape else self._break_links(names))
             case "drain":
                 await self._for_each(names, self._drain)
+            case "kill" if self._variant.process == "exits with its pods":
+                await self._for_all_at_once(names, self._stop)
             case "kill" | "restart":
                 await self._for_each(names, self._stop)
             case unknown:
@@ -81,6 +83,14 @@ class ComponentActions:
                 self._journal(self._fault.action, name)
             await act(name)
             self._injector.hit(name)
+
+    async def _for_all_at_once(
+        self, names: list[str], act: Callable[[str], Awaitable[None]]
+    ) -> None:
+        steps = (self._for_each([name], act) for name in names)
+        for error in await asyncio.gather(*steps, return_exceptions=True):
+            if error is not None:
+                raise error
 
     async def _inject(self, fault: str, name: str) -> None:
         before, hangs = self._components.picture(), self._variant.process == "hangs"
@@ -99,12 +109,12 @@ class ComponentActions:
     async def _stop(self, name: str) -> None:
         if self._injector.dry_run:
             return
-        before = self._components.picture()
+        before, fault = self._components.picture(), self._fault
         if self._variant.injector == "restart":
             await self._components.restart(name)
-        else:
-            unsynced = self._fault.settings.get("unsynced", "")
-            await self._components.kill(name, self._fault.for_s, power_off=unsynced)
+        elif cut := await self._components.kill(name, fault.for_s, power_off=fault.settings):
+            self._injector.observed(name, cut.evidence)
+            self._injector.occurrence.incomplete_in_pods += (f"{name}: {w}" for w in cut.warnings)
         self._observe_processes([name], before)
 
     def _observe_processes(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -36,11 +36,12 @@ class Components(Protocol):
 
     def picture(self) -> Picture: ...
 
-    async def kill(self, name: str, for_s: float, *, power_off: str) -> None:
+    async def kill(
+        self, name: str, for_s: float, *, power_off: Mapping[str, str]
+    ) -> power.PowerCut | None:
         """Kill a component and keep it down.
 
-        Unless `power_off` is empty, kill a node's pods too, and Discard, Tear or Keep their
-        unsynced writes.
+        With the fields of a fault's `powerOff`, also cut the power of a node's pods.
         """
         ...
 
@@ -74,11 +75,16 @@ class RunningComponents:
         found = discovery.read(self._folder) if control.is_served(self._folder) else {}
         return {n: e for n, e in found.items() if e["kind"] not in NO_TARGETS}
 
-    async def kill(self, name: str, for_s: float, *, power_off: str) -> None:
-        if power_off:
-            await _in_thread(partial(power.cut, self._folder, name, for_s, power_off))
-        else:
-            await self._ask({"verb": "kill", "name": name, "hold_s": for_s})
+    async def kill(
+        self, name: str, for_s: float, *, power_off: Mapping[str, str]
+    ) -> power.PowerCut | None:
+        if power_off and self.picture().get(name, {}).get("kind") == "node":
+            cut: power.PowerCut = await _in_thread(
+                partial(power.cut, self._folder, name, for_s, **power_off)
+            )
+            return cut
+        await self._ask({"verb": "kill", "name": name, "hold_s": for_s})
+        return None
 
     async def release(self, name: str) -> None:
         """Start a component now if a fault is keeping it stopped."""

@@ -12,7 +12,7 @@ from cluster.client import Client
 from cluster.lab.chaos.faults.components import Components
 from cluster.lab.chaos.faults.selection import Selection
 from cluster.lab.chaos.spec.experiment import Experiment, Fault
-from cluster.machinery import disk_faults, meta
+from cluster.machinery import disk_faults, fault_reasons, meta
 from cluster.machinery.meta import Object
 
 READY_S, POLL_S = 300.0, 0.5
@@ -45,7 +45,7 @@ async def find(experiment: Experiment, components: Components, client: Client) -
             try:
                 await components.inject(pod["spec"].get("nodeName", ""), request)
             except ActorError as error:  # The fault's own dry run reports other problems.
-                if disk_faults.NOT_PREPARED in str(error):
+                if error.failure_reason == fault_reasons.NOT_PREPARED:
                     unprepared.append(Unprepared(fault, pod, str(error)))
     return unprepared
 

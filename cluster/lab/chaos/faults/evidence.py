@@ -54,6 +54,10 @@ class Occurrence:
     placements: list[Placement] = field(default_factory=list)
     incomplete: list[str] = field(default_factory=list)
     """The components' warnings about parts of the targets that the fault missed."""
+    incomplete_in_pods: list[str] = field(default_factory=list)
+    """Such warnings about the pods of a target node. They matter if an application is judged."""
+    counted_with: dict[str, str] = field(default_factory=dict)
+    """For the targets of a joint request: the target under whose name its effects are counted."""
     side_effects: dict[str, float] = field(default_factory=dict)
     """The harm that the fault's mechanism may have done, and from when."""
     keeper: Callable[[float], Awaitable[None]] | None = None
@@ -141,7 +145,7 @@ class Occurrence:
         affected = {target for _, target, _ in self._seen}
         if ACTIONS[self.fault.action].evidence_from == "any target":
             return [] if affected else self.targets
-        return [target for target in self.targets if target not in affected]
+        return [name for name in self.targets if self.counted_with.get(name, name) not in affected]
 
     def summary(self) -> FaultRecord:
         totals: Evidence = {}

@@ -20,15 +20,14 @@ from cluster.lab.chaos.faults.pod_groups import Member, PodGroup
 from cluster.lab.chaos.faults.pod_links import addresses, has_own_network
 from cluster.lab.chaos.faults.selection import Selection, external_addresses
 from cluster.lab.chaos.spec.action_types import InKubelet, OnPods
-from cluster.machinery import meta
+from cluster.lab.chaos.spec.experiment import SEEDS
+from cluster.machinery import fault_reasons, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 FOLLOW_S = 0.3
 """How often a lasting fault looks for replacements of its pods."""
 REQUESTS_AT_ONCE = 8
-_NOT_RUNNING = "is running; wait for one"
-"""The suffix of a kubelet's error for an exit that the pod's status does not show yet."""
 Pods = Mapping[str, Object]
 
 
@@ -84,7 +83,8 @@ class PodActions:
     def _is_eligible(self, pod: Object) -> bool:
         if self._of_traffic:
             return has_own_network(pod)
-        needs_container = isinstance(self._variant.injector, InKubelet)
+        injector = self._variant.injector
+        needs_container = isinstance(injector, InKubelet) or injector == "power"
         return not needs_container or targets.may_be_running(pod, self._containers(pod))
 
     def _containers(self, pod: Object) -> list[str]:
@@ -164,7 +164,7 @@ class PodActions:
                     "pods", *where, grace_period_s=grace_s, uid=metadata["uid"]
                 )
         except ApiError as error:
-            if error.code != 429 or "disruption budget" not in str(error):
+            if not error.has_cause("DisruptionBudget"):
                 raise
             return self._injector.observed(name, {"evictions refused by a disruption budget": 1})
 
@@ -177,7 +177,8 @@ class PodActions:
 
     async def _inject_all(self) -> None:
         """Send all requests concurrently, so that the fault begins everywhere at once."""
-        slots, errors = asyncio.Semaphore(REQUESTS_AT_ONCE), list[ActorError]()
+        requests, errors = [*self._requests()], list[ActorError]()
+        slots = asyncio.Semaphore(max(REQUESTS_AT_ONCE, len({each.node for each in requests})))
 
         async def send(request: _Request) -> None:
             async with slots:
@@ -186,10 +187,13 @@ class PodActions:
                         request.node, self._injection(request), request.names
                     )
                     self._hit(request.members)
+                    self._occurrence.counted_with |= dict.fromkeys(request.names, request.names[0])
                 except ActorError as error:
-                    errors.append(NoTarget(error) if _NOT_RUNNING in str(error) else error)
+                    # The pod's status may not show the exit of its container yet.
+                    has_exited = error.failure_reason == fault_reasons.NOT_RUNNING
+                    errors.append(NoTarget(error) if has_exited else error)
 
-        await asyncio.gather(*map(send, self._requests()))
+        await asyncio.gather(*map(send, requests))
         if errors:
             raise errors[0]
 
@@ -236,6 +240,16 @@ class PodActions:
             case InKubelet(fault):
                 for member in members:
                     yield _pod_request(member, fault, containers=self._containers(member.pod))
+            case "power":  # A kubelet serves one request at a time.
+                for node, there in _by_node(members).items():
+                    yield _Request(node, "pod-power-off", there, {"pods": [*map(_identity, there)]})
+            case "files":
+                for member in members:
+                    containers, seed = (
+                        self._containers(member.pod),
+                        self._randomness.randrange(SEEDS),
+                    )
+                    yield _pod_request(member, "pod-corrupt", containers=containers, seed=seed)
             case "http":
                 for member in members:
                     yield _pod_request(member, "pod-http", addresses=addresses([member.pod]))
@@ -269,6 +283,10 @@ def _by_node(members: Sequence[Member]) -> dict[str, list[Member]]:
     return by_node
 
 
+def _identity(member: Member) -> Object:
+    return {key: member.pod["metadata"][key] for key in ("namespace", "name", "uid")}
+
+
 def _pod_request(member: Member, fault: str, **settings: object) -> _Request:
-    identity = {key: member.pod["metadata"][key] for key in ("namespace", "name", "uid")}
-    return _Request(member.pod["spec"]["nodeName"], fault, [member], {"pod": identity, **settings})
+    node = member.pod["spec"]["nodeName"]
+    return _Request(node, fault, [member], {"pod": _identity(member), **settings})

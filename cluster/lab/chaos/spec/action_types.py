@@ -45,7 +45,9 @@ class OnComponents:
 @dataclass(frozen=True, kw_only=True)
 class OnPods:
     effect: str
-    injector: InKubelet | Literal["delete", "evict", "links", "dns", "http", "python"]
+    injector: (
+        InKubelet | Literal["delete", "evict", "links", "dns", "http", "power", "files", "python"]
+    )
     scope: Literal["pod", "containers", "traffic", "relayed traffic"]
     """Relayed traffic passes through the kubelet for as long as the fault lasts."""
     may_stop_containers: bool

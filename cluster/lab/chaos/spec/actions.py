@@ -268,7 +268,7 @@ _ALL = (
             ),
             OnPods(
                 effect="Cuts the power of the pods, which lose their unsynced writes",
-                injector=InKubelet("pod-power-off"),
+                injector="power",
                 scope="pod",
                 may_stop_containers=True,
                 persistence="once",
@@ -447,6 +447,27 @@ _ALL = (
                 explored=[
                     {"io": {"volumePath": EACH_VOLUME, "methods": ["fsync"], "errno": errno.EIO}},
                     {"io": {"volumePath": EACH_VOLUME, "freeSpace": 0}},
+                ],
+            ),
+        ),
+    ),
+    Action(
+        name="Corrupt",
+        duration="ignored",
+        fields={"corrupt": "required"},
+        settings=fault_settings.corrupt,
+        evidence_from="each target",
+        on=(
+            OnPods(
+                effect="Flips bits in stored files, or truncates them",
+                injector="files",
+                scope="containers",
+                may_stop_containers=True,
+                persistence="once",
+                is_simulated=False,
+                explored=[
+                    {"corrupt": {"volumePath": EACH_VOLUME}},
+                    {"corrupt": {"volumePath": EACH_VOLUME, "effect": "Truncate"}},
                 ],
             ),
         ),

@@ -207,8 +207,8 @@ spec:
                           description: A strategic merge patch for the pods, whose container is named client.
                           type: object
                           properties:
-                            metadata: {type: object, properties: {labels: *texts, annotations: *texts}}
-                            spec: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                            metadata: {type: object, description: As in a pod., properties: {labels: *texts, annotations: *texts}}
+                            spec: {type: object, description: As in a pod., x-kubernetes-preserve-unknown-fields: true}
                       x-kubernetes-validations:
                       - rule: "[has(self.driver), has(self.python), has(self.command)].filter(x, x).size() == 1"
                         message: give exactly one of driver, python and command
@@ -488,9 +488,24 @@ spec:
                       x-kubernetes-validations: *effective
                     powerOff:
                       type: object
-                      required: [unsynced]
                       properties:
-                        unsynced: {type: string, enum: [Discard, Tear, Keep], description: "What happens to the pods' writes that were not synced. Without powerOff, Discard. Tear keeps random sectors."}
+                        unsynced: {type: string, enum: [Discard, Tear, Keep], default: Discard, description: "What happens to the pods' writes that were not synced. Tear keeps random sectors."}
+                        connections: {type: string, enum: [Drop, Close], default: Drop, description: "With Drop, the pods' peers get no FIN or RST."}
+                    corrupt:
+                      description: Permanent damage to the stored files of a pod.
+                      type: object
+                      required: [volumePath]
+                      properties:
+                        volumePath: {type: string, pattern: '^/', description: The mountPath of a writable volume.}
+                        path: {type: string, default: "", description: "A glob, as in io. A hostPath volume needs one."}
+                        files: {type: integer, minimum: 1, maximum: 1000, default: 1, description: How many of the matching files to damage.}
+                        effect: {type: string, enum: [FlipBits, Truncate], default: FlipBits, description: The kind of damage.}
+                        bits: {type: integer, minimum: 1, maximum: 1000, description: The most bits to flip in each file. The default is 1.}
+                        bytes: {type: integer, minimum: 1, description: The bytes to cut from each file. The default is random.}
+                        restart: {type: boolean, default: true, description: "Kill the containers first, so that they read the damage."}
+                      x-kubernetes-validations:
+                      - rule: "self.effect == 'Truncate' ? !has(self.bits) : !has(self.bytes)"
+                        message: bits belongs to the effect FlipBits, and bytes to Truncate
                     io:
                       description: Faults of file operations on a volume of a pod.
                       type: object

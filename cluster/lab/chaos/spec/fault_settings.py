@@ -35,7 +35,12 @@ def disk(fault: Object) -> Object:
 
 
 def power_off(fault: Object) -> Object:
-    return {"unsynced": fault.get("powerOff", {}).get("unsynced", "Discard")}
+    return {"unsynced": "Discard", "connections": "Drop", **fault.get("powerOff", {})}
+
+
+def corrupt(fault: Object) -> Object:
+    block = {"bits": 1, "bytes": 0, **fault["corrupt"]}
+    return {"mount_path": block.pop("volumePath"), **block}
 
 
 def clock(fault: Object) -> Object:

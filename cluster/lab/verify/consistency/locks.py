@@ -38,14 +38,15 @@ def check(history: Sequence[Operation]) -> Findings:
 
 def _holds(operations: Sequence[Operation]) -> Iterator[Operation]:
     """Yield an operation that spans each period in which a client held the lock."""
-    following: dict[int, Operation] = {}
+    following: dict[tuple[int, bool], Operation] = {}
     for operation in reversed(operations):
+        session = operation.client, operation.is_probe
         if operation.function == "acquire" and operation.outcome == "ok" and operation.result:
-            after = following.get(operation.client, operation)
+            after = following.get(session, operation)
             end_s = after.invoked_s if after.function == "release" else operation.returned_s
             if end_s >= operation.returned_s:  # Clock uncertainty can exceed a short hold.
                 yield replace(operation, invoked_s=operation.returned_s, returned_s=end_s)
-        following[operation.client] = operation
+        following[session] = operation
 
 
 def _overlaps(holds: Sequence[Operation]) -> Iterator[Anomaly]:

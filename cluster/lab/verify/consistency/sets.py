@@ -20,7 +20,9 @@ def check(history: Sequence[Operation]) -> Findings:
     by_kind = {anomaly.kind: anomaly for read in reads for anomaly in _anomalies(adds, read)}
     summary = "; ".join(anomaly.explanation for anomaly in by_kind.values())
     size = max(len(read.result) for read in reads)
-    return Findings(summary or f"none of {size:,} elements is unexpected or repeated", [*by_kind.values()])
+    return Findings(
+        summary or f"none of {size:,} elements is unexpected or repeated", [*by_kind.values()]
+    )
 
 
 def _anomalies(adds: dict[int, Operation], read: Operation) -> Iterator[Anomaly]:

@@ -18,11 +18,13 @@ from cluster.lab.agent.program_client import ProgramClient
 from cluster.lab.agent.sessions import Session
 from cluster.lab.chaos.consistency import manifests, results
 from cluster.lab.chaos.consistency.client_pod import parse_journal
+from cluster.lab.chaos.consistency.phases import Recovery
 from cluster.lab.chaos.consistency.spec import Workload
 from cluster.lab.chaos.spec import experiment
 from cluster.lab.results import drawing
+from cluster.lab.results.chart import Chart
 from cluster.lab.results.markup import join
-from cluster.lab.verify.consistency import registers, sets
+from cluster.lab.verify.consistency import read_back, registers
 from cluster.lab.verify.consistency.operations import Findings, Operation
 
 EXAMPLES = Path(__file__).parents[4] / "examples/databases"
@@ -35,7 +37,7 @@ for line in sys.stdin:
     print("hello" if outcome == "text" else response, flush=True)
 """
 ADD = Operation(0, "add", ["set", 1], 1, 2)
-READ = Operation(0, "members", [], 9, 9, "ok", [1])
+READ = Operation(0, "members", ["set"], 9, 9, "ok", [1])
 
 
 def workload(**fields: Any) -> Workload:
@@ -104,7 +106,7 @@ def test_clients_resume_after_a_crash_without_repeating_a_value(
     client = type("Client", (), {"add": lambda _self, _key, element: added.append(element)})
     monkeypatch.setattr(clients, "load_client", lambda _: lambda *_, **__: client())
     (tmp_path / "started").touch()
-    (tmp_path / "journal").write_text('["invoked",0,1.0,0,"add",["set",1]]\n["ok",0,1')
+    (tmp_path / "journal").write_text('["invoked",0,1.0,0,"add",["set",1],false]\n["ok",0,1')
     resumed = clients.Clients(manifests.agent_settings(workload(), "id", 0, ""), 0, tmp_path)
     eventually(lambda: len(added) > 3)
     assert resumed.stop() == ""
@@ -115,32 +117,45 @@ def test_clients_resume_after_a_crash_without_repeating_a_value(
 
 def test_an_uncertain_clock_does_not_make_a_read_stale() -> None:
     write = Operation(0, "write", ["k", 1], 1, 2)
-    read = [b'["invoked",0,102.1,1,"read",["k"]]', b'["ok",0,102.2,null,""]']
+    read = [b'["invoked",0,102.1,1,"read",["k"],false]', b'["ok",0,102.2,null,"",""]']
     assert registers.check([write, *parse_journal(read, -100, -100)]).anomalies
     assert not registers.check([write, *parse_journal(read, -100.2, -99.8)]).anomalies
 
 
+def judged(subject: Workload, history: list[Operation], read: Operation, at_s: float = 0) -> Any:
+    """Judge a history between a successful write before the fault and a final read."""
+    first = Operation(0, "add", ["set", 0], -2, -1, is_probe=True)
+    read = replace(read, result=[0, *read.result], is_probe=True)
+    history = [first, *history, read]
+    recovery = Recovery({subject.endpoint(0)}, {0: first}, {0: read}, [read])
+    recovery.read_back = read_back.compare(read_back.lasting_writes(history), [read])
+    fault = {"action": "Pause", "place": "", "atSeconds": at_s, "forSeconds": 3}
+    return results.judge(subject, history, recovery, Findings("no anomaly"), [fault])[0]
+
+
 def test_a_workload_passes_only_with_successful_operations_during_the_faults() -> None:
     def verdict(history: Any, probe: Operation = READ, at_s: float = 0, **fields: Any) -> str:
-        fault = {"action": "Pause", "place": "", "atSeconds": at_s, "forSeconds": 3}
-        return results.judge(workload(**fields), history, [probe], Findings("ok"), [fault])[0][
-            "verdict"
-        ]
+        return judged(workload(**fields), history, probe, at_s)["verdict"]
 
     error = replace(ADD, outcome="unknown", error="timeout")
     assert verdict([ADD, error]) == verdict([ADD, error], successPercent=50) == "Passed"
     assert verdict([ADD, error], successPercent=51) == "Failed"
     assert verdict([ADD], replace(READ, outcome="failed", error="refused")) == "Failed"
-    assert verdict([ADD], replace(READ, outcome="unknown", error="invalid result")) == "Undecided"
+    assert (
+        verdict([ADD], replace(READ, outcome="unknown", error="None", cause="result"))
+        == "Undecided"
+    )
     assert verdict([error]) == verdict([]) == verdict([ADD], at_s=4) == "Undecided"
 
 
 def test_the_drawing_names_lost_data_and_shows_no_markup_or_password_of_the_user() -> None:
     history = [ADD, Operation(0, "add", ["set", 2], 3, 4, "unknown", None, "<script>")]
     empty, secret = replace(READ, result=[]), workload(endpoints=["postgresql://me:hunter2@db"])
-    html = join(
-        drawing.html(results.judge(secret, history, [empty], sets.check([*history, empty]))[0])
-    )
-    assert "Lost data:</b> 1 of 1 acknowledged writes were lost" in html
+    record = judged(secret, history, empty)
+    timeline = {"figures": {}, "faults": [], "checks": [], "leaders": [], "histories": [record]}
+    html = join(drawing.html(record), Chart(timeline).application())
+    assert "Lost data:</b> 1 of 2 acknowledged writes were lost" in html
+    assert '<path class="is-lost"' in html
+    assert [row["lost"] - row["ok"] for row in record["timeline"]] == [0, 0, 1, 0, 0]
     assert "<script>" not in html
     assert "hunter2" not in html

@@ -15,7 +15,7 @@ import pytest
 from model_histories import Database, generate
 
 from cluster.lab.chaos.consistency import checker_process
-from cluster.lab.verify.consistency import list_append, locks, registers, sets
+from cluster.lab.verify.consistency import list_append, locks, read_back, registers, sets
 from cluster.lab.verify.consistency.operations import Findings, Operation
 
 
@@ -42,6 +42,7 @@ def has_an_order(history: Sequence[Operation], *, realtime: bool = True) -> bool
         ([[1, 2]], set()),
         ([[2]], {"lost-write"}),
         ([[1], []], {"divergence"}),
+        ([[1, 1]], {"duplicate-elements"}),
         ([[1, 3]], {"unexpected-element"}),
         ([[1, 4]], {"unexpected-element"}),
     ],
@@ -51,8 +52,9 @@ def test_a_set_must_have_acknowledged_elements_and_may_have_unknown_ones(
 ) -> None:
     outcomes: Any = enumerate(["ok", "unknown", "failed"], 1)
     adds = [Operation(0, "add", ["s", n], n, n, outcome) for n, outcome in outcomes]
-    finals = [Operation(0, "members", ["s"], 9, 9, "ok", elements) for elements in reads]
-    assert kinds(sets.check(adds + finals)) == expected
+    finals = [Operation(n, "members", ["s"], 9, 9, "ok", each) for n, each in enumerate(reads)]
+    missing = read_back.compare(read_back.lasting_writes(adds), finals).anomalies()
+    assert kinds(sets.check(adds + finals)) | {each.kind for each in missing} == expected
     assert sets.check(adds).doubts
 
 
