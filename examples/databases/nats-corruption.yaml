@@ -1,0 +1,20 @@
+# Fails: the damaged server drops messages, and does not fetch them from the other two.
+# Control: passes with the action KillContainer, and without `corrupt`.
+apiVersion: chaos.raykube.dev/v1alpha1
+kind: Experiment
+metadata: {name: nats-corruption}
+spec:
+  duration: 12s
+  load: {clients: 0}
+  objectives: {recovery: 40s}
+  workloads:
+  - name: messages
+    kind: set
+    namespace: nats
+    client: {python: "jetstream.py:Stream"}
+    endpoints: [nats-0.nats, nats-1.nats, nats-2.nats]
+  faults:
+  - target: {pods: {namespace: nats, names: [nats-1]}}
+    after: 8s
+    action: Corrupt
+    corrupt: {volumePath: /data, path: "/data/**/streams/**/*.blk", files: 100}
