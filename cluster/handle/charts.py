@@ -24,10 +24,21 @@ def install(
 ) -> tuple[str, list[Object]]:
     """Install or upgrade a release, and return its name and its objects. Raises CommandFailed."""
     location = str(chart.absolute() if isinstance(chart, Path) else chart)
-    if not release:
-        description = run_client("helm", "show", "chart", location)
-        release = config_files.parse(description.encode(), location)["name"]
+    release = release or _name(location)
     target = f"--kubeconfig={kubeconfig}", f"--namespace={namespace}"
     options = "--install", "--reset-values", "--values=-"
     run_client("helm", "upgrade", *target, *options, release, location, stdin=json.dumps(values))
     return release, read_objects(run_client("helm", "get", "manifest", *target, release))
+
+
+def render(chart: Path, release: str, namespace: str, values: Mapping[str, Any]) -> list[Object]:
+    """Return a chart's objects and CRDs, without its hooks. Raises CommandFailed."""
+    location = str(chart.absolute())
+    options = f"--namespace={namespace}", "--include-crds", "--no-hooks", "--values=-"
+    words = "template", *options, release or _name(location), location
+    return read_objects(run_client("helm", *words, stdin=json.dumps(values)))
+
+
+def _name(location: str) -> str:
+    description = run_client("helm", "show", "chart", location)
+    return str(config_files.parse(description.encode(), location)["name"])

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from cluster.apiserver.app import App, Handler
     from cluster.apiserver.handlers.watching import Session
 
+INJECTED = "the request was rejected by an injected fault"
 HELD_BACK = "watches with events held back"
 
 
@@ -127,6 +128,12 @@ class Fault:
         return share >= 1.0 or self._context.seams.randomness.random() < share
 
     async def _do(self, handler: Handler, call: Call) -> Response | None:
+        if self._rule.once and (
+            self._writes + 1 < self._rule.number or self._observed.get("requests hit")
+        ):
+            answer = await handler(call)
+            self._writes += answer is not None and answer.status < 400
+            return answer
         if self._rule.effect in (rules.ERROR, rules.DELAY, rules.LOST_ANSWER, rules.STOP):
             self._observed["requests hit"] += 1
         match self._rule.effect:
@@ -151,10 +158,9 @@ class Fault:
             return answer
         self._writes += 1
         self._stopped = self._stopped or self._writes == self._rule.number
-        if not self._stopped:
-            return answer
-        _hang_up(call)
-        return None
+        if self._stopped:
+            _hang_up(call)
+        return answer  # The audit log shows the result even if the client does not get it.
 
     async def _silent(self) -> None:
         await self._over.wait()
@@ -172,8 +178,7 @@ class Fault:
 
 def _error(rule: Rule) -> ApiError:
     details = {"retryAfterSeconds": rule.retry_after_s} if rule.retry_after_s else None
-    text = "the request was rejected by an injected fault"
-    return status.failure(rule.code, rules.REASONS[rule.code], text, details)
+    return status.failure(rule.code, rules.REASONS[rule.code], INJECTED, details)
 
 
 def _hang_up(call: Call) -> None:

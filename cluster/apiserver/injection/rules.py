@@ -75,6 +75,8 @@ class Rule:
     delay_s: float = 0.0
     revision: int = 0
     number: int = 1
+    once: bool = False
+    """Whether an error hits only one request, after `number` - 1 successful ones."""
 
     def concerns(self, verb: str) -> bool:
         """Return whether the effect applies to this verb, as it could on a real API server."""

@@ -48,9 +48,10 @@ def operator(**options: Any) -> None:
     """Find bugs in an operator.
 
     FILE names the operator's command, its CRDs and an example object. Each trial changes the
-    example and looks for crashes, leaks and results that depend on earlier specs. Other trials kill
-    the operator between two writes, serve it stale state, or hide events from it. If FILE has
-    handwritten steps instead of an example, only these faults are tried.
+    example and looks for crashes, leaks and results that depend on earlier specs. Other trials
+    delete or edit a child, add a second object, or restart the idle operator. Faults fail a write,
+    kill the operator between two writes, serve it stale state, or hide events from it. If FILE has
+    handwritten steps instead of an example, only faults are tried.
 
     Each run uses its own small cluster, in which pods run no processes. The exit code is 1 if a bug
     is found or a trial is undecided.

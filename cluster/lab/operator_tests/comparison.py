@@ -27,9 +27,11 @@ OWN_LIFE = frozenset({
     "containerID",
 })  # fmt: skip
 """Fields that differ in every run, at any depth."""
-_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
+TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _TOKEN_VOLUME = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+POD_CHECKSUM = re.compile(r"spec\.template\.metadata\.annotations\..*(checksum|hash)", re.I)
+"""Matches the annotations that restart pods when their configuration changes."""
 TIME = "TIME"
 MISSING = None
 WHOLE = ""
@@ -76,7 +78,7 @@ def state(objects: Sequence[Object]) -> State:
     for place, several in alike.items():
         several.sort(key=lambda fields: json.dumps(fields, sort_keys=True, default=str))
         for number, fields in enumerate(several):
-            found[f"{place} #{number + 1}" if len(several) > 1 else place] = fields
+            found[f"{place} #{number + 1}" if number else place] = fields
     return found
 
 
@@ -109,7 +111,8 @@ def _fields(value: Any, generated: Mapping[str, str], path: str = "") -> Iterato
         for number, below in enumerate(value):
             yield from _fields(below, generated, f"{path}[{number}]")
     else:
-        yield path, mask(value, generated) if isinstance(value, str) else value
+        is_masked = isinstance(value, str) and not POD_CHECKSUM.match(path)
+        yield path, mask(value, generated) if is_masked else value
 
 
 def _entries(value: Object, generated: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
@@ -128,7 +131,7 @@ def mask(text: str, generated: Mapping[str, str]) -> str:
     """Replace the times, UIDs and generated names in a text with placeholders."""
     for name, placeholder in generated.items():
         text = text.replace(name, placeholder)
-    return RANDOM.sub("*", _TOKEN_VOLUME.sub("*", _TIME.sub(TIME, _UID.sub("*", text))))
+    return RANDOM.sub("*", _TOKEN_VOLUME.sub("*", TIMESTAMP.sub(TIME, _UID.sub("*", text))))
 
 
 def differences(expected: State, found: State) -> list[Difference]:

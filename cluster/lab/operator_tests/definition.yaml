@@ -55,6 +55,7 @@ spec:
                   namespace: {type: string, minLength: 1, description: "The namespace of the program's Pod."}
                   serviceAccount: {type: string, minLength: 1, description: An account from `install` that limits the program.}
                   webhookPort: {type: integer, minimum: 1, maximum: 65535, default: 9443}
+                  ignoreErrors: {type: array, default: [], items: {type: string, minLength: 1}, description: Errors that contain one of these texts are harmless.}
                   deployment:
                     type: object
                     required: [name]
@@ -65,10 +66,22 @@ spec:
                 - rule: has(self.command) != has(self.deployment)
                   message: give either command or deployment
               install:
-                description: Files of manifests that are applied before the operator starts.
+                description: Manifests, kustomizations, Helm charts and kubebuilder projects that are applied before the operator starts.
                 type: array
                 default: []
                 items: {type: string, minLength: 1}
+              helm:
+                description: The settings for the charts in `install`.
+                type: object
+                default: {}
+                properties:
+                  release: {type: string, default: ""}
+                  values: {type: object, default: {}, x-kubernetes-preserve-unknown-fields: true}
+              skip:
+                description: Patterns for the names of generated trials that do not apply.
+                type: array
+                default: []
+                items: {type: string}
               steps:
                 description: What users do, and what has to come of it.
                 type: array
@@ -82,6 +95,15 @@ spec:
                       description: Create or replace the example, changed by this merge patch.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    restart: {type: object, description: Kill the idle operator and start it again.}
+                    copy:
+                      description: Create a second object like the example, changed by a merge patch.
+                      type: object
+                      required: [name]
+                      properties:
+                        name: {type: string, minLength: 1}
+                        namespace: {type: string}
+                        merge: {type: object, x-kubernetes-preserve-unknown-fields: true}
                     patch:
                       description: A merge patch.
                       type: object
@@ -117,8 +139,8 @@ spec:
                         until: {type: string, default: "true", description: "In CEL: object.status.ready"}
                         gone: {type: boolean, default: false}
                   x-kubernetes-validations:
-                  - rule: "[has(self.apply), has(self.patch), has(self.scale), has(self.set), has(self.delete), has(self.wait)].filter(x, x).size() == 1"
-                    message: give exactly one of apply, patch, scale, set, delete and wait
+                  - rule: "[has(self.apply), has(self.patch), has(self.scale), has(self.set), has(self.copy), has(self.restart), has(self.delete), has(self.wait)].filter(x, x).size() == 1"
+                    message: give exactly one of apply, patch, scale, set, copy, restart, delete and wait
               ignore:
                 description: What may differ from the good run. Texts are patterns.
                 type: array
@@ -130,7 +152,7 @@ spec:
                     name: {type: string, default: "*"}
                     field: {type: string, default: "*", description: "status.conditions*"}
               checks:
-                description: Commands that have to exit with 0 at the end, with KUBECONFIG set.
+                description: Commands that have to exit with 0, with KUBECONFIG set.
                 type: array
                 default: []
                 maxItems: 50
@@ -140,3 +162,4 @@ spec:
                   properties:
                     name: {type: string, minLength: 1}
                     command: {type: array, minItems: 1, items: {type: string}}
+                    atEnd: {type: boolean, default: false, description: "Run only after the last step, as in tests without an example."}

@@ -19,8 +19,11 @@ from cluster.machinery.cel.types import DYN
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
+from cluster.machinery.patch import merge_patch
 
 WAIT, SET, DELETE = "wait", "set", "delete"
+PATCH, COPY, RESTART = "patch", "copy", "restart"
+EXAMPLE_ROLE, COPY_ROLE, CHILD_ROLE = "example", "copy", "child"
 NOT_INPUTS = ("apiVersion", "kind", "metadata", "status")
 """The parts of the example that no step changes."""
 
@@ -37,6 +40,23 @@ class Step:
     merge: Mapping[str, Any] = field(default_factory=dict)
     until: str = ""
     gone: bool = False
+    role: str = EXAMPLE_ROLE
+    """Which object the step addresses, in a test with an example."""
+
+    @property
+    def is_disturbance(self) -> bool:
+        """Whether the step should have no lasting effect on the example's objects."""
+        return self.verb == RESTART or self.role != EXAMPLE_ROLE
+
+    @property
+    def deletes_example(self) -> bool:
+        return self.verb == DELETE and self.role == EXAMPLE_ROLE
+
+    def copy_of(self, example: Object) -> Object:
+        """Return the object that a `copy` step creates."""
+        metadata = {"name": self.name, "namespace": self.namespace or None}
+        obj: Object = merge_patch.apply(example, {**self.merge, "metadata": metadata})
+        return obj
 
     @property
     def inline(self) -> bool:
@@ -49,7 +69,14 @@ class Step:
         if self.verb == SET:
             change = json.dumps(self.merge, sort_keys=True, ensure_ascii=False)
             return f"set the example with {change}" if self.merge else "set the example"
+        if self.verb == RESTART:
+            return "restart the operator"
         what = f"{self.verb} {self.kind}/{self.name}"
+        if self.verb == COPY:
+            what = f"create a copy of the example named {self.name}"
+        if self.role != EXAMPLE_ROLE:
+            what += f" in {self.namespace}" if self.namespace else ""
+            what += f" with {json.dumps(self.merge, ensure_ascii=False)}" if self.merge else ""
         if self.verb != WAIT:
             return what
         return f"{what} {'gone' if self.gone else self.until}"
@@ -77,6 +104,7 @@ class IgnoreRule:
 class Check:
     name: str
     command: Sequence[str]
+    at_end: bool
 
 
 @dataclass(frozen=True)
@@ -107,6 +135,9 @@ class OperatorTest:
     namespace: str
     service_account: str
     webhook_port: int
+    ignored_errors: Sequence[str]
+    skip: Sequence[str]
+    helm: Object
     document: Object
     """The test as its author wrote it, without defaults."""
     manifests: Sequence[Object] = ()
@@ -148,7 +179,10 @@ def read(given: Object) -> OperatorTest:
             *(IgnoreRule(**each) for each in spec["ignore"]),
             *_own(operator.get("deployment")),
         ],
-        checks=[Check(**each) for each in spec["checks"]],
+        checks=[
+            Check(each["name"], each["command"], each["atEnd"] or "example" not in spec)
+            for each in spec["checks"]
+        ],
         plans=spec["plans"],
         directory=spec["directory"],
         files=operator["files"],
@@ -156,6 +190,9 @@ def read(given: Object) -> OperatorTest:
         namespace=operator.get("namespace", ""),
         service_account=operator.get("serviceAccount", ""),
         webhook_port=operator["webhookPort"],
+        ignored_errors=operator["ignoreErrors"],
+        skip=spec["skip"],
+        helm=spec["helm"],
         document=given,
     )
 
@@ -163,12 +200,14 @@ def read(given: Object) -> OperatorTest:
 def _validate_verbs(steps: Sequence[Step], *, has_example: bool) -> None:
     for number, step in enumerate(steps):
         path = f"spec.steps[{number}]"
-        if step.verb == SET and not has_example:
-            raise FieldError(path, f"{path}: set needs spec.example")
+        if step.verb in (SET, COPY, RESTART) and not has_example:
+            raise FieldError(path, f"{path}: {step.verb} needs spec.example")
         if step.verb == SET and step.merge.keys() & NOT_INPUTS:
             raise FieldError(path, f"{path}: set cannot change {', '.join(NOT_INPUTS)}")
-        if has_example and step.verb not in ((SET, DELETE) if number else (SET,)):
-            text = "with spec.example, the first step must be set, and the others set or delete"
+        if has_example and step.verb not in (
+            (SET, DELETE, PATCH, COPY, RESTART) if number else (SET,)
+        ):
+            text = "with spec.example, the first step must be set, and none apply, scale or wait"
             raise FieldError(path, f"{path}: {text}")
 
 

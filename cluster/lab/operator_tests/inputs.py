@@ -10,9 +10,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from cluster.handle.commands import CommandFailed
 from cluster.handle.manifests import read_objects
-from cluster.lab.operator_tests import definition_file
-from cluster.lab.operator_tests.definition_file import DELETE, OperatorTest
+from cluster.lab.operator_tests import definition_file, installation
+from cluster.lab.operator_tests.definition_file import (
+    CHILD_ROLE,
+    COPY,
+    COPY_ROLE,
+    DELETE,
+    PATCH,
+    SET,
+    OperatorTest,
+)
 from cluster.machinery import config_files, meta, structural
 from cluster.machinery.customresources import definition
 from cluster.machinery.customresources.kind import CustomKind
@@ -29,13 +38,10 @@ def load(file: Path) -> OperatorTest:
     test = config_files.read(file.read_bytes(), str(file), definition_file.read)
     if not (directory := (file.parent / test.directory).resolve()).is_dir():
         raise ValueError(f"{file}: spec.directory: {directory} is not a directory")
-    manifests = []
-    for name in test.install:
-        try:
-            manifests += _read(directory / name)
-        except ValueError as error:
-            raise ValueError(f"{file}: {name} cannot be installed: {error}") from None
-    test = replace(test, directory=str(directory), manifests=manifests)
+    try:
+        test = installation.load(replace(test, directory=str(directory)))
+    except ValueError as error:
+        raise ValueError(f"{file}: {error}") from None
     if source := test.document["spec"].get("example"):
         try:
             is_inline = definition_file.is_inline(source)
@@ -48,7 +54,7 @@ def load(file: Path) -> OperatorTest:
 def _read(source: str | Path) -> list[Object]:
     try:
         objects = read_objects(source)
-    except (OSError, MachineryError) as error:
+    except (OSError, MachineryError, CommandFailed) as error:
         raise ValueError(str(error)) from None
     for obj in objects:
         match obj:
@@ -70,12 +76,27 @@ def _with_example(test: OperatorTest, objects: Sequence[Object]) -> OperatorTest
     example["metadata"], names = metadata, crd["spec"]["names"]
     kinds = names["kind"].lower(), names["plural"], meta.name(crd), *names.get("shortNames", ())
     kind = CustomKind(structural.parse(definition.schema_of(crd["spec"]["versions"][0])))
+    steps, copies = [], set[tuple[str, str]]()
     for step in test.steps:
-        is_example = step.kind.lower() in kinds and step.name == meta.name(example)
-        if step.verb == DELETE and not is_example:
+        is_own_kind = step.kind.lower() in kinds
+        place = (step.namespace or namespace) if "namespace" in metadata else ""
+        if step.verb == COPY or (
+            step.verb == DELETE and is_own_kind and (place, step.name) in copies
+        ):
+            copies.add((place, step.name))
+            steps.append(replace(step, role=COPY_ROLE, namespace=place))
+        elif is_own_kind and step.name != meta.name(example):
             raise ValueError(f"the step `{step.told}` addresses another object than the example")
-        if unknown := kind.unknown_fields(merge_patch.apply(example, step.merge)):
+        elif is_own_kind and step.verb == PATCH:
+            raise ValueError(f"the step `{step.told}` addresses the example; use set")
+        else:
+            steps.append(replace(step, role=CHILD_ROLE) if step.kind and not is_own_kind else step)
+        unknown = kind.unknown_fields(merge_patch.apply(example, step.merge))
+        if unknown and step.verb in (SET, COPY):
             raise ValueError(f"the step `{step.told}` has an {unknown[0]}")
+    if (meta.namespace(example), meta.name(example)) in copies:
+        raise ValueError("a copy needs another name or namespace than the example")
+    test = replace(test, steps=steps)
     if _identity(example) in map(_identity, test.manifests):
         raise ValueError("install contains the example too; remove it there")
     return replace(test, example=example, definition=crd, namespace=test.namespace or namespace)

@@ -6,7 +6,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-LINES, LINE_WIDTH = 40, 400
+from cluster.lab.results.health import LINE_WIDTH, VARYING
+
+LINES = 40
 _GO = re.compile(
     r"(?:^panic: |^fatal error: |Observed a panic\W*|http2?: panic serving \S+ )(.*)", re.M
 )
@@ -22,7 +24,9 @@ _JAVA = re.compile(
 )
 _RUST = re.compile(r"^thread .* panicked at (\S+):\n(.*)", re.M)
 _ERROR = re.compile(r'^[EW]\d{4} |\b(ERROR|WARN(ING)?)\b|level"?[=:] ?"?(error|warn)')
-_VARYING = re.compile(r"\b[0-9a-f]{4,}\b|\d+")
+UNREACHABLE = re.compile(
+    r".{0,80}(dial tcp|no such host|Cannot connect to host|name resolution).{0,80}"
+)
 
 
 @dataclass(frozen=True)
@@ -69,7 +73,7 @@ def _go_location(stack: str) -> str:
 def errors(output: str) -> frozenset[str]:
     """Return the distinct errors and warnings, without the numbers that vary between runs."""
     lines = (line[: LINE_WIDTH * 4] for line in output.splitlines())
-    return frozenset(_VARYING.sub("", line)[:LINE_WIDTH] for line in lines if _ERROR.search(line))
+    return frozenset(VARYING.sub("", line)[:LINE_WIDTH] for line in lines if _ERROR.search(line))
 
 
 def tail(output: str) -> str:

@@ -78,18 +78,44 @@ class Miss:
         return f"the operator misses the events of {steps}, and then sees only the resulting state"
 
 
-Plan = Stop | Old | Miss
-PATTERNS = {Stop: "intermediate state", Old: "stale state", Miss: "unobserved state"}
+@dataclass(frozen=True)
+class Fail:
+    """A plan in which the API server rejects one write."""
+
+    code: int
+    verb: str
+    resource: str
+    number: int
+
+    def __str__(self) -> str:
+        return f"fail:{self.code}:{self.verb}:{self.resource}:{self.number}"
+
+    @property
+    def told(self) -> str:
+        what = f"{self.verb} of {self.resource} number {self.number}"
+        return f"the operator's {what} fails once with status {self.code}"
+
+
+Plan = Stop | Old | Miss | Fail
+PATTERNS = {
+    Stop: "intermediate state",
+    Old: "stale state",
+    Miss: "unobserved state",
+    Fail: "failed write",
+}
 _FORMS = (
     re.compile(r"stop:([a-z]+):([a-z0-9./-]+):([1-9][0-9]*)"),
     re.compile(r"old:(before|after)-([1-9][0-9]*):([1-9][0-9]*)"),
     re.compile(r"miss:([1-9][0-9]*)-([1-9][0-9]*)"),
+    re.compile(r"fail:(409|500):([a-z]+):([a-z0-9./-]+):([1-9][0-9]*)"),
 )
 
 
 def parse(text: str, steps: Sequence[Step]) -> Plan:
     """Parse a plan from its string form. Raises ValueError."""
-    stop, old, miss = (form.fullmatch(text) for form in _FORMS)
+    stop, old, miss, fail = (form.fullmatch(text) for form in _FORMS)
+    if fail:
+        return Fail(int(fail[1]), fail[2], fail[3], int(fail[4]))
     if stop:
         return Stop(stop[1], stop[2], int(stop[3]))
     if old and int(old[2]) <= int(old[3]) <= len(steps):
@@ -101,7 +127,7 @@ def parse(text: str, steps: Sequence[Step]) -> Plan:
 
 def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:
     """Return all plans, interleaving the patterns and putting the most promising plans first."""
-    ranked = (_stops(record.writes), _old(record, steps), _missed(steps))
+    ranked = (_stops(record.writes), _failures(record.writes), _old(record, steps), _missed(steps))
     mixed = chain.from_iterable(zip_longest(*ranked))
     return [plan for plan in mixed if plan is not None]
 
@@ -118,6 +144,16 @@ def _stops(writes: Sequence[Write]) -> list[Plan]:
         plan = Stop(write.verb, write.resource, write.number)
         found.append((write.number, not together, plan))
     return [plan for *_, plan in sorted(found, key=lambda each: each[:2])]
+
+
+def _failures(writes: Sequence[Write]) -> list[Plan]:
+    """Return plans that each fail one write. Only an update is sure to be able to conflict."""
+    return [
+        Fail(code, write.verb, write.resource, write.number)
+        for write in sorted(writes, key=lambda write: write.number)
+        for code in ((409, 500) if write.verb == "update" else (500,))
+        if write.changes
+    ]
 
 
 def _changes(steps: Sequence[Step]) -> list[tuple[int, Step]]:

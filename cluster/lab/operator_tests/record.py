@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.apiserver.injection.faults import INJECTED
 from cluster.machinery import meta
 from cluster.machinery.token_volume import ROOT_CA
 
@@ -36,6 +37,8 @@ rules:
 """
 """The audit policy for an operator whose service account is in NAMESPACE."""
 READS = ("get", "list", "watch")
+_POD_ACCESS = ("exec", "attach", "portforward", "proxy", "log")
+_KOPF_RETRY = re.compile(r"\bdelayed\W+(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)")
 
 
 @dataclass(frozen=True)
@@ -69,12 +72,23 @@ class Record:
         """How often each object was created, keyed as in `comparison.State`."""
         self._deleted_owners: set[str] = set()
         self.owned: set[tuple[str, str, str]] = set()
-        """The kind, namespace and name (or else name prefix) of what the operator created."""
+        """The kind, namespace and name of what the operator created."""
         self.owned_resources: set[str] = set()
         self.reads: Counter[str] = Counter()
         """The operator's successful reads, by resource."""
         self.refusals: dict[str, str] = {}
-        """The error of each object whose last write by the operator was invalid or forbidden."""
+        """The error of each object whose last request by the operator was invalid or forbidden."""
+        self.watched: set[str] = set()
+        self.touched: set[str] = set()
+        """The resources of the operator's requests, other than watches."""
+        self.pod_access = ""
+        """The operator's last attempt to reach a container through the API server."""
+        self.failed_object: Object = {}
+        """The reference to the object whose write got an injected error."""
+        self.failed_write = ""
+        """The target of that write, until the operator repeats it."""
+        self.retries: dict[str, float] = {}
+        """The Unix time of the retry that kopf has announced in each object."""
         self.requests = self.old_lists = self.watches = 0
         self._numbers: Counter[tuple[str, str]] = Counter()
         self._versions: dict[tuple[str, str, str], str] = {}
@@ -86,17 +100,37 @@ class Record:
         if "objectRef" not in event:
             return False
         about, status = event["objectRef"], event["responseStatus"]
+        if is_operator:
+            self._add_request(event)
         if event["verb"] in READS:
             self.old_lists += is_operator and _takes_old(event)
             self.watches += is_operator and event["verb"] == "watch"
             is_end = event["verb"] == "watch" and event["stage"] == "ResponseComplete"
             self.reads[_resource(about)] += is_operator and status["code"] < 400 and not is_end
             return False
-        if is_operator and status["code"] in (400, 403, 422):
-            self.refusals[target(event)] = status.get("message", "")
-        elif is_operator and status["code"] < 400:
-            self.refusals.pop(target(event), None)
         return status["code"] < 400 and self._written(event, is_operator)
+
+    def _add_request(self, event: Object) -> None:
+        about, status, name = event["objectRef"], event["responseStatus"], target(event)
+        (self.watched if event["verb"] == "watch" else self.touched).add(_resource(about))
+        if event["verb"] in READS:  # A successful read must not hide a refused write.
+            name += f" ({event['verb']})"
+        if about.get("subresource") in _POD_ACCESS and status["code"] != 403:
+            self.pod_access = f"the operator requested {name}"
+        elif status["code"] in (400, 403, 422):
+            self.refusals[name] = status.get("message", "")
+        elif status.get("message") == INJECTED:
+            self.failed_object, self.failed_write = about, RANDOM.sub("", name)
+        elif status["code"] < 400:
+            self.refusals.pop(name, None)
+            if self.failed_write and RANDOM.sub("", name).startswith(self.failed_write):
+                self.failed_write = ""
+
+    def _add_retries(self, obj: Object) -> None:
+        metadata = obj.get("metadata") or {}
+        self.retries.pop(uid := metadata.get("uid", ""), None)
+        if times := _KOPF_RETRY.findall(f"{metadata.get('annotations')} {obj.get('status')}"):
+            self.retries[uid] = meta.parse_time(f"{max(times)}Z") + 1
 
     def _written(self, event: Object, is_operator: bool) -> bool:
         about, verb = event["objectRef"], event["verb"]
@@ -104,7 +138,7 @@ class Record:
         asked = event.get("requestObject") or {}
         name = about.get("name") or _name(answer) or _name(asked)
         changes: bool = verb.startswith("delete") or self._is_new(about, name, answer)
-        is_made = event["responseStatus"]["code"] == 201 or (verb == "create" and not answer)
+        is_made = event["responseStatus"]["code"] == 201
         kind, space = answer.get("kind") or asked.get("kind", ""), about.get("namespace", "")
         is_made = is_made and "subresource" not in about and not is_of_cluster(kind, space, name)
         if is_made and not _is_made_up(name, asked) and not self._is_garbage(asked):
@@ -114,11 +148,14 @@ class Record:
             self._numbers[verb, resource] += 1
             number, at_s = self._numbers[verb, resource], meta.parse_time(event["stageTimestamp"])
             self.writes.append(Write(verb, resource, name, number, at_s, changes))
-            # A stopped operator gets no response, which hides whether an apply created the object.
-            if is_made or (verb == "patch" and kind and not answer and "subresource" not in about):
-                prefix = (asked.get("metadata") or {}).get("generateName", "")
-                self.owned.add((kind, "" if kind == "Namespace" else space, name or prefix))
+            self._add_retries(answer)
+            if is_made:
+                self.owned.add((kind, "" if kind == "Namespace" else space, name))
                 self.owned_resources.add(resource)
+        if verb == "delete" and not (answer.get("metadata") or {}).get("finalizers"):
+            self.retries.pop(
+                (answer.get("details") or answer.get("metadata") or {}).get("uid", ""), None
+            )
         return changes
 
     def forget_owner(self, uid: str, remaining: Iterable[str]) -> None:

@@ -17,6 +17,7 @@ from cluster.lab.operator_tests.results import NO_EFFECT, NOT_TRIED, SKIPPED
 from cluster.lab.operator_tests.verdict import FOUND, PASSED, UNDECIDED
 from cluster.lab.results import junit as junit_xml
 from cluster.lab.results import markup
+from cluster.lab.results.effects import listed
 from cluster.lab.results.markup import Content, Html, bullets, folded, soft, tag
 from cluster.lab.results.report import claim_table, document, table
 
@@ -63,7 +64,7 @@ def _lines(result: OperatorResult) -> Iterator[str]:
 
 def _heading(finding: FindingRecord) -> str:
     heading = f"{'Notice' if finding.get('caveat') else FOUND}: {finding['name']}"
-    return f"{heading} ({', '.join(finding['changed'])})" if finding.get("changed") else heading
+    return f"{heading} ({listed(finding['changed'], 2)})" if finding.get("changed") else heading
 
 
 def _finding_lines(finding: FindingRecord, result: OperatorResult) -> Iterator[str]:

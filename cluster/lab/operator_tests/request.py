@@ -32,6 +32,8 @@ class Request:
     expected: GoodRuns | None = None
     is_patient: bool = False
     """Whether the quiet time after the last step is `patience_s`, to wait for slow timers."""
+    expects_ready: bool = False
+    """Whether the operator is known to report the example's readiness in its status."""
 
     @property
     def timeout_s(self) -> float:

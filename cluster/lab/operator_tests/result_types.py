@@ -27,7 +27,7 @@ class FindingRecord(TypedDict):
     trials: list[str]
     # The journals of older releases lack the remaining keys.
     changed: NotRequired[list[str]]
-    """The fields that the steps change."""
+    """The fields whose trials had the symptom."""
     script: NotRequired[str]
     caveat: NotRequired[str]
     """Why the finding may not be a bug. Such a finding does not fail the test."""

@@ -7,13 +7,13 @@ import hashlib
 import json
 import os
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import cast
 
 from actors import state_files
-from cluster.lab.operator_tests import inputs, plans
+from cluster.lab.operator_tests import export, inputs, plans
 from cluster.lab.operator_tests.comparison import Difference
 from cluster.lab.operator_tests.definition_file import SET, OperatorTest, Step
 from cluster.lab.operator_tests.plans import Plan
@@ -132,8 +132,17 @@ class Results:
     def symptoms_of(self, name: str) -> Sequence[str]:
         return self.trials[name].symptoms if name in self.trials else ()
 
-    def add_finding(self, symptom: Symptom, steps: Sequence[Step], plan: Plan | None) -> None:
-        """Record a confirmed symptom, unless it is known, and save the test that reproduces it."""
+    def add_finding(
+        self,
+        symptom: Symptom,
+        steps: Sequence[Step],
+        plan: Plan | None,
+        manifests: Sequence[Object] = (),
+    ) -> None:
+        """Record a confirmed symptom, unless it is known, and save the files that reproduce it.
+
+        `manifests` include the objects that differ.
+        """
         with self._lock:
             if symptom.name in self.findings:
                 return
@@ -151,6 +160,9 @@ class Results:
                 "file": self._save_test(symptom, steps, plan),
                 "trials": [],
             }
+            if finding["file"]:
+                files = export.files(self._test, finding, steps, plan, manifests)
+                finding["script"] = _save_export(Path(finding["file"]).with_suffix(""), files)
             self.findings[symptom.name] = finding
             self._append({"finding": finding})
             self._progress.say(f"     confirmed {symptom.name}")
@@ -164,6 +176,7 @@ class Results:
         }
         if test.example:
             spec["steps"] = [*map(_step_document, steps)]
+        spec.pop("plans", None)
         if plan:
             spec["plans"] = [str(plan)]
         comment = "".join(char if char.isprintable() else " " for char in symptom.name)
@@ -193,7 +206,9 @@ class Results:
             reasons = ["no trial passed or found a bug", *notes[:1]]
         decision = decide(self._claims(reasons))
         for name, finding in self.findings.items():
-            finding["trials"] = [trial.name for trial in trials if name in trial.symptoms]
+            own = [trial for trial in trials if name in trial.symptoms]
+            finding["trials"] = [trial.name for trial in own]
+            finding["changed"] = [*dict.fromkeys(trial.field for trial in own if trial.field)]
         effects: dict[str, set[str]] = {field: set() for field in self.fields}
         for trial in trials:
             effects.get(trial.field, set()).add(trial.effect)
@@ -227,4 +242,13 @@ class Results:
 def _step_document(step: Step) -> Object:
     if step.verb == SET:
         return {SET: dict(step.merge)}
-    return {step.verb: {"kind": step.kind, "name": step.name}}
+    fields = {"kind": step.kind, "name": step.name, "namespace": step.namespace}
+    return {step.verb: {k: v for k, v in (fields | {"merge": dict(step.merge)}).items() if v}}
+
+
+def _save_export(directory: Path, files: Mapping[str, bytes]) -> str:
+    directory.mkdir(exist_ok=True)
+    for name, content in files.items():
+        (directory / name).write_bytes(content)
+    (directory / export.SCRIPT).chmod(0o755)
+    return str(directory / export.SCRIPT)

@@ -13,6 +13,7 @@ from cluster.lab.operator_tests.plans import PATTERNS, Plan
 from cluster.lab.operator_tests.request import Impossible, Request, Runner
 from cluster.lab.operator_tests.results import Results, Symptom, Trial
 from cluster.lab.operator_tests.verdict import FOUND, PASSED, UNDECIDED, Result
+from cluster.lab.results.claims import Claim
 from cluster.lab.search import parallel
 from cluster.lab.search.trials import Budget
 
@@ -49,6 +50,10 @@ class Search:
                 f"the scenario fails without any disturbance: {problems}\n"
                 f"The operator's output:\n{outcome.said}"
             )
+        # Handwritten steps may provoke errors on purpose, so these are not called bugs.
+        doubts = [problem.text for each in outcome.snapshots for problem in each.problems]
+        evidence = "no refused request and no recurring error without faults"
+        self._results.health = [Claim("the operator is healthy", evidence, doubts=doubts)]
         return outcome
 
     def _try(self, plan: Plan) -> None:

@@ -15,13 +15,15 @@ from cluster.lab.operator_tests import comparison
 from cluster.lab.operator_tests.comparison import TIME, WHOLE, State
 from cluster.lab.operator_tests.definition_file import IgnoreRule
 from cluster.lab.operator_tests.operator_log import Crash
+from cluster.lab.results.health import Problem
 from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
 
 CLAIM = "PersistentVolumeClaim"
 _WORKLOADS = ("Pod", "Deployment.apps", "StatefulSet.apps", "DaemonSet.apps", "ReplicaSet.apps")
 _BOOKKEEPING = re.compile(
-    r"hash|checksum|revision|generation|last-?(applied|handled)|^(pv|volume)\.(beta\.)?kubernetes",
+    r"hash|checksum|revision|generation|last-?(applied|handled)|^(pv|volume)\.(beta\.)?kubernetes|"
+    r"^kopf\.",
     re.IGNORECASE,
 )
 """Matches the labels and annotations in which controllers record an object's history."""
@@ -46,9 +48,20 @@ class Snapshot:
     crash: Crash | None = None
     churning: str = ""
     """The object that the operator did not stop changing."""
+    is_spinning: bool = False
+    """Whether those writes have no effect."""
     errors: frozenset[str] = frozenset()
     """The error lines that the operator logged during the step, without times and IDs."""
     log: str = ""
+    manifests: Sequence[Object] = ()
+    """The `objects` as they are stored."""
+    example: Object = field(default_factory=dict)
+    problems: Sequence[Problem] = ()
+    failed_checks: Sequence[str] = ()
+    unanswered: str = ""
+    """How the operator depended on a pod or a server, although none responds in a test."""
+    has_reacted: bool = True
+    """Whether the operator sent any request for another kind than the example's."""
 
 
 def place(obj: Object) -> str:
@@ -56,6 +69,10 @@ def place(obj: Object) -> str:
     prefix = obj["metadata"].get("generateName")
     name = f"{prefix}*" if prefix and obj["kind"] != CLAIM else meta.name(obj)
     return comparison.mask(f"{obj['kind']} {meta.namespace(obj)}/{name}", {})
+
+
+def kubectl_kind(obj: Object) -> str:
+    return f"{obj['kind']}.{meta.group_version(obj['apiVersion'])[0]}".rstrip(".")
 
 
 def content(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> State:
@@ -77,7 +94,7 @@ def content(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> State:
     }
 
 
-def _canonical(value: Any, key: str = "") -> Any:
+def _canonical(value: Any, path: str = "") -> Any:
     if isinstance(value, list):
         items = [*map(_canonical, value)]
         named = {
@@ -85,24 +102,65 @@ def _canonical(value: Any, key: str = "") -> Any:
             for item in items
             if isinstance(item, dict) and "name" in item
         }
-        if len(named) == len(items) and key != "ownerReferences":
+        if len(named) == len(items) and path != "metadata.ownerReferences.":
             return named
         return sorted(items, key=lambda item: json.dumps(item, sort_keys=True))
     if not isinstance(value, dict):
         return value
-    is_metadata = key in ("labels", "annotations")
     children = (
-        (name, _canonical(child, name))
+        (name, _canonical(child, f"{path}{name}."))
         for name, child in value.items()
-        if name not in comparison.OWN_LIFE and not (is_metadata and _BOOKKEEPING.search(name))
+        if name not in comparison.OWN_LIFE and not _is_bookkeeping(path, name)
     )
     return {name: child for name, child in children if child not in (None, {}, [])}
+
+
+def _is_bookkeeping(path: str, name: str) -> bool:
+    is_metadata = f".{path}".endswith((".labels.", ".annotations."))
+    return bool(
+        is_metadata and _BOOKKEEPING.search(name) and not comparison.POD_CHECKSUM.match(path + name)
+    )
+
+
+def exact(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> State:
+    """Flatten objects for a comparison within one run, in which random values must not change.
+
+    Times are heartbeats, and the order of lists has no effect, except in a pod template.
+    """
+    state = State()
+    for obj in objects:
+        name = f"{obj['kind']} {meta.namespace(obj)}/{meta.name(obj)}"
+        fields = {"metadata.uid": obj["metadata"].get("uid")}
+        for path, value in leaves(_canonical(obj | {"status": None})):
+            if not path.startswith("spec.template.") and not comparison.TIMESTAMP.search(
+                str(value)
+            ):
+                fields[path] = value
+        match obj:
+            case {"spec": {"template": template}}:
+                fields.update(leaves(template, "spec.template"))
+        if not comparison.is_ignored(ignore, name, WHOLE):
+            state[name] = {
+                p: v for p, v in fields.items() if not comparison.is_ignored(ignore, name, p)
+            }
+    return state
+
+
+def leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    if isinstance(value, dict) and value:
+        for key, child in value.items():
+            yield from leaves(child, f"{path}.{key}" if path else key)
+    elif isinstance(value, list) and value:
+        for index, child in enumerate(value):
+            yield from leaves(child, f"{path}[{index}]")
+    else:
+        yield path, value
 
 
 def unready(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> Iterator[str]:
     """Yield the workloads whose pods are not all ready."""
     for obj in objects:
-        kind = f"{obj['kind']}.{meta.group_version(obj['apiVersion'])[0]}".rstrip(".")
+        kind = kubectl_kind(obj)
         is_unready = kind in _WORKLOADS and not readiness.TESTS[kind](obj)
         if is_unready and not comparison.is_ignored(ignore, place(obj), "status"):
             yield place(obj)

@@ -63,14 +63,29 @@ def of_object(obj: Object) -> Iterator[Problem]:
         yield Problem(Aspect.READINESS, name, f"{name} is not ready: {cause}", excess=1)
 
 
-def _unmet(status: Object, name: str) -> str:
-    """Describe a condition that is not true. A custom resource's status can have any shape."""
+def is_ready(obj: Object) -> bool:
+    """Return whether an object's status says that its current spec is ready."""
+    status = obj.get("status")
+    if not isinstance(status, dict) or any(of_object(obj)):
+        return False
+    condition = _condition(status, "Ready") or _condition(status, "Available")
+    generation = obj["metadata"].get("generation")
+    observed = (status | condition).get("observedGeneration")
+    return bool(condition or observed) and observed in (None, generation)
+
+
+def _condition(status: Object, name: str) -> Object:
+    """Find a condition. A custom resource's status can have any shape."""
     conditions = status.get("conditions")
-    for each in conditions if isinstance(conditions, list) else ():
-        is_named = isinstance(each, dict) and each.get("type") == name
-        if is_named and str(each.get("status")).lower() != "true":
-            return str(each.get("message") or each.get("reason") or f"{name} is not True")
-    return ""
+    entries = conditions if isinstance(conditions, list) else ()
+    return next((c for c in entries if isinstance(c, dict) and c.get("type") == name), {})
+
+
+def _unmet(status: Object, name: str) -> str:
+    condition = _condition(status, name)
+    if not condition or str(condition.get("status")).lower() == "true":
+        return ""
+    return str(condition.get("message") or condition.get("reason") or f"{name} is not True")
 
 
 def logged_errors(output: str) -> Iterator[str]:
@@ -79,14 +94,18 @@ def logged_errors(output: str) -> Iterator[str]:
     return (line for line in text.splitlines() if _ERROR.search(line[:LINE_WIDTH]))
 
 
-def of_log(subject: str, output: str, repeats: int) -> Iterator[Problem]:
-    """Yield the errors that a program logged at least `repeats` times."""
+def of_log(subject: str, output: str, repeats: int, ignored: Sequence[str]) -> Iterator[Problem]:
+    """Yield the errors that a program logged at least `repeats` times, except `ignored` texts."""
     counts = Counter[str]()
     for line in logged_errors(output):
         counts[key := VARYING.sub("", line)] += 1
-        if counts[key] == repeats and not _RACE.search(line):
+        if counts[key] == repeats and not (_RACE.search(line) or is_ignored(line, ignored)):
             aspect = Aspect.REFUSALS if _REFUSAL.search(line) else Aspect.ERRORS
             yield Problem(aspect, subject, f"{subject} keeps logging: {shortened(line)}")
+
+
+def is_ignored(error: str, ignored: Sequence[str]) -> bool:
+    return any(text in error for text in ignored)
 
 
 def shortened(line: str) -> str:
@@ -102,7 +121,10 @@ def claims(evidence: Mapping[Aspect, str], problems: Sequence[Problem]) -> Itera
     for aspect in Aspect:
         own = [problem for problem in problems if problem.aspect is aspect]
         if own and aspect in (Aspect.PENDING, Aspect.ERRORS):
-            yield Claim(aspect.value, doubts=[problem.text for problem in own[:3]])
+            doubts = [problem.text for problem in own[:3]]
+            if aspect is Aspect.ERRORS:
+                doubts.append("if the error is harmless, add a part of it to operator.ignoreErrors")
+            yield Claim(aspect.value, doubts=doubts)
         elif own or aspect in evidence:
             failures = [Counterexample(problem.text, excess=problem.excess) for problem in own]
             yield Claim(aspect.value, evidence.get(aspect, ""), failures)

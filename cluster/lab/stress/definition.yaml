@@ -78,6 +78,7 @@ spec:
                 properties:
                   command: {type: array, minItems: 1, items: {type: string}, description: "Runs in the profile's directory with an administrator's KUBECONFIG, and is restarted if it exits. Its output is in logs/stress-operator.log in the cluster's directory."}
                   environment: {type: object, default: {}, additionalProperties: {type: string}}
+                  ignoreErrors: {type: array, default: [], items: {type: string, minLength: 1}, description: Errors that contain one of these texts are harmless.}
                   deployment:
                     description: "The operator's Deployment, whose service account's requests are counted."
                     type: object

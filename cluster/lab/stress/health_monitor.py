@@ -76,12 +76,12 @@ class HealthMonitor:
                     if problem.aspect is Aspect.PENDING:
                         self._events[NAMESPACE] = problem
 
-    def problems(self) -> Iterator[Problem]:
+    def problems(self, ignored_errors: Sequence[str]) -> Iterator[Problem]:
         yield from self._events.values()
         if crash := operator_log.find_crash(self._output, ()):
             text = f"the operator crashed: {crash.message} {crash.location}".rstrip()
             yield Problem(Aspect.RESTARTS, _OPERATOR, text)
-        yield from health.of_log(_OPERATOR, self._output, ERROR_REPEATS)
+        yield from health.of_log(_OPERATOR, self._output, ERROR_REPEATS, ignored_errors)
         for pod in (pod for pods in self.pods.values() for pod in pods):
             # A pod that an autoscaler or a rollout has just added may still be starting.
             was_ready = pod["metadata"]["uid"] in self._were_ready

@@ -267,7 +267,10 @@ class SteadyLoad:
         elif found.pods:
             shortfalls += self._watchers.doubts()
         shortfalls += self._step.shortfalls()
-        problems = [*self.monitor.health.problems(), *self._step.overdue_deletions(seen.ended_s)]
+        problems = [
+            *self.monitor.health.problems(self._profile.operator.get("ignoreErrors", ())),
+            *self._step.overdue_deletions(seen.ended_s),
+        ]
         if plan.experiment:  # Its faults cause restarts and errors, and it judges the recovery.
             found.warnings += (problem.text for problem in problems)
         else:

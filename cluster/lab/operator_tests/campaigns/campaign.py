@@ -6,10 +6,11 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from fnmatch import fnmatchcase
 from itertools import islice
 
-from cluster.lab.operator_tests import plans
-from cluster.lab.operator_tests.campaigns import cases, oracles
+from cluster.lab.operator_tests import plans, snapshots
+from cluster.lab.operator_tests.campaigns import cases, everyday, example_health, oracles
 from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
 from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE, Change, Generator
 from cluster.lab.operator_tests.campaigns.examiner import Examiner
@@ -29,18 +30,21 @@ from cluster.lab.operator_tests.results import (
     Trial,
 )
 from cluster.lab.operator_tests.verdict import FOUND, PASSED, UNDECIDED
+from cluster.lab.results import health
 from cluster.lab.search import parallel, trials
 from cluster.machinery import meta
+from cluster.machinery.meta import Object
 
 QUIET_S = 0.4
 """The initial quiet time. At 5 requests per second, client-go's rate limit pauses half as long."""
-CHANGES_PER_FAULT = 4
+CHANGES_PER_FAULT, EARLY_CHANGES = 4, 20
+"""The early changes take turns with faults and drift, which find more bugs for their cost."""
 SHRINK_RUNS_MAX = 15
 ERRORS_MAX = 5
 """The campaign stops after this many trials in a row that could not be run."""
 REPEATS_MAX = 3
 """How often a case starts again because the quiet time or the known noise has grown."""
-RECREATION = "delete and recreate"
+CREATION, RECREATION = "create the example", "delete and recreate"
 
 
 class Campaign:
@@ -59,10 +63,14 @@ class Campaign:
         self._faulted_kinds = {""}
         self._combinable: list[Change] = []
         self._usual_symptoms: Sequence[str] = ()
+        self._drifted: set[str] = set()
+        self._tries_drift = False
 
     def replay(self, only: Sequence[Plan]) -> None:
         """Judge the test's own steps, once for each plan or else without a fault."""
         self._calibrate()
+        if not self._results.health and (only or self._test.steps[0] != EXAMPLE):
+            self._try(Case(CREATION, [EXAMPLE]))  # The other cases would not show the problem.
         self._try_all(
             Case(str(plan or "steps"), self._test.steps, plan) for plan in only or (None,)
         )
@@ -72,12 +80,21 @@ class Campaign:
         example = self._test.example
         recreation = Case(RECREATION, [EXAMPLE, cases.deletion(example), EXAMPLE])
         self._calibrate()
-        self._try_all([recreation])
-        if oracles.malfunction(self._examiner.fresh(EXAMPLE)):
+        fresh = self._examiner.fresh(EXAMPLE)
+        if oracles.malfunction(fresh) or oracles.unhealthy(fresh, EXAMPLE):
+            self._try_all([Case(CREATION, [EXAMPLE])])
+            self._usual_symptoms = self._results.symptoms_of(CREATION)
+        if oracles.malfunction(fresh):
             raise Impossible("no changes were tried, because the operator fails with the example")
-        self._usual_symptoms = self._results.symptoms_of(RECREATION)
+        first = [recreation]
+        if not generator.is_selective:
+            first += everyday.IDLE_RESTART, *everyday.second_objects(self._test, fresh)
+            self._tries_drift = True
+            self._faults.append(self._drift_cases(EXAMPLE))
+        self._try_all(first)
+        self._usual_symptoms = [*self._usual_symptoms, *self._results.symptoms_of(RECREATION)]
         self._faults.append(self._fault_cases("create", [EXAMPLE]))
-        if not self._usual_symptoms:
+        if not self._results.symptoms_of(RECREATION):
             self._faults.append(self._fault_cases(RECREATION, recreation.steps))
         if self._try_all(self._mixed(generator.changes())) and self._try_all(self._next_faults()):
             changes = sorted(self._combinable, key=lambda change: change.name)
@@ -100,18 +117,24 @@ class Campaign:
             self._results.warn(
                 "the operator creates no objects for the example, so none are compared"
             )
-        for name in sorted(example.unready):
-            self._results.warn(f"{name} is not ready even with the unchanged example")
-        for error in example.refusals.values():
-            self._results.warn(f"a write is refused even with the unchanged example: {error}")
-        examiner.noise.learn(example, examiner.run([EXAMPLE]).snapshots[0])
+        is_idle = not (example.objects or example.example.get("status"))
+        if health.is_ready(example.example):
+            examiner.expect_readiness()
+        elif is_idle and example_health.promises_conditions(self._test):
+            examiner.expect_readiness(forget=True)
+            run = examiner.reference([EXAMPLE], is_patient=True)
+        self._results.health = [*example_health.claims(self._test, run)]
+        [again] = examiner.run([EXAMPLE]).snapshots
+        if len(again.objects) != len(example.objects):  # The run may have stopped too early.
+            [again] = examiner.run([EXAMPLE], is_patient=True).snapshots
+        examiner.noise.learn(example, again)
 
     # ---- choosing cases
 
     def _mixed(self, changes: Iterator[Change]) -> Iterator[Case]:
         for number, change in enumerate(changes, 1):
             yield cases.of_change(change, self._test.example)
-            if number % CHANGES_PER_FAULT == 0:
+            if number <= EARLY_CHANGES or number % CHANGES_PER_FAULT == 0:
                 yield from islice(self._next_faults(), 1)
 
     def _next_faults(self) -> Iterator[Case]:
@@ -129,6 +152,27 @@ class Campaign:
             if plan not in covered:
                 yield Case(f"{name}, with {plan}", steps, plan)
 
+    def _drift_cases(self, first: Step) -> Iterator[Case]:
+        """Yield the cases for those children of a spec that no earlier spec had."""
+        examiner = self._examiner
+        record = examiner.reference([EXAMPLE]).record
+        is_watching = bool(record.watched & record.owned_resources)
+        children = examiner.fresh(first).manifests
+        if children and not is_watching:
+            self._results.warn(
+                "the operator watches no children, so repairs are expected only after a restart"
+            )
+        for child in children:
+            name = snapshots.place(child)
+            if name in self._drifted or name not in examiner.fresh(first).objects:
+                continue
+            self._drifted.add(name)
+            if child["kind"] == "Secret" and first != EXAMPLE:  # Find out whether it is random.
+                examiner.noise.learn(examiner.fresh(first), examiner.run([first]).snapshots[0])
+            yield from everyday.drift(
+                self._test.example, first, child, examiner.noise, is_watching=is_watching
+            )
+
     def _follow_up(self, case: Case) -> None:
         """Queue further cases for a change that works: combinations, and faults."""
         trial = self._results.trials[case.name]
@@ -139,13 +183,15 @@ class Campaign:
             self._faulted_kinds.add(trial.affected)
             steps = [EXAMPLE, Step(SET, merge=case.change.patch), EXAMPLE]
             self._faults.append(self._fault_cases(case.name, steps))
+            if self._tries_drift:
+                self._faults.append(self._drift_cases(steps[1]))
 
     def _try_all(self, chosen: Iterable[Case]) -> bool:
         def unfinished() -> Iterator[Case]:
             for case in chosen:
                 if case.name in self._results.trials:
                     self._follow_up(case)
-                else:
+                elif not any(fnmatchcase(case.name, pattern) for pattern in self._test.skip):
                     yield case
 
         runner, results = self._runner, self._results
@@ -174,10 +220,13 @@ class Campaign:
 
     def _examine(self, case: Case, repeats: int = REPEATS_MAX) -> Trial:
         examiner, started_s, quiet_s = self._examiner, time.monotonic(), self._examiner.quiet_s
-        run = examiner.run(case.steps, case.plan)
+        is_calibrated = case.steps == [EXAMPLE] and case.plan is None
+        run = (
+            examiner.reference([EXAMPLE]) if is_calibrated else examiner.run(case.steps, case.plan)
+        )
         trial = Trial(case.name, PASSED, round(time.monotonic() - started_s, 1))
         is_malfunction = oracles.malfunction(run.snapshots[-1]) is not None
-        if case.plan and not is_malfunction and self._has_new_symptom(case, run):
+        if case.is_disturbed and not is_malfunction and self._has_new_symptom(case, run):
             # The recovery from a fault may wait for a retry, which the quiet time does not cover.
             run = examiner.run(case.steps, case.plan, is_patient=True)
         for number, symptom in [*examiner.symptoms(case, run)]:
@@ -202,7 +251,11 @@ class Campaign:
                 ]
         rejection = next((each.rejection for each in run.snapshots if each.rejection), "")
         if trial.symptoms:
-            trial.verdict = FOUND
+            caveats = [self._results.findings[name].get("caveat", "") for name in trial.symptoms]
+            if not all(caveats):
+                trial.verdict = FOUND
+            elif trial.verdict == PASSED:
+                trial.verdict, trial.notes = SKIPPED, caveats
         elif trial.verdict == PASSED and (run.doubt or rejection):
             trial.verdict, trial.notes = SKIPPED, [run.doubt or rejection]
         self._describe_effect(case, run, trial)
@@ -235,13 +288,14 @@ class Campaign:
         Return the names of the other symptoms that patient runs showed.
         """
         examiner, others = self._examiner, set[str]()
+        manifests: list[Object] = []
 
         def attempt(numbers: Sequence[int], phase: str) -> list[str]:
             nonlocal symptom
             if (smaller := case.keeping(numbers)) is None:
                 return []
             is_patient = phase == trials.CONFIRM
-            if is_patient or smaller.plan:
+            if is_patient or smaller.is_disturbed:
                 run = examiner.run(smaller.steps, smaller.plan, is_patient=is_patient)
             else:
                 run = examiner.reference(smaller.steps)
@@ -250,6 +304,7 @@ class Campaign:
             }
             symptom = observed.get(symptom.name, symptom)
             if is_patient:
+                manifests.extend(obj for each in run.snapshots for obj in each.manifests)
                 others.update(observed.keys() - {symptom.name})
             return [*observed]
 
@@ -261,5 +316,7 @@ class Campaign:
         if not shrunk.repeats:
             raise trials.Stopped
         if shrunk.reproduced and (smallest := case.keeping(shrunk.steps)):
-            self._results.add_finding(symptom, smallest.steps, smallest.plan)
+            specs = [step for step in smallest.steps if step.verb == SET]
+            manifests += examiner.fresh(specs[-1]).manifests
+            self._results.add_finding(symptom, smallest.steps, smallest.plan, manifests)
         return sorted(others)

@@ -30,6 +30,10 @@ class Case:
     plan: Plan | None = None
     change: Change | None = None
 
+    @property
+    def is_disturbed(self) -> bool:
+        return self.plan is not None or any(step.is_disturbance for step in self.steps)
+
     def keeping(self, numbers: Sequence[int]) -> Case | None:
         """Return the case with only these steps, or None if it needs one of the others."""
         steps, plan = [self.steps[number - 1] for number in numbers], self.plan

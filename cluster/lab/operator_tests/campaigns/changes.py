@@ -64,6 +64,7 @@ class Generator:
             raise ValueError(f"the example does not match its CRD: {error}") from None
         root = _Field("", "", definition.schema_of(version), example, lambda obj: obj, 0)
         self._fields = [*_descendants(root)]
+        self.is_selective = bool(selected)
         self._prefixes = tuple(path + mark for path in selected for mark in ".[") or ("",)
         for path in set(selected) - set(self.fields):
             closest = " or ".join(difflib.get_close_matches(path, self.fields, 2, 0))

@@ -9,7 +9,13 @@ from dataclasses import replace
 from cluster.lab.operator_tests.campaigns import oracles
 from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
 from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE
-from cluster.lab.operator_tests.definition_file import DELETE, Step
+from cluster.lab.operator_tests.definition_file import (
+    CHILD_ROLE,
+    COPY_ROLE,
+    DELETE,
+    RESTART,
+    Step,
+)
 from cluster.lab.operator_tests.good_runs import Outcome
 from cluster.lab.operator_tests.plans import Plan
 from cluster.lab.operator_tests.record import Record
@@ -33,6 +39,12 @@ class Examiner:
         self._patient: set[tuple[str, ...]] = set()
         self.noise, self.quiet_s = oracles.Noise(), request.quiet_s
 
+    def expect_readiness(self, *, forget: bool = False) -> None:
+        """Require a ready status in later runs, and with `forget` also in the references."""
+        if forget:
+            self._references, self._patient = {}, set()
+        self._request = replace(self._request, expects_ready=True)
+
     def run(
         self, steps: Sequence[Step], plan: Plan | None = None, *, is_patient: bool = False
     ) -> Outcome:
@@ -41,7 +53,7 @@ class Examiner:
             self._request, test=test, plan=plan, quiet_s=quiet_s, is_patient=is_patient
         )
         outcome = self._runner.run(request)
-        if plan is not None:
+        if Case("", steps, plan).is_disturbed:
             return outcome
         with self._lock:
             is_slow = is_patient and outcome.longest_pause_s > self.quiet_s
@@ -92,28 +104,57 @@ class Examiner:
                 good.snapshots[-1]
             )
             if is_comparable and (symptom := oracles.after_fault(case.plan, run, good, self.noise)):
-                yield last, symptom
-        for problem in run.problems:
-            yield last, Symptom(oracles.CHECK, problem.partition(": ")[0], [problem], log=run.said)
+                yield last, oracles.with_caveat(symptom, run.snapshots[-1], good.snapshots[-1])
+        failures = [
+            (n, text) for n, each in enumerate(run.snapshots, 1) for text in each.failed_checks
+        ]
+        if is_patient:
+            failures = [(number, text) for number, text in failures if number == last]
+        for number, text in [*failures[:1], *((last, text) for text in run.problems)]:
+            yield number, Symptom(oracles.CHECK, text.partition(": ")[0], [text], log=run.said)
 
     def _first_wrong_state(
         self, case: Case, run: Outcome, is_patient: bool
     ) -> Iterator[tuple[int, Symptom]]:
-        """Yield at most one symptom, because later steps inherit the wrong state."""
+        """Yield at most one wrong state, because later steps inherit it."""
         for number, (step, found) in enumerate(zip(case.steps, run.snapshots, strict=False), 1):
-            is_judged = number > 1 and (number == len(case.steps) or not is_patient)
+            is_judged = number == len(case.steps) or not is_patient
             if not is_judged or found.rejection or oracles.malfunction(found):
                 continue
-            if step.verb == DELETE:
-                symptom = oracles.after_deletion(found, self.fresh(EXAMPLE))
+            reference = self.fresh(EXAMPLE)
+            if number == 1:
+                if symptom := oracles.unhealthy(found, step):
+                    yield number, symptom
+                continue
+            if step.is_disturbance:
+                symptom = self._after_disturbance(case.steps, run.snapshots[:number])
+            elif step.verb == DELETE:
+                symptom = oracles.after_deletion(found, reference)
             elif case.change and case.change.action == UNSCHEDULABLE and step != EXAMPLE:
                 continue
             else:
                 reference = self.fresh(step, is_patient=is_patient)
                 symptom = oracles.after_change(found, reference, self.fresh(EXAMPLE), self.noise)
             if symptom:
-                yield number, symptom
+                yield number, oracles.with_caveat(symptom, found, reference)
                 return
+
+    def _after_disturbance(
+        self, steps: Sequence[Step], taken: Sequence[Snapshot]
+    ) -> Symptom | None:
+        """Compare the last snapshot with the one before the disturbance."""
+        index = len(taken) - 1
+        step, previous, found = steps[index], steps[index - 1], taken[index]
+        before = taken[max(n for n in range(index) if not steps[n].is_disturbance)]
+        if step.role == COPY_ROLE:
+            return oracles.after_copy(step, found, before, self.noise)
+        if step.verb == RESTART and previous.role == CHILD_ROLE:
+            return oracles.after_drift(previous, found, before, self.noise, has_restarted=True)
+        if step.verb == RESTART:
+            return oracles.after_restart(found, taken[-2], self._request.test.ignore)
+        if len(taken) < len(steps) and steps[index + 1].role != CHILD_ROLE:
+            return None  # The next step may cause the repair.
+        return oracles.after_drift(step, found, before, self.noise, has_restarted=False)
 
 
 def _key(steps: Sequence[Step]) -> tuple[str, ...]:

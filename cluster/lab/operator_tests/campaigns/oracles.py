@@ -7,16 +7,24 @@ snapshot of a new cluster in which the example was created with that spec.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
-from cluster.lab.operator_tests import comparison
+from cluster.lab.operator_tests import comparison, snapshots
 from cluster.lab.operator_tests.comparison import MISSING, WHOLE, Difference, kind_of
+from cluster.lab.operator_tests.definition_file import DELETE, IgnoreRule, Step
 from cluster.lab.operator_tests.good_runs import Outcome
-from cluster.lab.operator_tests.plans import PATTERNS, Miss, Plan
+from cluster.lab.operator_tests.plans import PATTERNS, Fail, Miss, Plan
 from cluster.lab.operator_tests.results import Symptom
 from cluster.lab.operator_tests.snapshots import CLAIM, Snapshot
+from cluster.lab.results import health
+from cluster.lab.results.health import Aspect
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
 
 CRASH, CHURN, LEAK, ROUTE = "crash", "never settles", "leak", "route dependence"
 RECOVERY, DELETION, CHECK = "no recovery", "incomplete deletion", "failed check"
+UNHEALTHY, DRIFT, RESTARTED, COLLISION = "unhealthy", "drift", "restart", "collision"
+_AREAS_MAX = 2
 
 
 class Noise:
@@ -71,7 +79,8 @@ def _areas(differences: Sequence[Difference]) -> str:
         is_opaque = parts[0] not in ("metadata", "spec")
         depth = 4 if parts[:2] == ["spec", "template"] else 1 if is_opaque else 2
         areas.add(f"{kind} {'.'.join(parts[:depth])}")
-    return ", ".join(sorted(areas)) or "a Pod"
+    more = " and more" if len(areas) > _AREAS_MAX else ""
+    return ", ".join(sorted(areas)[:_AREAS_MAX]) + more or "a Pod"
 
 
 def malfunction(found: Snapshot) -> Symptom | None:
@@ -79,10 +88,146 @@ def malfunction(found: Snapshot) -> Symptom | None:
     if crash := found.crash:
         where = f"in {crash.location}" if crash.location else f"with {crash.message}"
         return Symptom(CRASH, f"the operator crashes {where}", [crash.message], log=crash.log)
+    if found.is_spinning:
+        title = "the operator repeats writes that change nothing, without a pause"
+        return Symptom(CHURN, title, [f"it keeps writing {found.churning}"], log=found.log)
     if found.churning:
         title = f"the operator keeps changing {kind_of(found.churning)}"
         return Symptom(CHURN, title, [f"{found.churning} never stops changing"], log=found.log)
     return None
+
+
+def unhealthy(found: Snapshot, change: Step) -> Symptom | None:
+    """Report a health problem for which a generated value cannot be to blame.
+
+    That holds for the author's own example, for a missing permission, and for a switch of the
+    operator's own, unless the operator reports in the status that it objects to the spec.
+    """
+    fields = dict(snapshots.leaves(change.merge)) if change.merge else {}
+    has_objected = bool(found.example) and any(health.of_object(found.example))
+    is_switch = all(isinstance(value, bool) for value in fields.values()) and not has_objected
+    for problem in found.problems:
+        is_passed_on = any(f".{path.rpartition('.')[2]}" in problem.text for path in fields)
+        is_own_fault = not fields or (is_switch and not is_passed_on)
+        kind = kind_of(problem.subject)
+        if problem.aspect is Aspect.REFUSALS and '" cannot ' in problem.text:
+            title = f"the operator lacks a permission for {kind}"
+        elif problem.aspect is Aspect.REFUSALS and is_own_fault:
+            title = f"the API server refuses the operator's {kind}"
+        elif (
+            problem.aspect is Aspect.ERRORS and is_own_fault and not health.is_ready(found.example)
+        ):
+            title = "the operator keeps failing with the same error"
+        elif problem.aspect is Aspect.READINESS and not (fields or found.unready):
+            title = "the example never becomes ready"
+        else:
+            continue
+        symptom = Symptom(UNHEALTHY, title, [problem.text], log=found.log)
+        if "no matches for kind" in problem.text:
+            return replace(symptom, caveat="the operator needs a CRD that is not in `install`")
+        return symptom if problem.aspect is Aspect.REFUSALS else with_caveat(symptom, found)
+    return None
+
+
+def with_caveat(symptom: Symptom, found: Snapshot, reference: Snapshot | None = None) -> Symptom:
+    """Mark a symptom that may depend on a response which no pod of a test gives.
+
+    If the `reference` got no response either, the operator can build its objects without one. It
+    may still need one to remove objects.
+    """
+    is_unneeded = reference and reference.unanswered and symptom.oracle not in (LEAK, DELETION)
+    if not found.unanswered or is_unneeded:
+        return symptom
+    title = f"{symptom.title} while the operator waits for a response"
+    caveat = f"{found.unanswered}, but simulated pods run nothing; check it on a real cluster"
+    return replace(symptom, title=title, caveat=caveat)
+
+
+def _new_problems(found: Snapshot, reference: Snapshot) -> list[str]:
+    usual = {problem.aspect for problem in reference.problems}
+    return [problem.text for problem in found.problems if problem.aspect not in usual]
+
+
+def after_restart(
+    found: Snapshot, before: Snapshot, ignore: Sequence[IgnoreRule]
+) -> Symptom | None:
+    states = (snapshots.exact(each.manifests, ignore) for each in (before, found))
+    if differences := comparison.differences(*states):
+        title = f"a restart of the idle operator changes {_areas(differences)}"
+        return Symptom(RESTARTED, title, (), differences, found.log)
+    if problems := _new_problems(found, before):
+        return Symptom(RESTARTED, "the operator fails after a restart", problems, log=found.log)
+    return None
+
+
+def after_drift(
+    step: Step, found: Snapshot, before: Snapshot, noise: Noise, *, has_restarted: bool
+) -> Symptom | None:
+    if not (differences := noise.compare(before, found)):
+        return None
+    title = (
+        "a deleted child is not restored"
+        if step.verb == DELETE
+        else "an edited child is not restored"
+    )
+    title += ", even after a restart" if has_restarted else ""
+    return Symptom(DRIFT, title, _new_problems(found, before), differences, found.log)
+
+
+def after_copy(step: Step, found: Snapshot, before: Snapshot, noise: Noise) -> Symptom | None:
+    """Report a second object that takes from the first one. The two may share objects."""
+    differences, first = noise.compare(before, found), before.example
+    if step.verb == DELETE:
+        # Objects that the second one leaves behind are found by deleting the example.
+        differences = [each for each in differences if each.object in before.objects]
+        title = "deleting a second object damages the objects of the first"
+        return Symptom(COLLISION, title, (), differences, found.log) if differences else None
+    if not first:
+        return None
+    identity = meta.name(first), meta.namespace(first)
+
+    def mentions(snapshot: Snapshot, name: str) -> int:
+        return sum(value in identity for value in snapshot.objects.get(name, {}).values())
+
+    if taken := [
+        each
+        for each in differences
+        if mentions(found, each.object) < mentions(before, each.object) and "*" not in each.object
+    ]:
+        title = f"a second object takes over {_kinds(each.object for each in taken)} objects"
+        return Symptom(COLLISION, title, (), taken, found.log)
+    if step.namespace != meta.namespace(first):  # The second object may lack its dependencies.
+        return None
+    own, other = _children(found, meta.name(first)), _children(found, step.name)
+    if other and (lacking := {obj["kind"] for obj in own} - {obj["kind"] for obj in other}):
+        return Symptom(COLLISION, f"a second object gets no {_kinds(lacking)}", log=found.log)
+    chosen = [value for _, value in snapshots.leaves(first.get("spec"))]
+    for service in (obj for obj in own if obj["kind"] == "Service" and obj not in other):
+        selector = service["spec"].get("selector") or {}
+        is_derived = not any(value in chosen for value in selector.values())
+        if (
+            selector
+            and is_derived
+            and any(selector.items() <= _pod_labels(obj).items() for obj in other)
+        ):
+            details = [f"{snapshots.place(service)} has the selector {selector}"]
+            return Symptom(COLLISION, "a Service selects the pods of a second object", details)
+    return None
+
+
+def _children(found: Snapshot, owner: str) -> list[Object]:
+    return [
+        obj
+        for obj in found.manifests
+        if any(each["name"] == owner for each in obj["metadata"].get("ownerReferences", ()))
+    ]
+
+
+def _pod_labels(obj: Object) -> Object:
+    match obj:
+        case {"spec": {"template": {"metadata": {"labels": dict(labels)}}}}:
+            return labels
+    return obj["metadata"].get("labels", {}) if obj["kind"] == "Pod" else {}
 
 
 def after_deletion(found: Snapshot, example: Snapshot) -> Symptom | None:
@@ -107,6 +252,7 @@ def is_workable(reference: Snapshot, example: Snapshot) -> bool:
     return (
         reference.unready <= example.unready
         and reference.refusals.keys() <= example.refusals.keys()
+        and not _new_problems(reference, example)
     )
 
 
@@ -128,10 +274,14 @@ def after_change(
         oracle, title = ROUTE, f"the API server refuses the operator's update of {_kinds(refused)}"
     elif extra := _extra(differences):
         oracle, title = LEAK, f"{_kinds(extra)} objects of an earlier spec are never deleted"
+    elif differences and not found.has_reacted:
+        oracle, title = ROUTE, "the operator ignores a change of the spec"
     elif differences:
         oracle, title = ROUTE, f"{_areas(differences)} does not follow a change of the spec"
     elif unready:
         oracle, title = RECOVERY, f"{_kinds(unready)} objects stay unready with a spec that works"
+    elif details := _new_problems(found, reference):
+        oracle, title = RECOVERY, "the operator stays unhealthy with a spec that works"
     else:
         return None
     return Symptom(oracle, title, details, differences, found.log)
@@ -156,7 +306,12 @@ def after_fault(plan: Plan, run: Outcome, good: Outcome, noise: Noise) -> Sympto
         title = f"{_areas(differences)} is wrong after the fault"
     elif problems:
         title = f"{_kinds(problems)} objects are disrupted by the fault"
+    elif _new_problems(found, expected):
+        title = "the operator stays unhealthy after the fault"
     else:
         return None
     details = [f"{name} {problem}" for name, problem in sorted(problems.items())]
+    details += _new_problems(found, expected)
+    if isinstance(plan, Fail):  # One missing retry shows differently for each write.
+        title = f"the operator does not recover from a write that fails with {plan.code}"
     return Symptom(PATTERNS[type(plan)], title, details, differences, found.log)

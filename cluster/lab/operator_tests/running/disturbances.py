@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from actors.injection import Evidence
 from cluster.apiserver.injection.faults import HELD_BACK
-from cluster.lab.operator_tests.plans import Miss, Old, Plan, Stop
+from cluster.lab.operator_tests.plans import Fail, Miss, Old, Plan, Stop
 from cluster.lab.operator_tests.record import Record
 
 
@@ -41,6 +41,10 @@ class Run(Protocol):
         ...
 
     def revision(self) -> int: ...
+
+    def touch(self, resource: str, name: str, namespace: str) -> None:
+        """Give an object a new resourceVersion, as another client's write would."""
+        ...
 
 
 class Disturbance:
@@ -93,6 +97,26 @@ class CrashDisturbance(Disturbance):
             is_stopped = self._run.end_fault().get("requests hit", 0) >= self._plan.number
             self.doubt = "" if is_stopped else "the API server did not stop the operator's requests"
             self._run.start()
+
+
+class FailedWrite(Disturbance):
+    def __init__(self, run: Run, plan: Fail) -> None:
+        super().__init__(run)
+        self._plan = plan
+        self.doubt = f"the operator never sent {plan.verb} of {plan.resource} number {plan.number}"
+
+    def before_start(self) -> None:
+        plan = self._plan
+        requests = {"verbs": [plan.verb], "resources": [plan.resource]}
+        error = {"effect": "Error", "code": plan.code, "number": plan.number, "once": True}
+        self._run.begin_fault(error | {"requests": requests})
+
+    def tick(self) -> None:
+        if self.doubt and (about := self._run.record.failed_object):
+            self.doubt = ""
+            if self._plan.code == 409:  # An operator may rely on the event that a conflict implies.
+                resource = self._plan.resource.partition("/")[0]
+                self._run.touch(resource, about["name"], about.get("namespace", ""))
 
 
 class LookingBack(Disturbance):
@@ -148,6 +172,8 @@ def of(plan: Plan | None, run: Run) -> Disturbance:
     match plan:
         case Stop():
             return CrashDisturbance(run, plan)
+        case Fail():
+            return FailedWrite(run, plan)
         case Old():
             return LookingBack(run, plan)
         case Miss():

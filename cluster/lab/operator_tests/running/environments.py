@@ -69,7 +69,7 @@ def create(
 def _with_program(test: OperatorTest, home: Path, is_isolated: bool) -> Iterator[RunEnvironment]:
     with forked_cluster(home, test, API_PORT if is_isolated else 0) as kube:
         operator = LocalOperator(kube, test, home, is_isolated)
-        _create_namespace(kube, test)
+        _create_namespaces(kube, test)
         # Webhooks come last, because they reject requests until the operator runs.
         _install(kube, [obj for obj in test.manifests if obj["kind"] not in CONFIGURATIONS])
         operator.register()
@@ -85,7 +85,7 @@ def _with_deployment(test: OperatorTest, home: Path) -> Iterator[RunEnvironment]
     policy = home / "audit-policy.yaml"
     policy.write_text(POLICY.replace("NAMESPACE", test.deployment.namespace), encoding="utf-8")
     with full_cluster("--nodes", "1", "--audit-policy", str(policy)) as kube:
-        _create_namespace(kube, test)
+        _create_namespaces(kube, test)
         _install(kube, test.manifests)
         operator = DeployedOperator(kube, test.deployment)
         operator.kill()
@@ -93,8 +93,8 @@ def _with_deployment(test: OperatorTest, home: Path) -> Iterator[RunEnvironment]
         yield RunEnvironment(kube, logs / "api-server-0-audit.log", operator)
 
 
-def _create_namespace(kube: Cluster, test: OperatorTest) -> None:
-    if test.example and (namespace := meta.namespace(test.example)):
+def _create_namespaces(kube: Cluster, test: OperatorTest) -> None:
+    for namespace in {meta.namespace(obj) for obj in (test.example, *test.manifests) if obj} - {""}:
         ensure(kube, "Namespace", namespace)
 
 

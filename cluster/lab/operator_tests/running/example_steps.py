@@ -4,14 +4,26 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cluster.lab.operator_tests import operator_log, snapshots
-from cluster.lab.operator_tests.definition_file import DELETE, Step
+from cluster.lab.operator_tests.definition_file import (
+    CHILD_ROLE,
+    COPY,
+    DELETE,
+    PATCH,
+    RESTART,
+    SET,
+    Step,
+)
 from cluster.lab.operator_tests.good_runs import Outcome
+from cluster.lab.operator_tests.plans import Miss
 from cluster.lab.operator_tests.request import Impossible
+from cluster.lab.operator_tests.running import checks
+from cluster.lab.operator_tests.running.local_operator import ensure
+from cluster.lab.operator_tests.running.observer import Observer
 from cluster.lab.operator_tests.running.session import Session
 from cluster.lab.operator_tests.snapshots import Snapshot
+from cluster.lab.results import health
+from cluster.lab.results.health import Aspect
 from cluster.machinery import meta
-from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 from cluster.machinery.status import ApiError
 
@@ -22,14 +34,9 @@ CHURN_MIN = 5
 
 
 class ExampleSteps:
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, observer: Observer) -> None:
         self._session, self._kube, self._test = session, session.kube, session.request.test
-        example, self._deleted_uid = self._test.example, ""
-        self._address = (
-            meta.name(self._test.definition),
-            meta.name(example),
-            meta.namespace(example),
-        )
+        self._observer, self._deleted_uid = observer, ""
 
     def play(self) -> Outcome:
         session, taken, doubt = self._session, list[Snapshot](), ""
@@ -46,6 +53,8 @@ class ExampleSteps:
                 session.record.forget_owner(self._deleted_uid, remaining)
                 self._deleted_uid = ""
             taken.append(last := self._perform(number, step))
+            if step.verb == COPY and not last.has_reacted:
+                doubt = "the operator does nothing for the second object"
             if last.crash or last.churning or (last.rejection and number == 1):
                 break
         return Outcome(
@@ -56,21 +65,50 @@ class ExampleSteps:
     def _perform(self, number: int, step: Step) -> Snapshot:
         session, request = self._session, self._session.request
         session.disturbance.before(number)
-        session.record.refusals.clear()
+        self._observer.begin_step()
         rejection = self._send(step)
         session.disturbance.after(number)
         session.activity.restart(session.clock.idle_s)
         is_patient = request.is_patient and number == len(self._test.steps)
-        snapshot = self._settle(max(request.quiet_s, request.patience_s * is_patient))
-        is_deleting = step.verb == DELETE and (snapshot.exists or snapshot.objects)
-        if (snapshot.unready or is_deleting) and not snapshot.churning:
+        snapshot = self._settle(request.quiet_s)
+        plan = request.plan
+        is_hidden = isinstance(plan, Miss) and plan.first <= number < plan.last
+        if not (snapshot.crash or snapshot.churning or rejection):
+            snapshot = self._await_late_work(step, snapshot, is_patient, is_hidden)
+        # A check cannot hold for a spec that does not work, or before a repair.
+        is_broken = snapshot.crash or (step.merge and (snapshot.unready or snapshot.problems))
+        is_unrepaired = step.role == CHILD_ROLE and number < len(self._test.steps)
+        if snapshot.example and not (
+            rejection or is_broken or is_hidden or is_unrepaired or step.deletes_example
+        ):
+            failures = [*checks.failures(session, at_end=False)]
+            if failures and session.settle(CLUSTER_TIMERS_S, request.patience_s):
+                failures = [*checks.failures(session, at_end=False)]
+            snapshot = replace(snapshot, failed_checks=failures)
+        return replace(snapshot, rejection=rejection)
+
+    def _await_late_work(
+        self, step: Step, snapshot: Snapshot, is_patient: bool, is_hidden: bool
+    ) -> Snapshot:
+        """Wait longer than the quiet time, if there is a sign that the work is not done."""
+        session, request, observer = self._session, self._session.request, self._observer
+        is_hopeless = is_hidden or bool(snapshot.refusals and not is_patient)
+        if not is_hopeless and session.await_retries():
+            snapshot = self._settle(request.quiet_s)
+        is_deleting = step.deletes_example and (snapshot.exists or snapshot.objects)
+        if snapshot.unready or snapshot.problems or is_deleting or observer.has_logged_errors():
             snapshot = self._settle(CLUSTER_TIMERS_S if self._test.command else request.patience_s)
-        output = session.operator.read_output()
-        crash = operator_log.find_crash(output, session.operator.ended[session.exits_max :])
-        return replace(
-            snapshot, rejection=rejection, crash=crash, errors=operator_log.errors(output),
-            log=operator_log.tail(output),
-        )  # fmt: skip
+        only_status_lags = {each.aspect for each in snapshot.problems} == {Aspect.READINESS}
+        if request.expects_ready and only_status_lags and not (snapshot.unready or is_hidden):
+            writes = session.activity.writes
+            before = writes.total()
+            session.until(lambda: writes.total() > before and health.is_ready(observer.example()))
+            snapshot = self._settle(request.quiet_s)
+        if is_patient and not snapshot.churning:
+            snapshot = self._settle(max(request.quiet_s, request.patience_s))
+            if name := session.activity.spinning():
+                return replace(snapshot, churning=name, is_spinning=True)
+        return snapshot
 
     def _send(self, step: Step) -> str:
         """Send the step's request, and return why it was rejected. A webhook may be restarting."""
@@ -79,65 +117,47 @@ class ExampleSteps:
         def is_decided() -> bool:
             nonlocal rejection
             try:
-                if step.verb != DELETE:
-                    self._kube.replace(merge_patch.apply(self._test.example, step.merge))
-                elif obj := self._get():
-                    self._kube.delete(*self._address)
-                    self._deleted_uid = obj["metadata"]["uid"]
+                self._request(step)
+            except LookupError as error:
+                raise Impossible(f"the step `{step.told}` failed: {error}") from None
             except ApiError as error:
                 rejection = str(error)
-                return error.code != 409 and "connection refused" not in rejection
+                return error.reason != "Conflict" and "connection refused" not in rejection
             rejection = ""
             return True
 
         self._session.until(is_decided)
         return rejection
 
+    def _request(self, step: Step) -> None:
+        kube, example = self._kube, merge_patch.apply(self._test.example, step.merge)
+        if step.verb == SET:
+            kube.replace(example)
+        elif step.verb == RESTART:
+            self._session.kill()
+            self._session.start()
+        elif step.verb == COPY:
+            ensure(kube, "Namespace", step.namespace or "default")
+            kube.replace(step.copy_of(self._test.example))
+        elif step.verb == PATCH:
+            kube.patch(step.kind, step.name, dict(step.merge), step.namespace)
+        elif step.is_disturbance:
+            kube.delete(step.kind, step.name, step.namespace)
+        elif obj := self._observer.example():
+            kube.delete(meta.name(self._test.definition), meta.name(obj), meta.namespace(obj))
+            self._deleted_uid = obj["metadata"]["uid"]
+
     def _settle(self, quiet_s: float) -> Snapshot:
         session, limit_s = self._session, 3 * self._session.request.patience_s
         if session.settle(quiet_s, limit_s) or session.has_crashed:
-            return self._snapshot()
+            return self._observer.snapshot()
         for name, count in session.activity.writes.most_common(1):
             if count >= CHURN_MIN:
-                return replace(self._snapshot(), churning=name)
+                return replace(self._observer.snapshot(), churning=name)
         raise Impossible(
             f"the operator or the cluster was still busy {limit_s:g} s after a step: raise "
             f"--patience. The operator's output:\n{session.operator.last_output}"
         )
 
-    def _snapshot(self) -> Snapshot:
-        record, ignore = self._session.record, self._test.ignore
-        objects = [
-            obj
-            for resource in sorted(record.owned_resources)
-            for obj in self._list(resource)
-            if any(
-                (obj["kind"], meta.namespace(obj), obj["metadata"].get(key)) in record.owned
-                for key in ("name", "generateName")
-            )
-        ]
-        claims = [c for c in self._list("pvc") if "deletionTimestamp" not in c["metadata"]]
-        return Snapshot(
-            snapshots.content(objects, ignore), frozenset(snapshots.unready(objects, ignore)),
-            frozenset(snapshots.content(claims, ignore)), refusals=dict(record.refusals),
-            exists=self._session.has_crashed or bool(self._get()),
-        )  # fmt: skip
-
-    def _list(self, resource: str) -> list[Object]:
-        try:
-            return self._kube.list(resource)
-        except ApiError as error:
-            if error.code in (404, 405):  # The CRD was deleted, or the resource is not stored.
-                return []
-            raise
-
-    def _get(self) -> Object:
-        try:
-            return self._kube.get(*self._address)
-        except ApiError as error:
-            if error.code == 404:
-                return {}
-            raise
-
     def _is_terminating(self) -> bool:
-        return "deletionTimestamp" in self._get().get("metadata", ())
+        return "deletionTimestamp" in self._observer.example().get("metadata", ())

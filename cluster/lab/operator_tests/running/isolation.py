@@ -45,6 +45,16 @@ def set_up() -> None:
         del os.environ[name]
 
 
+def unroutable_packets() -> int:
+    """Count the attempts to reach a pod, a name server or any other host from this network."""
+    lines = Path("/proc/net/snmp").read_text(encoding="ascii").splitlines()
+    total = 0
+    for names, values in zip(lines[::2], lines[1::2], strict=True):
+        counters = dict(zip(names.split(), values.split(), strict=True))
+        total += int(counters.get("OutNoRoutes", 0)) + int(counters.get("NoPorts", 0))
+    return total
+
+
 def _replace_secrets(run: Path) -> None:
     """Cover /run with a writable copy of its links and directories, except for `secrets`."""
     original = Path(linux.path_of(os.open(run, os.O_RDONLY | os.O_CLOEXEC)))

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import math
 import os
+import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO
 
 from actors.injection import Evidence
+from cluster.lab.operator_tests.process import OUTPUT_BYTES_MAX
 from cluster.lab.operator_tests.record import Record
 from cluster.lab.operator_tests.request import Impossible, Request
 from cluster.lab.operator_tests.running import disturbances, webhooks
@@ -15,10 +19,13 @@ from cluster.lab.operator_tests.running.environments import RunEnvironment
 from cluster.lab.operator_tests.running.settling import SAMPLE_S_MAX, Activity, LoadClock
 from cluster.machinery import meta
 from cluster.machinery.codec import json_codec
+from cluster.machinery.status import ApiError
 
 POLL_S = 0.05
 HEARTBEAT_S = 0.3
 START_S = 60.0
+RETRY_S, RETRIES_MAX = 65.0, 10
+"""The wait for announced retries, unless the patience is longer. kopf's default delay is 60 s."""
 EXITS_MAX = 5
 """How often an operator may exit by itself before a handwritten scenario stops waiting for it."""
 WRITES_MAX = 300
@@ -59,6 +66,8 @@ class Session:
         self.exits_max = EXITS_MAX
         self._resource = meta.name(request.test.definition) if request.test.example else ""
         self._requests_before, self._started_s = 0, 0.0
+        self.output = self.recent_output = ""
+        """The operator's output during the step, and since it last modified an object."""
 
     def begin(self) -> None:
         """Start the operator, and wait until it is ready. Raises Impossible."""
@@ -115,8 +124,60 @@ class Session:
         return self._requests() > self._requests_before
 
     def _follow(self) -> None:
+        writes = self.activity.writes.total()
         for event in self._log.read():
             self.activity.add(event, self.record.add(event), self.clock.idle_s)
+        if self.activity.writes.total() > writes:
+            self.read_output()
+            self.recent_output = ""
+
+    def read_output(self) -> str:
+        new = self.operator.read_output()
+        self.output = (self.output + new)[-OUTPUT_BYTES_MAX:]
+        self.recent_output = (self.recent_output + new)[-OUTPUT_BYTES_MAX:]
+        return self.output
+
+    def next_retry_s(self) -> float:
+        """Return the time until the last retry that the operator has announced, or 0."""
+        return max(0.0, max(self.record.retries.values(), default=0) - time.time())
+
+    def await_retries(self) -> bool:
+        """Let the operator repeat what has failed. Return whether there was anything to wait for.
+
+        Raises Impossible if the first retry is too far away.
+        """
+        record, patience_s = self.record, self.request.patience_s
+        if not (record.failed_write or self.next_retry_s()):
+            return False
+        limit_s, pause_s = max(RETRY_S, 3 * patience_s), self.activity.longest_pause_s
+        if (wait_s := self.next_retry_s()) > limit_s:
+            raise Impossible(
+                f"the operator is still retrying, next in {wait_s:.0f} s: raise --patience. "
+                f"Its output:\n{self.operator.last_output}"
+            )
+        self.until(
+            lambda: not record.failed_write or self.next_retry_s() > 0,
+            patience_s * (3 if self.request.is_patient else 1),
+        )
+        record.failed_write = ""
+        self.rest()
+        for _ in range(RETRIES_MAX):
+            if not 0 < (wait_s := self.next_retry_s()) <= limit_s:
+                break
+            limit_s -= wait_s
+            self._await_time(time.time() + wait_s)
+            self.rest()
+        self.activity.longest_pause_s = pause_s  # Runs without errors need not wait this long.
+        return True
+
+    def _await_time(self, unix_s: float) -> None:
+        self.until(lambda: time.time() > unix_s or not self.record.retries, math.inf)
+
+    def touch(self, resource: str, name: str, namespace: str) -> None:
+        with contextlib.suppress(ApiError):  # A deletion causes an event too.
+            for value in ("1", None):
+                patch = {"metadata": {"annotations": {"raykube.dev/revision": value}}}
+                self.kube.patch(resource, name, patch, namespace)
 
     def rest(self) -> None:
         """Wait until the operator has made a request since it started, and is idle again."""

@@ -12,9 +12,12 @@ from cluster.kubelet.runtimes.helpers import linux
 from cluster.lab.operator_tests import record, snapshots
 from cluster.lab.operator_tests.comparison import State
 from cluster.lab.operator_tests.definition_file import IgnoreRule
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 SAMPLE_S_MAX = 0.25
+SPIN_PAUSE_S, SPIN_WRITES = 0.4, 10
+"""An operator spins if it repeats a write without effect this often, without such a pause."""
 _SLOWDOWN_MAX = 50
 _TICK_S = 1 / os.sysconf("SC_CLK_TCK")
 
@@ -71,6 +74,8 @@ class Activity:
         self._requests: set[tuple[str, str]] = set()
         self.writes: Counter[str] = Counter()
         """How often the operator has modified each object since the restart."""
+        self._futile_writes: Counter[str] = Counter()
+        self._responded_s = self._pause_s = 0.0
 
     def add(self, event: Object, is_write: bool, now_s: float) -> None:
         """Account for an audit event. `is_write` is whether the request modified an object."""
@@ -79,6 +84,8 @@ class Activity:
         if is_operator and request not in self._requests:
             self._requests.add(request)
             self._requested_s = now_s
+        if is_operator and "requestReceivedTimestamp" in event and "objectRef" in event:
+            self._count_futile(event, is_write)
         if not is_write:
             return
         self._written_s = now_s
@@ -86,8 +93,24 @@ class Activity:
             self.writes[record.target(event)] += 1
             if not self._has_new_content(event):
                 return
-            self.longest_pause_s = max(self.longest_pause_s, now_s - self.changed_s)
+        # The operator may have waited for the cluster, for example for a Job.
+        self._pause_s = max(self._pause_s, now_s - self.changed_s)
+        if is_operator:
+            self.longest_pause_s = max(self.longest_pause_s, self._pause_s)
         self.changed_s, self._requests = now_s, {request}
+
+    def _count_futile(self, event: Object, is_write: bool) -> None:
+        pause_s = meta.parse_time(event["requestReceivedTimestamp"]) - self._responded_s
+        self._responded_s = meta.parse_time(event["stageTimestamp"])
+        if is_write or pause_s > SPIN_PAUSE_S:
+            self._futile_writes.clear()
+        elif event["verb"] not in record.READS:
+            self._futile_writes[record.target(event)] += 1
+
+    def spinning(self) -> str:
+        """Return an object that the operator is writing in a busy loop, or ""."""
+        names = [name for name, count in self._futile_writes.items() if count >= SPIN_WRITES]
+        return min(names, default="") if time.time() - self._responded_s < 1 else ""
 
     def _has_new_content(self, event: Object) -> bool:
         obj, name = event.get("responseObject") or {}, record.target(event)

@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 from cluster.lab.operator_tests import comparison
 from cluster.lab.operator_tests.definition_file import WAIT, Step, condition
 from cluster.lab.operator_tests.good_runs import Outcome
-from cluster.lab.operator_tests.request import Impossible, Request
-from cluster.lab.operator_tests.running import environments
+from cluster.lab.operator_tests.request import Request
+from cluster.lab.operator_tests.running import checks, environments
 from cluster.lab.operator_tests.running.example_steps import ExampleSteps
 from cluster.lab.operator_tests.running.isolation import HOSTNAME
+from cluster.lab.operator_tests.running.observer import Observer
 from cluster.lab.operator_tests.running.session import Session
+from cluster.lab.operator_tests.snapshots import Snapshot
 from cluster.machinery import meta
 from cluster.machinery.cel import CelError
 from cluster.machinery.status import ApiError
 
-CHECK_S = 60.0
 OTHERS = frozenset({
     "events", "leases", "nodes", "componentstatuses", "endpoints", "endpointslices", "apiservices",
     "ipaddresses", "flowschemas", "prioritylevelconfigurations",
@@ -33,27 +31,37 @@ def run(request: Request, home: Path, is_isolated: bool) -> Outcome:
     with environments.create(request.test, home, is_isolated) as environment:
         session = Session(request, environment)
         session.begin()
-        outcome = ExampleSteps(session).play() if request.test.example else _play(session)
-        problems = [*outcome.problems, *_failed_checks(session)]
+        observer = Observer(session, is_isolated)
+        outcome = (
+            ExampleSteps(session, observer).play()
+            if request.test.example
+            else _play(session, observer)
+        )
+        problems = [*outcome.problems, *checks.failures(session, at_end=True)]
         return replace(outcome, problems=problems, said=session.operator.last_output)
 
 
-def _play(session: Session) -> Outcome:
+def _play(session: Session, observer: Observer) -> Outcome:
     request, problems = session.request, []
     for number, step in enumerate(request.test.steps, 1):
         if problem := _perform(session, number, step):
             problems.append(f"step {number} {problem}")
             break
+    session.rest()
+    session.await_retries()
     deadline_s = session.clock.elapsed_s + request.patience_s
     while True:
-        session.rest()
         objects = session.kube.everything(OTHERS)
         state = comparison.state([obj for obj in objects if meta.name(obj) != HOSTNAME])
         if session.has_crashed:
             problems.append(f"the operator exited repeatedly: {session.operator.ended}")
         is_expected = request.expected is None or request.expected.ended_as(state)
         if problems or is_expected or session.clock.elapsed_s > deadline_s:
-            return Outcome(session.record, state, problems, session.disturbance.doubt)
+            last = Snapshot(problems=[*observer.own_problems()])
+            return Outcome(
+                session.record, state, problems, session.disturbance.doubt, snapshots=[last]
+            )
+        session.rest()
 
 
 def _perform(session: Session, number: int, step: Step) -> str:
@@ -61,6 +69,8 @@ def _perform(session: Session, number: int, step: Step) -> str:
     kube, disturbance = session.kube, session.disturbance
     if step.verb == WAIT:
         if disturbance.leaves_out(number) or session.until(lambda: _holds(session, step)):
+            return ""
+        if session.await_retries() and session.until(lambda: _holds(session, step)):
             return ""
         return f"did not come true: {step.told}"
     disturbance.before(number)
@@ -89,17 +99,3 @@ def _holds(session: Session, step: Step) -> bool:
         return not step.gone and condition(step.until).evaluate({"object": obj}) is True
     except CelError:  # A field does not exist yet.
         return False
-
-
-def _failed_checks(session: Session) -> Iterator[str]:
-    test, environment = session.request.test, {**os.environ, "KUBECONFIG": session.kube.kubeconfig}
-    for check in test.checks:
-        try:
-            done = subprocess.run(
-                check.command, cwd=test.directory, env=environment, capture_output=True,
-                errors="replace", check=False, timeout=CHECK_S,
-            )  # fmt: skip
-        except (OSError, subprocess.TimeoutExpired) as error:
-            raise Impossible(f"failed to run the check {check.name}: {error}") from None
-        if done.returncode:
-            yield f"check {check.name} failed: {(done.stderr or done.stdout).strip()[-500:]}"

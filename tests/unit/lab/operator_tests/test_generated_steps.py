@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import secrets
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -83,7 +84,9 @@ class ModelRunner:
         taken, password, steps = [Snapshot()], secrets.token_urlsafe(), request.test.steps
         for number, step in enumerate(steps, 1):
             is_waited_for = request.quiet_s > 5 or (request.is_patient and number == len(steps))
-            if step.verb == "delete":
+            if step.is_disturbance:
+                taken.append(taken[-1])
+            elif step.verb == "delete":
                 left = {"ConfigMap /a": {}} if self.bug == "orphans" else {}
                 taken.append(Snapshot(left, exists=False))
             elif self.bug == "slow updates" and taken[-1].objects and not is_waited_for:
@@ -172,6 +175,7 @@ def test_a_bug_gives_one_minimal_finding_whose_file_passes_after_the_fix(
 ) -> None:
     model.bug = bug
     [finding] = run()["findings"]
+    subprocess.run(["sh", "-n", finding["script"]], check=True)
     assert (finding["oracle"], len(finding["steps"])) == (oracle, steps)
     assert [each["name"] for each in run(file=finding["file"])["findings"]] == [finding["name"]]
     model.bug = ""
