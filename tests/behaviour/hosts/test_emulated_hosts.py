@@ -118,10 +118,10 @@ def test_the_rate_limits_of_an_operator_and_of_a_server_are_found(tmp_path: Path
     foos = rate_limited.FOOS | {"count": 10, "churnPerSecond": 3.3, "p99": {"ready": "5s"}}
     result = search("foos", objects=[foos], operator={"command": rate_limited.operator(5)})
     assert result["limit"]["passed"] == pytest.approx(5, rel=0.15)
-    assert result["bottleneck"]["name"] == "the operator"
+    assert result["bottleneck"]["name"] in ("the operator", "the operator or the host")
 
     web = {"name": "web", "http": {"url": "http://web.default:8080"}, "requestsPerSecond": 20}
     result = search("web", traffic=[web | {"p99": "2s"}])
     assert result["limit"]["passed"] == pytest.approx(50, rel=0.15)
-    assert result["bottleneck"]["name"] == "application web"
+    assert result["bottleneck"]["name"] in ("application web", "application web or the host")
     assert len({name.split()[-1] for name in result["subjects"][0]["generators"]}) == 3

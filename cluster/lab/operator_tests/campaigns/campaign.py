@@ -37,8 +37,7 @@ from cluster.machinery.meta import Object
 
 QUIET_S = 0.4
 """The initial quiet time. At 5 requests per second, client-go's rate limit pauses half as long."""
-CHANGES_PER_FAULT, EARLY_CHANGES = 4, 20
-"""The early changes take turns with faults and drift, which find more bugs for their cost."""
+CHANGES_PER_FAULT = 4
 SHRINK_RUNS_MAX = 15
 ERRORS_MAX = 5
 """The campaign stops after this many trials in a row that could not be run."""
@@ -59,6 +58,8 @@ class Campaign:
         )
         self._examiner, self._errors = Examiner(request, runner), 0
         self._confirming: dict[str, threading.Lock] = {}
+        self._basic: deque[Iterator[Case]] = deque()
+        """Drift and faults with the unchanged example, which find the most bugs for their cost."""
         self._faults: deque[Iterator[Case]] = deque()
         self._faulted_kinds = {""}
         self._combinable: list[Change] = []
@@ -90,10 +91,10 @@ class Campaign:
         if not generator.is_selective:
             first += everyday.IDLE_RESTART, *everyday.second_objects(self._test, fresh)
             self._tries_drift = True
-            self._faults.append(self._drift_cases(EXAMPLE))
+            self._basic.append(self._drift_cases(EXAMPLE))
         self._try_all(first)
         self._usual_symptoms = [*self._usual_symptoms, *self._results.symptoms_of(RECREATION)]
-        self._faults.append(self._fault_cases("create", [EXAMPLE]))
+        self._basic.append(self._fault_cases("create", [EXAMPLE]))
         if not self._results.symptoms_of(RECREATION):
             self._faults.append(self._fault_cases(RECREATION, recreation.steps))
         if self._try_all(self._mixed(generator.changes())) and self._try_all(self._next_faults()):
@@ -134,14 +135,14 @@ class Campaign:
     def _mixed(self, changes: Iterator[Change]) -> Iterator[Case]:
         for number, change in enumerate(changes, 1):
             yield cases.of_change(change, self._test.example)
-            if number <= EARLY_CHANGES or number % CHANGES_PER_FAULT == 0:
+            if self._basic or number % CHANGES_PER_FAULT == 0:
                 yield from islice(self._next_faults(), 1)
 
     def _next_faults(self) -> Iterator[Case]:
         """Yield fault plans from all scenarios in turn."""
-        while self._faults:
-            if case := next(scenario := self._faults.popleft(), None):
-                self._faults.append(scenario)
+        while scenarios := self._basic or self._faults:
+            if case := next(scenario := scenarios.popleft(), None):
+                scenarios.append(scenario)
                 yield case
 
     def _fault_cases(self, name: str, steps: Sequence[Step]) -> Iterator[Case]:
@@ -184,7 +185,7 @@ class Campaign:
             steps = [EXAMPLE, Step(SET, merge=case.change.patch), EXAMPLE]
             self._faults.append(self._fault_cases(case.name, steps))
             if self._tries_drift:
-                self._faults.append(self._drift_cases(steps[1]))
+                self._basic.append(self._drift_cases(steps[1]))
 
     def _try_all(self, chosen: Iterable[Case]) -> bool:
         def unfinished() -> Iterator[Case]:
