@@ -166,6 +166,7 @@ ELSEWHERE = {
         "scripts/simulate store --seeds 1..30 --without all",
         'scripts/simulate planted --only "watch"',
     ],
+    "tests/behaviour/handle/test_experiments.py": ["pytest examples/ray/test_serve.py"],
     "tests/unit/lab/results/test_comparison.py": ["raykube chaos compare RUN OTHER_RUN"],
     "tests/unit/cli/test_cli_images.py": [
         "raykube images load rootfs --as app:1",
