@@ -27,7 +27,7 @@ SECTIONS = {
     "Inspection": ("status", "dashboard", "logs", "doctor", "kubeconfig", "export"),
     "Experiments and tests": ("chaos", "stress", "test", "envtest", "kill", "hosts"),
     "Maintenance": ("upgrade", "store", "certificates", "replace-host"),
-    "Setup": ("install-helpers", "install-extras", "unit", "completion", "version"),
+    "Setup": ("docs", "install-helpers", "install-extras", "unit", "completion", "version"),
 }
 UP_SECTIONS = {
     "Common options": "name nodes members config publish mount local-registry kubeconfig wait "

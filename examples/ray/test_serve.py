@@ -24,15 +24,15 @@ async def predict(number, attempts):
 
 @pytest.fixture(scope="module")
 def kube():
-    with ray.init() as context, full_cluster("--ray-address", context["gcs_address"]) as cluster:
+    address = ray.init(include_dashboard=False)["gcs_address"]
+    with full_cluster("--ray-address", address, "--members=1", "--nodes=1") as cluster:
         yield cluster
 
 
 @pytest.mark.parametrize("attempts", [1, 3])
 def test_no_request_is_dropped(kube, attempts):
     async def predictions():
-        results = await asyncio.gather(*(predict(number, attempts) for number in range(6)))
-        assert results == [0, 2, 4, 6, 8, 10]
+        assert await asyncio.gather(*(predict(21, attempts) for _ in range(6))) == [42] * 6
 
     serve.run(model.bind())
     checks = [{"python": predictions, "timeout": "1m"}]

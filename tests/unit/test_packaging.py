@@ -18,6 +18,7 @@ def clone(tmp_path: Path) -> Path:
     """Provide a copy of the project's metadata and examples, without most of its code."""
     ignore = shutil.ignore_patterns("__pycache__", ".*")
     shutil.copytree(ROOT / "examples", tmp_path / "examples", ignore=ignore)
+    shutil.copytree(ROOT / "docs", tmp_path / "docs")
     (tmp_path / "actors").mkdir()
     for name in ("pyproject.toml", "README.md", "LICENSE", "NOTICE", "actors/version.py"):
         shutil.copy(ROOT / name, tmp_path / name)
@@ -33,14 +34,17 @@ def run_python(directory: Path, *arguments: str) -> str:
     return output
 
 
-def test_the_wheel_has_all_examples_and_none_of_their_bytecode(clone: Path) -> None:
+def test_the_wheel_has_the_manual_and_all_examples_without_bytecode(clone: Path) -> None:
     examples = {str(p.relative_to(clone)) for p in (clone / "examples").rglob("*") if p.is_file()}
+    pages = {str(page.relative_to(clone)) for page in (clone / "docs").rglob("*.md")}
     run_python(clone, "-m", "compileall", "examples")
     output = run_python(clone, "-c", "from setuptools import build_meta as b; b.build_wheel('.')")
     assert "SetuptoolsDeprecationWarning" not in output
     with zipfile.ZipFile(next(clone.glob("*.whl"))) as wheel:
         names = wheel.namelist()
-    assert {name.partition("share/raykube/")[2] for name in names if "share/" in name} == examples
+    assert {
+        name.partition("share/raykube/")[2] for name in names if "share/" in name
+    } == examples | pages
     assert {"LICENSE", "NOTICE"} <= {Path(name).name for name in names}
 
 

@@ -1,4 +1,4 @@
-"""The options of `raykube demo`, `examples`, `kubectl`, `helm` and `install-extras`."""
+"""The options of `raykube demo`, `examples`, `docs`, `kubectl`, `helm` and `install-extras`."""
 
 from __future__ import annotations
 
@@ -78,6 +78,15 @@ def examples(directory: Path) -> None:
     example_files.copy_to(directory)
 
 
+@click.command()
+@click.argument("page", required=False)
+def docs(page: str | None) -> None:
+    """Print a page of the manual, or list the pages."""
+    from cluster.cli.first_use import example_files
+
+    example_files.print_page(page)
+
+
 @click.command("install-extras")
 @click.argument(
     "names",
@@ -95,4 +104,4 @@ def install_extras(names: tuple[str, ...]) -> None:
     extras.install(names)
 
 
-COMMANDS = (demo, examples, install_extras, ClientCommand("kubectl"), ClientCommand("helm"))
+COMMANDS = (demo, examples, docs, install_extras, ClientCommand("kubectl"), ClientCommand("helm"))

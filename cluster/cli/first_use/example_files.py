@@ -1,4 +1,4 @@
-"""Finds the installed examples, and implements `raykube examples`."""
+"""Finds the installed examples and manual, for `raykube examples` and `raykube docs`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from actors.hosts import package
-from cluster.cli.errors import CommandError
+from cluster.cli.errors import USAGE, CommandError
 
 GUESTBOOK = "guestbook/guestbook.yaml"
 
@@ -43,3 +43,17 @@ def copy_to(destination: Path) -> None:
                 click.echo(f"Kept your {target}, which differs from the example", err=True)
     noun = "file" if copied == 1 else "files"
     click.echo(f"Copied {copied} {noun} to {destination}")
+
+
+def print_page(name: str | None) -> None:
+    """Print the page that a name or a link's path selects. Raises CommandError."""
+    pages = {page.stem: page for page in sorted(directory().parent.glob("docs/**/*.md"))}
+    if name is None:
+        for stem, page in pages.items():
+            title = page.read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ")
+            click.echo(f"{stem:22}{title}")
+    elif (stem := Path(name.partition("#")[0]).stem) in pages:
+        click.echo_via_pager(pages[stem].read_text(encoding="utf-8"))
+    else:
+        hint = "`raykube docs` lists the pages"
+        raise CommandError(f"the manual has no page {name!r}", hint=hint, code=USAGE)
