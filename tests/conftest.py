@@ -16,8 +16,6 @@ import pytest
 from hypothesis import HealthCheck, given, settings, strategies
 from patience import Limit
 
-import cluster  # noqa: F401  # Imported first, or tests/behaviour/cluster would take its name.
-import raftstore  # noqa: F401  # The same holds for tests/behaviour/raftstore.
 from actors import collector
 
 # Subprocesses that tests start import `campaigns`.

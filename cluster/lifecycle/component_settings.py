@@ -22,7 +22,7 @@ from cluster.machinery.config_files import FieldError
 if TYPE_CHECKING:
     from cluster.scheduler.plugins.registry import Registry
 
-_HINT = "see docs/reference/settings.md"
+_HINT = "see `raykube docs settings`"
 _PATH_SUFFIXES = ("_file", "_config", "kubeconfig")
 _POSITIVE = ("max_connections", "snapshot_entries")
 FIELDS = {name: each.fields for name, each in user_settings.COMPONENTS.items()}

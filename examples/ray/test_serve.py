@@ -24,7 +24,7 @@ async def predict(number, attempts):
 
 @pytest.fixture(scope="module")
 def kube():
-    address = ray.init(include_dashboard=False)["gcs_address"]
+    address = ray.init(include_dashboard=False).address_info["gcs_address"]
     with full_cluster("--ray-address", address, "--members=1", "--nodes=1") as cluster:
         yield cluster
 

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from capabilities import fixture_needs
-
-sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).with_name("support"))]
 
 
 @pytest.fixture(scope="session")

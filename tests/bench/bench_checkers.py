@@ -12,7 +12,6 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[1]))
 from model_histories import generate
 
 from cluster.lab.chaos.consistency import checker_process

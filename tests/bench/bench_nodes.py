@@ -22,7 +22,6 @@ import asyncio
 import contextlib
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 import real_nodes
@@ -133,8 +132,6 @@ def _real(arguments: argparse.Namespace) -> None:
     for name in ("builtin", *(["runc"] if "runc" in executors.installed({}) else [])):
         with whole(*options, "--oci-runtime", name) as cluster:
             asyncio.run(real_nodes.measure(cluster, name, "any", counts, arguments.idle, {}))
-    tests = Path(__file__).parents[1]
-    sys.path[:0] = [str(tests), str(tests / "behaviour"), str(tests / "behaviour/support")]
     try:
         import containerd
     except ModuleNotFoundError as error:  # what only tests need

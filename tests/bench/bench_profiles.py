@@ -12,10 +12,6 @@ import argparse
 import contextlib
 import json
 import statistics
-import sys
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "behaviour/support"))
 
 from figures import tell
 from patience import eventually

@@ -14,9 +14,6 @@ import os
 import statistics
 import sys
 import time
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "behaviour/ray_resources"))
 
 import shared_host
 from figures import tell

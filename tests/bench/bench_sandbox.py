@@ -22,9 +22,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "behaviour/ray_resources"))
-sys.path.insert(0, str(Path(__file__).parents[1] / "behaviour/support"))
-
 import image_archives
 import ray
 import shared_host

@@ -1,12 +1,8 @@
 """How far to go: a short run that is the same every time, or what `scripts/fuzz` asks for."""
 
 import os
-import sys
-from pathlib import Path
 
 from hypothesis import HealthCheck, settings
-
-sys.path.insert(0, str(Path(__file__).parent))
 
 EXAMPLES = os.environ.get("RAYKUBE_FUZZ_EXAMPLES", "")
 """How many of each test; a run with it is random and prints how to replay what it finds."""

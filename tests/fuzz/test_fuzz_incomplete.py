@@ -9,7 +9,6 @@ import json
 import logging
 import os
 import random
-import sys
 import time
 import traceback
 from collections.abc import Iterator
@@ -25,7 +24,6 @@ from cluster.machinery import resources, schema
 from cluster.machinery.resources import Resource
 
 TESTS = Path(__file__).parents[1]
-sys.path.insert(0, str(TESTS / "behaviour/support"))
 
 from object_samples import SAMPLES, path_of  # noqa: E402
 

@@ -27,8 +27,8 @@ LOADS_SHOWN = 8
 _UPSTREAM = (API, SCHEDULER, STORE)
 CONFORMANCE = {
     PASSED: "All 446 conformance tests of Kubernetes 1.36 pass on a two-node cluster, as root.",
-    FAILED: "Kubernetes' conformance tests do not all pass at this commit.",
-    NOT_RUN: "Kubernetes' conformance tests were not run at this commit.",
+    FAILED: "Kubernetes' conformance tests do not all pass in this release.",
+    NOT_RUN: "Kubernetes' conformance tests were not run in this release.",
 }
 _UNITS = {"per_s": "per s", "pods_per_s": "pods/s", "us an object": "µs per object"}
 
@@ -73,8 +73,8 @@ def readme(text: str, results: Results, conformance: str) -> str:
         key=lambda pair: speed(pair[0]),
     )
     paragraphs = [
-        f"These results are from commit {results.commit[:8]}, on {results.host['cores']} cores "
-        f"({results.host['cpu']}) that also ran the load generator. {conformance}",
+        f"{conformance} These results were [measured]({PAGE}) on {results.host['cores']} cores "
+        f"({results.host['cpu']}) that also ran the load generator.",
         _table(["measurement", "result"], ([_link(b), cell] for b, cell in summaries.items())),
         f'Compared with upstream, raykube does worst on "{_name(worst)}", with '
         f"{_times(speed(worst))} the speed of {peer}.",

@@ -10,14 +10,18 @@ from pathlib import Path
 from typing import Any
 
 import click
+import manual_pages
 import pytest
 import yaml
+from click.testing import CliRunner
 
-from cluster.cli.creation import cluster_file
+from cluster.cli.creation import cluster_file, kind_file
 from cluster.cli.main import cli, up
 from cluster.kubelet import configuration
 from cluster.kubelet.images import settings
+from cluster.lab.chaos.mesh import files as mesh_files
 from cluster.lab.chaos.spec import experiment
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.operator_tests import definition_file
 from cluster.lab.stress import profile
 from cluster.machinery import defaulting, resources, validation
@@ -73,6 +77,10 @@ def check_manifest(manifest: Any) -> None:
     if isinstance(manifest, list):  # faults of an experiment
         head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
         experiment.read(head | {"metadata": {"name": "x"}, "spec": {"faults": manifest}})
+    elif manifest.get("apiVersion") == kind_file.API_VERSION:
+        kind_file.translate(manifest)
+    elif manifest.get("apiVersion") == "chaos-mesh.org/v1alpha1":
+        mesh_files.translate(mesh_files.documents(yaml.dump(manifest).encode(), "x"), "x", 0, None)
     elif manifest.get("kind") == "KubeletConfiguration":
         configuration.parse(manifest)
     elif manifest.get("kind") == "Cluster":
@@ -113,6 +121,35 @@ def test_the_manual_is_short() -> None:
 def test_the_page_of_fields_is_the_one_that_is_generated() -> None:
     generator = runpy.run_path(str(ROOT / "scripts/generate-fields"))
     assert generator["PAGE"].read_text() == generator["page"](), "run scripts/generate-fields"
+
+
+def test_every_field_has_a_meaning() -> None:
+    tables = (ROOT / "docs/reference/fields.md").read_text().partition("## Experiment")[2]
+    assert "| `faults` |" in tables
+    assert [row for row in tables.splitlines() if row.endswith("|  |")] == []
+
+
+def test_every_action_has_an_example() -> None:
+    guides = "".join(page.read_text() for page in (ROOT / "docs/guides").glob("*.md"))
+    assert set(re.findall(r"action: ([A-Z]\w+)", guides)) == set(ACTIONS)
+
+
+@pytest.mark.parametrize("name", [*manual_pages.EXECUTED, "python-experiments"])
+def test_an_example_shows_its_file_as_it_is(name: str) -> None:
+    text = manual_pages.example(name)
+    files = [
+        (ROOT / path).read_text() for path in re.findall(r"\(\.\./\.\./(examples/.+?)\)", text)
+    ]
+    assert files
+    for language, content in manual_pages.BLOCK.findall(text):
+        assert language in ("", "text") or content in files
+
+
+def test_errors_name_pages_that_the_command_prints() -> None:
+    names = set(re.findall(r"`raykube docs ([a-z-]+)`", SOURCES))
+    assert names
+    for name in names:
+        assert CliRunner().invoke(cli, ["docs", name]).output.startswith("# "), name
 
 
 def test_the_index_links_to_every_page() -> None:

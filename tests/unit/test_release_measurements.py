@@ -66,8 +66,9 @@ def test_the_slowest_load_is_shown_among_many(runner: Runner, slow: dict[str, An
 
 
 def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner) -> None:
-    for text in publish(runner, run_benchmarks(runner), "The images were rebuilt."):
-        assert "at this commit. The images were rebuilt." in text
+    readme, page = publish(runner, run_benchmarks(runner), "The images were rebuilt.")
+    assert "in this release. The images were rebuilt." in page
+    assert "commit" not in readme
 
 
 def test_a_failed_stress_test_is_published(runner: Runner) -> None:

@@ -55,7 +55,7 @@ def load(path: str, context: click.Context) -> dict[str, Any]:
             ),
         )
     except ValueError as error:
-        raise CommandError(str(error), hint="see docs/operations/clusters.md", code=USAGE) from None
+        raise CommandError(str(error), hint="see `raykube docs clusters`", code=USAGE) from None
     if INSIDE not in os.environ:  # The command outside has printed them.
         for warning in warnings:
             click.echo(f"warning: {shown}: {warning}", err=True)

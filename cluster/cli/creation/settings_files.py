@@ -23,7 +23,7 @@ def registries(path: str | None) -> Object:
         return {}
     from cluster.kubelet.images import settings
 
-    return _read(path, settings.check_file, "see docs/reference/images.md")[0]
+    return _read(path, settings.check_file, "see `raykube docs images`")[0]
 
 
 def kubelet(path: str | None) -> Object:
@@ -58,9 +58,9 @@ def cloud(path: str | None, provider: str) -> Object:
         return {}
     from cluster.cloud import providers
 
-    return _read(
-        path, lambda given: providers.check(provider, given), "see docs/reference/cloud.md"
-    )[0]
+    return _read(path, lambda given: providers.check(provider, given), "see `raykube docs cloud`")[
+        0
+    ]
 
 
 def audit_policy(path: str | None) -> str:

@@ -64,6 +64,9 @@ def run(
     found = replace(found, faults=()) if baseline else found
     _warn_about_services(cluster, found)
     if dry_run:
+        if problems := [*files.missing(found)]:
+            hint = "paths are relative to the experiment's file"
+            raise CommandError("; ".join(problems), hint=hint)
         volume_preparation.warn(cluster.folder, found)
         _preview(cluster, found, output)
         return

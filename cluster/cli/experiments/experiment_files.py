@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
+import shutil
 import tempfile
 import time
 from collections.abc import Iterator
@@ -15,6 +17,7 @@ from pathlib import Path
 import click
 
 from cluster.cli.errors import USAGE, CommandError
+from cluster.handle.user_functions import CALLER
 from cluster.lab.chaos.consistency import client_options
 from cluster.lab.chaos.mesh import files as mesh_files
 from cluster.lab.chaos.mesh import values
@@ -101,3 +104,26 @@ def _override(spec: Object, duration: str | None, writes: float | None) -> None:
         spec["duration"] = duration
     if writes is not None and isinstance(load := spec.get("load") or {}, dict):
         spec["load"] = load | {"writesPerSecond": writes}
+
+
+def missing(experiment: experiments.Experiment) -> Iterator[str]:
+    """Yield a message for each file or program that the checks and workloads need and lack."""
+    directory = experiment.directory or ""
+
+    def exists(name: str) -> bool:
+        return os.path.exists(name) or os.path.exists(os.path.join(directory, name))
+
+    for check in experiment.checks:
+        file = check.python.rpartition(":")[0]
+        if file and not (file.startswith(CALLER) or exists(file)):
+            yield f"check {check.name}: {os.path.join(directory, file)} does not exist"
+        for program in check.command[:1]:
+            if not (exists(program) or shutil.which(program, path=check.env.get("PATH"))):
+                yield f"check {check.name}: the program {program} was not found"
+        for script in check.command[1:2]:
+            if re.fullmatch(r"[\w./-]+\.(py|sh)", script) and not exists(script):
+                yield f"check {check.name}: {os.path.join(directory, script)} does not exist"
+    for workload in experiment.workloads:
+        for path in (os.path.join(directory, name) for name in workload.files):
+            if not os.path.exists(path):
+                yield f"workload {workload.name}: {path} does not exist"

@@ -205,7 +205,7 @@ def _config(file: str, overrides: Sequence[str], limits: profiles.Profile) -> co
     try:
         return configs.read(Path(file), overrides)
     except ValueError as error:
-        hint = "docs/guides/stress.md lists the supported fields and functions"
+        hint = "`raykube docs stress` lists the supported fields and functions"
         raise CommandError(str(error), hint=hint, code=USAGE) from None
 
 

@@ -49,7 +49,7 @@ def run(
         results.open(resume=resume)
     except ValueError as error:
         raise CommandError(
-            str(error), hint="see docs/guides/operator-tests.md", code=USAGE
+            str(error), hint="see `raykube docs operator-tests`", code=USAGE
         ) from None
     if quiet_s is None:
         quiet_s = campaign.QUIET_S if test.example and test.command else QUIET_S

@@ -71,7 +71,7 @@ class PidExhaustion:
         if self._node.groups is None:
             raise ActorError(
                 f"node {self._node.name} has no cgroups to limit processes with; run the cluster "
-                "as root, or in a delegated cgroup v2 (see docs/guides/without-root.md)"
+                "as root, or in a delegated cgroup v2 (see `raykube docs without-root`)"
             )
         return self._node.groups.tree
 

@@ -50,11 +50,20 @@ def _may_set_oom_score(score: int) -> bool:
 
 def _plan(target: TargetContainer, injection: Injection, controller: str, settings: Json) -> Plan:
     processes = int(number(injection, "processes", 1, _PROCESSES_MAX, 1))
+    return Plan("stress", settings | {"processes": processes}, _cgroup_files(target, controller))
+
+
+def _cgroup_files(target: TargetContainer, controller: str) -> Json:
+    groups = target.pod.node.groups
+    if controller == "cpu" and (groups is None or controller not in groups.tree.controllers):
+        specs = target.spec, target.pod.runner.allocated_pod["spec"]
+        if not any("cpu" in spec.get("resources", {}).get("limits", {}) for spec in specs):
+            # A container without a limit competes for the host's CPUs, with or without a cgroup.
+            return {"members": [], "kills": ""}
     tree, path = target.cgroup()
     if controller not in tree.controllers:
         raise ActorError(
             f"the cgroup of {target} has no {controller} controller; delegate the controller to "
             "the cluster's user, or run the cluster as root"
         )
-    record = {"members": tree.members_files(path), "kills": tree.kills_file(path)}
-    return Plan("stress", settings | {"processes": processes}, record)
+    return {"members": tree.members_files(path), "kills": tree.kills_file(path)}

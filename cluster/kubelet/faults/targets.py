@@ -100,7 +100,7 @@ class TargetContainer:
                     return groups.tree, f"{parent}/{name}"
         raise ActorError(
             f"{self} has no cgroup that the kubelet manages; run the cluster as root, or in a "
-            "delegated cgroup v2 (see docs/guides/without-root.md)"
+            "delegated cgroup v2 (see `raykube docs without-root`)"
         )
 
     def require_mount_namespace(self) -> None:

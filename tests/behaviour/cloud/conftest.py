@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
-
 import pytest
 from control.conftest import control_plane, make  # noqa: F401
 
 from cluster.cloud.controllers.service import ServiceLbController
-
-sys.path.insert(0, str(Path(__file__).parent))
 
 
 @pytest.fixture(autouse=True)

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import shutil
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
+from cluster_commands import Cluster
 from patience import seconds
 
 from capabilities import fixture_needs
-
-sys.path.insert(0, str(Path(__file__).parent))
-
-from cluster_commands import Cluster
 
 
 @pytest.fixture(scope="package")

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from subprocess import CompletedProcess
 
+import manual_pages
 import pytest
 from cluster_commands import ROOT, Cluster, run, stoppable
 from patience import eventually, seconds, timeout
@@ -63,7 +64,6 @@ ELSEWHERE = {
         "raykube dashboard --port 8001",
     ],
     "tests/behaviour/cluster/test_verdicts.py": [
-        "raykube chaos explore mine.yaml -f app.yaml",
         "raykube chaos run mine.yaml --baseline",
         "raykube chaos run mine.yaml --repeat 5 --junit results.xml -o json",
         "kubectl apply -f examples/shop/shop.yaml",
@@ -184,7 +184,6 @@ ELSEWHERE = {
     "installs packages": ["raykube install-extras aws"],
 }
 RUNS_TESTS = re.compile(r"scripts/(check|fuzz|test|vm)\b|RAYKUBE_CASES=\d+ pytest ")
-BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 WORDS = {  # Values for the placeholders in commands.
     "POD": "-l app=web",
     "SERVICE": "web",
@@ -195,7 +194,7 @@ WORDS = {  # Values for the placeholders in commands.
 def shown() -> set[str]:
     """Return the commands in code blocks that have no language, without trailing comments."""
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
-    blocks = [block for page in pages for block in BLOCK.findall(page.read_text())]
+    blocks = [block for page in pages for block in manual_pages.BLOCK.findall(page.read_text())]
     lines = [line for language, text in blocks if not language for line in text.splitlines()]
     commands = {re.sub(r"\s+#.*", "", line).replace(".venv/bin/", "") for line in lines}
     return {command for command in commands if not RUNS_TESTS.match(command)}
@@ -203,6 +202,8 @@ def shown() -> set[str]:
 
 def test_every_command_of_the_docs_is_run_by_a_test() -> None:
     listed = {*PRINTS, *(command for commands in ELSEWHERE.values() for command in commands)}
+    examples = "".join(map(manual_pages.example, manual_pages.EXECUTED))
+    listed.update(line for block, _ in manual_pages.steps(examples) for line in block.splitlines())
     assert shown() - listed == set(), "add these to PRINTS, or to ELSEWHERE"
     assert listed - shown() == set(), "no page shows these any more"
     assert [name for name in ELSEWHERE if "/" in name and not (ROOT / name).exists()] == []

@@ -461,3 +461,11 @@ def test_a_fault_in_the_traffic_of_a_pod_outlasts_its_power_cut(shop: Cluster, n
     checks = [check("web", longestOutage="10m", timeout="1s")]
     [result] = perform(shop, document(*faults, checks=checks, duration="3s"))
     assert result["checks"][0]["outages"][-1]["untilSeconds"] > 19
+
+
+def test_a_dry_run_names_missing_files(shop: Cluster, tmp_path: Path) -> None:
+    checks = [{"name": "a", "python": "checks.py:f"}, {"name": "b", "command": ["sh", "probe.sh"]}]
+    file = written(tmp_path, document(checks=checks))
+    done = shop.raykube("chaos", "run", file, "--dry-run", check=False)
+    assert done.returncode == 1
+    assert re.search(r"checks.py does not exist.*probe.sh does not exist", done.stderr)

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
+from extension_servers import Extension
 
 from cluster.client import Client
 from cluster.machinery import meta
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
-
-sys.path.insert(0, str(Path(__file__).parent))
-from extension_servers import Extension
 
 GROUP, VERSION = "wardle.example.com", "v1alpha1"
 NAME = f"{VERSION}.{GROUP}"

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
-import sys
-from pathlib import Path
 
 import pytest
-
-sys.path.insert(0, str(Path(__file__).parent))
 from extension_servers import API_SERVICES, Extension, is_available
 from kubelets import kubelet
 

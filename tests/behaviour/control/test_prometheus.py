@@ -7,13 +7,11 @@ from pathlib import Path
 
 import pytest
 import yaml
+from collectors import Prometheus, VictoriaMetrics
+from kubelets import kubelet
 
 from actors import tls
 from cluster.http.client import Url, fetch
-
-sys.path.insert(0, str(Path(__file__).parent))
-from collectors import Prometheus, VictoriaMetrics
-from kubelets import kubelet
 
 pytestmark = pytest.mark.needs("containers", "kubectl")
 

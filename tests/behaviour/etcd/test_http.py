@@ -10,7 +10,6 @@ import json
 import pathlib
 import re
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -19,16 +18,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from etcd_clusters import make_certificates
 from patience import eventually, seconds
 
 from actors.tls import client_context
 from campaigns.store.processes import StoreProcesses, free_addresses
 from capabilities import fixture_needs
 from raftstore.gateway.json_codec import MAX_JSON_BYTES
-
-sys.path.insert(0, str(pathlib.Path(__file__).parent))
-
-from etcd_clusters import make_certificates
 
 IDS = ("cluster_id", "member_id", "raft_term")
 

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import pathlib
-import sys
 from collections.abc import Iterator
 from typing import Any
 
 import grpc
 import pytest
+from etcd_clusters import OwnCluster, make_certificates
 from patience import eventually, seconds
+from raw_client import RawClient, RawStream, put, read, txn
 
 from raftstore.gateway import protocol_pb2 as pb
-
-sys.path.insert(0, str(pathlib.Path(__file__).parent))
-
-from etcd_clusters import OwnCluster, make_certificates
-from raw_client import RawClient, RawStream, put, read, txn
 
 pytestmark = pytest.mark.needs("control-plane")
 

@@ -5,13 +5,9 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from patience import eventually, seconds, timeout
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
-
 from ray_machines import Machine
 
 from cluster.lab.harness.hosts import quick

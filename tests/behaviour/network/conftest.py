@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from capabilities import fixture_needs
-
-sys.path.insert(0, str(Path(__file__).parent))
-
 from cluster.proxy import modes
 
 MODES = [pytest.param(mode, marks=pytest.mark.needs(f"{mode}-proxy")) for mode in modes.names()]

@@ -4,21 +4,17 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-
-import capabilities
-from capabilities import NOT_APPLICABLE, fixture_needs
-
-sys.path.insert(0, str(Path(__file__).parent))
-
 from suite import rows, table
 from suite.plane import Plane
 from suite.runtimes import Node, started
+
+import capabilities
+from capabilities import NOT_APPLICABLE, fixture_needs
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import sys
 import threading
 import uuid
 from collections.abc import Callable, Iterator
@@ -14,14 +13,11 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from patience import Limit
-
-from capabilities import fixture_needs
-
-sys.path.insert(0, str(Path(__file__).parent))
 from kubelet_rig import Rig
+from patience import Limit
 from post_collector import PostCollector, running
 
+from capabilities import fixture_needs
 from cluster.kubelet.runtimes.reap import reap
 from cluster.machinery.patch import merge_patch, strategic
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 import uuid
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import containerd
+import dockerd
 import pytest
 from kubelet_rig import Object, Rig, run
 from patience import comes_true, seconds
@@ -21,10 +22,6 @@ from actors.seams import system_seams
 from cluster.kubelet.faults.helpers.serving import NAME
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.reap import reap
-
-sys.path.append(str(Path(__file__).parents[2] / "behaviour/support"))
-import containerd
-import dockerd
 
 RUNTIMES = [
     "builtin",

@@ -24,6 +24,7 @@ from cluster.lab.chaos.faults.python_steps import PythonSteps
 from cluster.lab.chaos.faults.selection import Selection
 from cluster.lab.chaos.spec.action_types import OnActors, OnComponents, OnPods, Untargeted
 from cluster.lab.chaos.spec.experiment import SEEDS, Fault
+from cluster.lab.results.effects import listed
 from cluster.machinery.status import ApiError
 
 TARGET_TRIES, TARGET_RETRY_S = 20, 0.5
@@ -160,7 +161,10 @@ class Actions:
     def _choose(self, found: list[str], injector: Injector, randomness: Randomness) -> list[str]:
         target = injector.fault.target
         if not found:
-            raise NoTarget("its target matches nothing")
+            pods, where = target.pods, ""
+            if pods and pods.namespaces and not pods.of_load:
+                where = f" in the namespace {listed(pods.namespaces)}"
+            raise NoTarget(f"its target matches nothing{where}")
         if not targets.how_many(len(found), target):
             raise NoTarget(f"{target.percent}% of {len(found)} matches rounds down to no target")
         if injector.dry_run:

@@ -6,7 +6,6 @@ import gzip
 import hashlib
 import io
 import json
-import sys
 import tarfile
 from collections.abc import Callable
 from pathlib import Path
@@ -15,8 +14,6 @@ from typing import Any
 import pytest
 
 from cluster.kubelet.images.store import ImageStore
-
-sys.path.insert(0, str(Path(__file__).parents[3] / "behaviour/support"))  # for `registries`
 
 Entry = tuple[str, Any]
 

@@ -1,4 +1,4 @@
-"""Differences that `scripts/fuzz differential` found. Expected values are kube-apiserver 1.36's."""
+"""Edge cases of writes. Expected values are kube-apiserver 1.36's."""
 
 from __future__ import annotations
 

@@ -1,0 +1,44 @@
+"""The tutorials, and the example that opens each guide, work as written for an ordinary user."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import manual_pages
+import pytest
+from profile_hosts import login, profile_hosts
+
+from capabilities import fixture_needs
+from cluster.lab.harness.hosts import Hosts
+
+pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.timeout(1800)]
+
+
+def shell(hosts: Hosts, commands: str) -> str:
+    return login(hosts).run("bash", "-ec", f"cd; {{\n{commands}\n}} 2>&1", usual_s=900)
+
+
+@pytest.fixture(scope="module")
+@fixture_needs("host-profiles", "busybox", "curl", "iptables")
+def hosts() -> Iterator[Hosts]:
+    with profile_hosts("user-single-id", 1, registry=False, ray=False) as running:
+        shell(running, "raykube examples; raykube up --wait 10m")
+        yield running
+
+
+@pytest.mark.parametrize("page", manual_pages.EXECUTED)
+def test_the_commands_print_what_the_page_shows(hosts: Hosts, page: str) -> None:
+    if page in manual_pages.ON_THE_SHOP:
+        deploy, _ = next(manual_pages.steps(manual_pages.example("first-experiment")))
+        shell(hosts, deploy)
+    if page == "ray-resources":
+        shell(hosts, "raykube down; ray start --head --include-dashboard=false >/dev/null 2>&1")
+        shell(hosts, "raykube up --ray-address auto --nodes auto --wait 10m")
+    steps = [*manual_pages.steps(manual_pages.example(page))]
+    assert any(shown for _, shown in steps)
+    for commands, shown in steps:
+        output = shell(hosts, commands.strip() + (" || [ $? = 1 ]" if "Failed" in shown else ""))
+        print(commands, output, sep="")
+        assert manual_pages.missing_lines(shown, output) == []
+    if page == "first-experiment":  # The guides need the shop without the tutorial's fixes.
+        shell(hosts, "kubectl delete namespace shop")

@@ -1,0 +1,1 @@
+from raykube_home import home  # noqa: F401
