@@ -60,6 +60,8 @@ def _nodes(actors: Sequence[Any]) -> dict[str, str]:
 
 
 def _on_hosts(function: Any, arguments: Mapping[str, Sequence[Any]]) -> dict[str, Any]:
+    if [*arguments] == [ray.util.get_node_ip_address()]:  # A new worker takes seconds to start.
+        return {host: function(*each) for host, each in arguments.items()}
     calls = [(Machine.pinned(f"address={host}"), each) for host, each in arguments.items()]
     results = ask_apart(f"{function.__module__}:{function.__name__}", calls)
     return dict(zip(arguments, results, strict=True))

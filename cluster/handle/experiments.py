@@ -160,7 +160,7 @@ class Experiments:
             active, is_aborted = Fault(run, targets), True
             try:
                 if problem:
-                    raise ExperimentUndecided(f"{fault['action']} was not injected: {problem}")
+                    raise ExperimentUndecided(f"the block did not run: {problem}")
                 yield active
                 is_aborted = False
             finally:

@@ -196,6 +196,9 @@ class _Session:
         problems: dict[str, str] = {}
         faults = [*applicable.faults(self._application.workloads())]
         self._left_out.update(applicable.left_out(faults))
+        if volume := next(self._application.lasting_volumes(), ""):
+            faults = [fault for fault in faults if fault["action"] != "Corrupt"]
+            self._left_out["Corrupt"] = f"it could damage {volume}, which outlives the trials"
         for fault in faults:
             if (action := fault["action"]) not in problems:
                 experiment = self._request([fault | {"after": "0s"}]).experiment

@@ -46,7 +46,7 @@ spec:
             - rule: "self.load.clients > 0 || !(has(self.stopAfterOutage) || has(self.load.writesPerSecond) || has(self.objectives.longestOutage) || has(self.objectives.longestWriteOutage) || has(self.objectives.p99Latency))"
               message: stopAfterOutage, writesPerSecond and the objectives for requests need load.clients above 0
             properties:
-              description: {type: string}
+              description: {type: string, description: "A sentence for the report."}
               duration:
                 description: The period in which faults start. The run then waits for recovery.
                 type: string
@@ -65,13 +65,13 @@ spec:
                 default: {}
                 properties:
                   clients: {type: integer, minimum: 0, maximum: 200, default: 6, description: 0 turns the requests and watchers off.}
-                  requestsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 60}
+                  requestsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 60, description: "The rate of all clients together."}
                   writesPerSecond:
                     description: "The rate of acknowledged writes, instead of requestsPerSecond. After an outage, the clients write faster until they have caught up."
                     type: number
                     minimum: 0.1
                     maximum: 100000
-                  watchers: {type: integer, minimum: 0, maximum: 1000, default: 2}
+                  watchers: {type: integer, minimum: 0, maximum: 1000, default: 2, description: "The number of watches whose events are checked."}
                   pods:
                     description: The replicas of a Deployment in that namespace. One ready pod is replaced every 2 s, and the pods are checked through their Service.
                     type: integer
@@ -112,26 +112,27 @@ spec:
                   type: object
                   required: [name]
                   properties:
-                    name: {type: string, minLength: 1}
+                    name: {type: string, minLength: 1, description: "A label for the verdict and the report."}
                     http:
+                      description: "Holds if a request gets the expected response."
                       type: object
                       required: [url]
                       properties:
                         url: {type: string, format: uri, pattern: '^(?i:https?)://', description: The host may be SERVICE.NAMESPACE.svc or POD.SERVICE.NAMESPACE.svc.}
-                        method: {type: string, pattern: '^[A-Z]+$', default: GET}
-                        headers: &texts {type: object, additionalProperties: {type: string}}
-                        body: {type: string}
+                        method: {type: string, pattern: '^[A-Z]+$', default: GET, description: "The request's method."}
+                        headers: &texts {type: object, additionalProperties: {type: string}, description: "The request's headers."}
+                        body: {type: string, description: "The request's body."}
                         status: {type: integer, default: 200, description: Redirects are followed unless a 3xx status is expected.}
                         maxStatus: {type: integer, description: Accept every status from `status` to this one.}
                         contains: {type: string, description: "Text that the response must contain."}
-                        followRedirects: {type: boolean}
+                        followRedirects: {type: boolean, description: "Overrides the default that `status` implies."}
                     prometheus:
                       description: "Holds while a Prometheus server has a result for the query, as an alert fires: sum(up) >= 3"
                       type: object
                       required: [url, query]
                       properties:
                         url: {type: string, format: uri, pattern: '^(?i:https?)://', description: "The server's base URL: http://127.0.0.1:9090"}
-                        query: {type: string, minLength: 1}
+                        query: {type: string, minLength: 1, description: "A PromQL expression."}
                     command:
                       description: "Holds if the command exits with 0. It runs in the directory of the experiment's file, or in the working directory if it exists only there."
                       type: array
@@ -152,13 +153,13 @@ spec:
                       type: object
                       minProperties: 1
                       properties:
-                        p50: &time {type: string, format: duration}
-                        p90: *time
-                        p95: *time
-                        p99: *time
-                        p999: *time
+                        p50: &time {type: string, format: duration, description: "The limit for the median."}
+                        p90: {<<: *time, description: "The limit for 90 % of the probes."}
+                        p95: {<<: *time, description: "The limit for 95 % of the probes."}
+                        p99: {<<: *time, description: "The limit for 99 % of the probes."}
+                        p999: {<<: *time, description: "The limit for 99.9 % of the probes."}
                     every: {type: string, format: duration, default: 1s, description: "The probe interval. Without a failureThreshold, it is lowered to a quarter of longestOutage if necessary."}
-                    timeout: {type: string, format: duration, default: 5s}
+                    timeout: {type: string, format: duration, default: 5s, description: "A probe that takes longer fails."}
                     longestOutage:
                       description: The longest allowed time in which probes fail or hang. Without this and successPercent, no probe may fail.
                       type: string
@@ -189,20 +190,21 @@ spec:
                   required: [name, kind, client, endpoints]
                   properties:
                     name: {type: string, maxLength: 40, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?$', description: The pods are named NAME-client-0 and so on.}
-                    kind: {type: string, enum: [set, register, lock, list-append]}
+                    kind: {type: string, enum: [set, register, lock, list-append], description: "The data structure whose guarantees are checked."}
                     namespace: {type: string, minLength: 1, default: default, description: The namespace of the client pods.}
                     client:
+                      description: "The code that sends operations to your application."
                       type: object
                       properties:
-                        driver: {type: string, enum: [redis, postgres, etcd]}
+                        driver: {type: string, enum: [redis, postgres, etcd], description: "A built-in client."}
                         python: {type: string, pattern: '^.+\.py:\w+$', description: "FILE:CLASS, relative to the experiment's file."}
                         command: {type: array, minItems: 1, items: {type: string}, description: A program that speaks JSON lines.}
                         options: {type: object, x-kubernetes-preserve-unknown-fields: true, description: Keyword arguments of the client.}
                         files: {type: array, items: {type: string, minLength: 1}, description: "Files to copy into the clients' working directory, such as a compiled program."}
                         image: {type: string, minLength: 1, description: "By default, the host's files. Except with command, the image needs Python 3.9 or later."}
                         env: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}, description: "As in a container. Use secretKeyRef for passwords."}
-                        labels: *texts
-                        nodeSelector: *texts
+                        labels: {<<: *texts, description: "Labels of the client pods, for example for NetworkPolicies."}
+                        nodeSelector: {<<: *texts, description: "The labels of the nodes that may run the client pods."}
                         podTemplate:
                           description: A strategic merge patch for the pods, whose container is named client.
                           type: object
@@ -213,7 +215,7 @@ spec:
                       - rule: "[has(self.driver), has(self.python), has(self.command)].filter(x, x).size() == 1"
                         message: give exactly one of driver, python and command
                     endpoints: {type: array, minItems: 1, maxItems: 200, items: {type: string, minLength: 1}, description: "Addresses as the client pods see them. Clients are assigned to the endpoints in turn."}
-                    clients: {type: integer, minimum: 1, maximum: 200, default: 6}
+                    clients: {type: integer, minimum: 1, maximum: 200, default: 6, description: "The number of concurrent clients."}
                     pods: {type: integer, minimum: 1, maximum: 20, default: 1, description: Clients are assigned to the pods in turn.}
                     operationsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 30, description: The highest mean rate of all clients together.}
                     timeout: {type: string, format: duration, default: 2s, description: An operation that takes longer has an unknown outcome.}
@@ -230,8 +232,8 @@ spec:
                       type: object
                       default: {}
                       properties:
-                        timeout: {type: string, format: duration, default: 2m}
-                        memory: {type: string, default: 1Gi}
+                        timeout: {type: string, format: duration, default: 2m, description: "The time for checking the history."}
+                        memory: {type: string, default: 1Gi, description: "The memory for checking the history."}
                   x-kubernetes-validations:
                   - rule: self.clients >= self.pods && self.clients >= self.endpoints.size()
                     message: each pod and each endpoint needs a client. Raise clients (6 by default)
@@ -260,8 +262,10 @@ spec:
                   required: [action]
                   properties:
                     action:
+                      description: "The kind of fault."
                       type: string
                     target:
+                      description: "The components, pods or Ray actors that get the fault."
                       type: object
                       properties:
                         kind:
@@ -281,18 +285,18 @@ spec:
                           description: The pods that match every given field, except terminating pods.
                           type: object
                           properties:
-                            namespace: {type: string, minLength: 1, default: default}
-                            namespaces: &names {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}}
-                            allNamespaces: {type: boolean}
+                            namespace: {type: string, minLength: 1, default: default, description: "The namespace to search."}
+                            namespaces: &names {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}, description: "Several namespaces to search."}
+                            allNamespaces: {type: boolean, description: "Search every namespace."}
                             load: {type: boolean, description: The pods of spec.load.pods.}
                             selector: {type: string, description: A label selector as in `kubectl -l`.}
-                            fieldSelector: {type: string}
-                            annotations: *texts
+                            fieldSelector: {type: string, description: "As in `kubectl --field-selector`."}
+                            annotations: {<<: *texts, description: "Only pods with these annotations."}
                             names: {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}, description: NAME or NAMESPACE/NAME.}
-                            nodes: *names
+                            nodes: {<<: *names, description: "Only pods on these nodes."}
                             nodeSelector: {type: string, description: A label selector for the pods' nodes.}
-                            phases: {type: array, minItems: 1, default: [Running], items: {type: string, enum: [Pending, Running, Succeeded, Failed, Unknown]}}
-                            containers: *names
+                            phases: {type: array, minItems: 1, default: [Running], items: {type: string, enum: [Pending, Running, Succeeded, Failed, Unknown]}, description: "Only pods in these phases."}
+                            containers: {<<: *names, description: "The containers that get the fault. The default is all except sidecars."}
                             firstContainer: {type: boolean, description: "Without containers: only the first container, not all."}
                             where:
                               description: Only the pods that pass this probe when the fault starts, such as a database's current primary.
@@ -305,8 +309,8 @@ spec:
                                   type: object
                                   required: [port]
                                   properties:
-                                    port: {type: integer, minimum: 1, maximum: 65535}
-                                    path: {type: string, pattern: '^/\S*$', default: /}
+                                    port: {type: integer, minimum: 1, maximum: 65535, description: "The pod's port."}
+                                    path: {type: string, pattern: '^/\S*$', default: /, description: "The request's path."}
                                 contains: {type: string, description: Text that the output or the response must contain.}
                                 matches: {type: boolean, default: true, description: False selects the pods that fail the probe.}
                                 timeout: {type: string, format: duration, default: 3s, description: "A pod that does not respond in time is never selected."}
@@ -366,16 +370,17 @@ spec:
                       minProperties: 1
                       properties:
                         kind:
+                          description: "Components of this kind."
                           type: string
                           enum: [store, aux-store, api-server, scheduler, controller-manager, node, fleet]
-                        name: {type: string, minLength: 1}
-                        zone: {type: string, minLength: 1}
-                        leader: {type: boolean}
+                        name: {type: string, minLength: 1, description: "One component."}
+                        zone: {type: string, minLength: 1, description: "Pods or components of this zone."}
+                        leader: {type: boolean, description: "Only the leader, or only the others."}
                         pods: *pods
                         external: {type: array, minItems: 1, maxItems: 100, items: {type: string, minLength: 1}, description: "Addresses, CIDRs or host names."}
-                        count: {type: integer, minimum: 1}
-                        percent: {type: integer, minimum: 1, maximum: 100}
-                        rounding: {type: string, enum: [Up, Down, Random]}
+                        count: {type: integer, minimum: 1, description: "How many of the matches to select. The default is all."}
+                        percent: {type: integer, minimum: 1, maximum: 100, description: "The share of the matches to select."}
+                        rounding: {type: string, enum: [Up, Down, Random], description: "As in target."}
                       x-kubernetes-validations:
                       - rule: "!(has(self.pods) || has(self.external)) || !(has(self.kind) || has(self.name) || has(self.leader))"
                         message: kind, name and leader select components, and cannot be combined with pods or external
@@ -396,9 +401,9 @@ spec:
                       description: "The impairments of the action Network, in each direction."
                       type: object
                       properties:
-                        delay: {type: string, format: duration, default: 0s}
+                        delay: {type: string, format: duration, default: 0s, description: "Added to each packet or message."}
                         jitter: {type: string, format: duration, default: 0s, description: "The upper limit of an additional random delay. Packets keep their order."}
-                        lossPercent: {type: number, minimum: 0, maximum: 100, default: 0}
+                        lossPercent: {type: number, minimum: 0, maximum: 100, default: 0, description: "The share of packets that is lost."}
                         reorderPercent: {type: number, minimum: 0, maximum: 100, description: "For pods: these packets skip the delay, and overtake others."}
                         reorderGap: {type: integer, minimum: 1, description: "For pods: at most one in this many packets skips the delay."}
                         duplicatePercent: {type: number, minimum: 0, maximum: 100, description: "For pods: these packets arrive twice."}
@@ -407,11 +412,11 @@ spec:
                           description: "For pods: how often a packet repeats the outcome of the previous one, which causes bursts. Unlike in netem, the average percentage stays the same."
                           type: object
                           properties:
-                            delay: &share {type: number, minimum: 0, maximum: 100}
-                            loss: *share
-                            duplicate: *share
-                            corrupt: *share
-                            reorder: *share
+                            delay: &share {type: number, minimum: 0, maximum: 100, description: "For jitter."}
+                            loss: {<<: *share, description: "For lossPercent."}
+                            duplicate: {<<: *share, description: "For duplicatePercent."}
+                            corrupt: {<<: *share, description: "For corruptPercent."}
+                            reorder: {<<: *share, description: "For reorderPercent."}
                         oncePerPacket: {type: boolean, description: "For pods: a packet between two targets is impaired only by its sender."}
                         bandwidth: {type: string, description: "Bytes per second, such as 100Ki, for each pod or for all connections that a component opens. A pod's packets that would wait for over 1 s are dropped."}
                       x-kubernetes-validations:
@@ -423,15 +428,16 @@ spec:
                       description: "Faults of a component's disk."
                       type: object
                       properties:
-                        delay: {type: string, format: duration, default: 0s}
-                        full: {type: boolean, default: false}
-                        failing: {type: boolean, default: false}
+                        delay: {type: string, format: duration, default: 0s, description: "Added to each sync."}
+                        full: {type: boolean, default: false, description: "Writes fail with ENOSPC."}
+                        failing: {type: boolean, default: false, description: "Syncs fail with EIO."}
                         torn: {type: boolean, default: false, description: "The component is killed in the middle of its next write, as in a power cut."}
                         flippedBits: {type: boolean, default: false, description: "Written data has wrong bits. The component restarts after the fault, and reads that data."}
                       x-kubernetes-validations:
                       - rule: "self.delay > duration('0s') || self.full || self.failing || self.torn || self.flippedBits"
                         message: give an effect, such as delay, full or failing
                     clock:
+                      description: "The settings of the action Clock."
                       type: object
                       properties:
                         ahead: {type: string, format: duration, default: 0s, description: "The offset, which may be negative. The offsets of overlapping faults in a pod add up."}
@@ -446,6 +452,7 @@ spec:
                       required: [effect]
                       properties:
                         effect:
+                          description: "What happens to the matching requests."
                           type: string
                           enum: [Error, Delay, LostAnswer, CutWatches, HoldWatches, SkipEvents, OldState]
                         requests:
@@ -453,15 +460,16 @@ spec:
                           type: object
                           default: {}
                           properties:
-                            user: {type: string, default: "*"}
-                            userAgent: {type: string, default: "*"}
+                            user: {type: string, default: "*", description: "The authenticated user's name."}
+                            userAgent: {type: string, default: "*", description: "The User-Agent header."}
                             verbs:
+                              description: "The default is all verbs."
                               type: array
                               default: []
                               items: {type: string, enum: [get, list, watch, create, update, patch, delete, deletecollection]}
                             resources: {type: array, default: [], items: {type: string}, description: "pods, deployments.apps, pods/status"}
-                            namespace: {type: string, default: "*"}
-                            name: {type: string, default: "*"}
+                            namespace: {type: string, default: "*", description: "The object's namespace."}
+                            name: {type: string, default: "*", description: "The object's name."}
                         percent: {type: number, minimum: 0, maximum: 100, default: 100, description: "The share of the matching requests that is affected."}
                         code: {type: integer, enum: [401, 409, 429, 500, 503], default: 500, description: "For Error. Only updates, patches and deletions get 409."}
                         retryAfterSeconds: {type: integer, minimum: 0, default: 0, description: For Error.}
@@ -487,6 +495,7 @@ spec:
                         delay: {type: string, format: duration, default: 0s, description: For Delay.}
                       x-kubernetes-validations: *effective
                     powerOff:
+                      description: "The settings of the action PowerOff."
                       type: object
                       properties:
                         unsynced: {type: string, enum: [Discard, Tear, Keep], default: Discard, description: "What happens to the pods' writes that were not synced. Tear keeps random sectors."}
@@ -514,7 +523,7 @@ spec:
                         volumePath: {type: string, pattern: '^/', description: "The mountPath of a directory volume. On a prepared volume, the fault affects all containers of the pod."}
                         path: {type: string, default: "", description: "A glob of full paths, in which * stays within a directory and ** does not. The default is all files."}
                         methods: {type: array, default: [], items: {type: string}, description: "The default is all of lookup, getattr, setattr, readlink, mknod, mkdir, unlink, rmdir, symlink, rename, link, open, create, read, write, flush, fsync, opendir, readdir, fsyncdir, statfs, setxattr, getxattr, listxattr, removexattr, getlk and setlk. lookup and getattr select the same operations, read includes a seek to the end, and unlink includes a rename that replaces an open file."}
-                        percent: &positive {type: number, minimum: 0, exclusiveMinimum: true, maximum: 100, default: 100}
+                        percent: &positive {type: number, minimum: 0, exclusiveMinimum: true, maximum: 100, default: 100, description: "The share of the matching operations that is affected."}
                         delay: {type: string, format: duration, default: 0s, description: "Added to each operation. One system call can be several operations: open also looks up each directory of its path."}
                         errno: {type: integer, minimum: 0, maximum: 133, default: 0, description: "The operation fails with this error number and is not executed."}
                         freeSpace: {x-kubernetes-int-or-string: true, description: "Growth beyond this quantity, such as 0 or 10Mi, fails with ENOSPC. Overwriting still works, deleting frees space, and df shows the rest."}
@@ -523,9 +532,9 @@ spec:
                           description: "Overwrites up to maxOccurrences ranges of up to maxLength bytes in each read or write. Corrupted writes are permanent."
                           type: object
                           properties:
-                            filling: {type: string, enum: [zero, random], default: zero}
-                            maxOccurrences: {type: integer, minimum: 1, default: 1}
-                            maxLength: {type: integer, minimum: 1, default: 1}
+                            filling: {type: string, enum: [zero, random], default: zero, description: "The bytes that replace the data."}
+                            maxOccurrences: {type: integer, minimum: 1, default: 1, description: "The highest number of ranges."}
+                            maxLength: {type: integer, minimum: 1, default: 1, description: "The longest range, in bytes."}
                       x-kubernetes-validations:
                       - rule: "self.delay > duration('0s') || self.errno > 0 || has(self.attributes) || has(self.mistake) || has(self.freeSpace)"
                         message: give an effect, one of delay, errno, freeSpace, attributes and mistake
@@ -538,12 +547,12 @@ spec:
                       properties:
                         port: {type: integer, minimum: 1, maximum: 65535, description: "The destination port. For requests that the target sends to a Service, the Service's port."}
                         phase: {type: string, enum: [Request, Response], default: Request, description: "Request acts before the server gets the request, and Response before the client gets the response."}
-                        method: {type: string, default: ""}
+                        method: {type: string, default: "", description: "Only requests with this method."}
                         path: {type: string, default: "*", description: "A pattern with * and ?, without the query."}
                         code: {type: integer, minimum: 100, maximum: 599, description: Only responses with this status.}
-                        requestHeaders: *texts
-                        responseHeaders: *texts
-                        percent: *positive
+                        requestHeaders: {<<: *texts, description: "Only requests with these headers."}
+                        responseHeaders: {<<: *texts, description: "Only responses with these headers."}
+                        percent: {<<: *positive, description: "The share of the matching messages that is affected."}
                         abort: {type: boolean, default: false, description: "Reset the connection. The other effects then do not apply."}
                         delay: {type: string, format: duration, default: 0s, description: "Hold the message, at most until the fault is over. It is discarded if the client closes its connection."}
                         replace:
@@ -551,21 +560,21 @@ spec:
                           type: object
                           minProperties: 1
                           properties:
-                            path: {type: string}
-                            method: {type: string}
-                            code: {type: integer, minimum: 100, maximum: 599}
-                            body: {type: string}
-                            bodyBase64: {type: string, format: byte}
-                            queries: *texts
-                            headers: *texts
+                            path: {type: string, description: "The request's new path."}
+                            method: {type: string, description: "The request's new method."}
+                            code: {type: integer, minimum: 100, maximum: 599, description: "The response's new status."}
+                            body: {type: string, description: "The new body, as text."}
+                            bodyBase64: {type: string, format: byte, description: "The new body, for binary data."}
+                            queries: {<<: *texts, description: "Query parameters to set."}
+                            headers: {<<: *texts, description: "Headers to set."}
                         patch:
                           description: "Patches the body, and appends headers and queries, which are lists of [name, value]."
                           type: object
                           minProperties: 1
                           properties:
                             body: {type: string, description: "A JSON merge patch, for uncompressed JSON of up to 1 MiB. To patch responses, the proxy removes Accept-Encoding from the requests."}
-                            queries: &pairs {type: array, items: {type: array, minItems: 2, maxItems: 2, items: {type: string}}}
-                            headers: *pairs
+                            queries: &pairs {type: array, items: {type: array, minItems: 2, maxItems: 2, items: {type: string}}, description: "Query parameters to append."}
+                            headers: {<<: *pairs, description: "Headers to append."}
                       x-kubernetes-validations:
                       - rule: "self.abort || self.delay > duration('0s') || has(self.replace) || has(self.patch)"
                         message: give an effect, one of abort, delay, replace and patch
