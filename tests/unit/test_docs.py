@@ -63,7 +63,9 @@ def code_in(text: str) -> Iterator[str]:
 
 def parse(command: click.Command, words: list[str]) -> None:
     """Raises click.UsageError for a subcommand or an option that does not exist."""
-    context = click.Context(command, info_name="raykube", **command.context_settings)
+    context = click.Context(
+        command, info_name="raykube", **cli.context_settings | command.context_settings
+    )
     if not isinstance(command, click.Group):
         command.make_parser(context).parse_args(words)
     elif words and not words[0].startswith("-"):
@@ -78,7 +80,7 @@ def check_manifest(manifest: Any) -> None:
         head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
         experiment.read(head | {"metadata": {"name": "x"}, "spec": {"faults": manifest}})
     elif manifest.get("apiVersion") == kind_file.API_VERSION:
-        kind_file.translate(manifest)
+        kind_file.translate({k: v for k, v in manifest.items() if k not in ("apiVersion", "kind")})
     elif manifest.get("apiVersion") == "chaos-mesh.org/v1alpha1":
         mesh_files.translate(mesh_files.documents(yaml.dump(manifest).encode(), "x"), "x", 0, None)
     elif manifest.get("kind") == "KubeletConfiguration":
