@@ -57,11 +57,11 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
     )
     return [
         Stage("tests", [Step("scripts/check"), *_suite()], needs_root),
-        Stage("coverage", [Step("scripts/coverage", r"of the source: \d")], needs_root),
-        Stage("site", [Step("scripts/site", "Documentation built")]),
         Stage("seeds", _simulations(inputs.seeds, commit)),
         Stage("planted", [Step(f"scripts/{command}") for command in planted], needs_root),
         Stage("profiles", [_test(path) for path in _PROFILE_TESTS], needs_root),
+        Stage("coverage", [Step("scripts/coverage", r"of the source: \d")], needs_root),
+        Stage("site", [Step("scripts/site", "Documentation built")]),
         *_versions(),
         Stage("install", [Step(f"tests/release/install.sh {way}") for way in _INSTALLERS]),
         Stage(
