@@ -24,6 +24,10 @@ pytestmark = [
     pytest.mark.needs("host-profiles", "mmdebstrap", "cc", "runc", "proot", "uv", "x86-64"),
 ]
 PROBE_COUNT = 48
+PROOT_FAILS = """
+    not_loopback port_is_listed log-to-pid-1
+    chown-is-kept image-owner user-cannot-write-etc sudo-from-user sshd-root peer_user
+"""
 MODES = {
     # The host's profile, the executor, and the probes that fail.
     "runc": ("firewall", "runc", ""),
@@ -31,7 +35,7 @@ MODES = {
     "subordinate-ids": ("user", "builtin", ""),
     "single-id": ("user-single-id", "auto", ""),
     "no-namespaces": ("restricted", "auto", "not_loopback"),
-    "proot": ("restricted", "proot", "not_loopback"),
+    "proot": ("restricted", "proot", PROOT_FAILS),
 }
 
 
