@@ -7,6 +7,7 @@ import contextlib
 import os
 import secrets
 import time
+import warnings
 from collections.abc import AsyncIterator, Callable, Container, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -77,7 +78,10 @@ class AsyncCluster:
                     source, release, namespace, values or {}, annotations
                 )
                 continue
-            for obj in await self._session.offload(partial(manifests.read_objects, source)):
+            objects = await self._session.offload(partial(manifests.read_objects, source))
+            if not objects and isinstance(source, Path):
+                warnings.warn(f"{source} has no objects to apply", stacklevel=1)
+            for obj in objects:
                 applied.append(await self._apply(obj, namespace, annotations))
         return applied
 

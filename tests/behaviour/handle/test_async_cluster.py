@@ -57,6 +57,9 @@ def test_apply_takes_lists_of_paths_and_objects(kube: Cluster, tmp_path: Path) -
     assert (meta.name(first), meta.name(second)[:2]) == ("a", "b-")
     with pytest.raises(FileNotFoundError, match=r"typo\.yaml"):
         kube.apply("typo.yaml")
+    (tmp_path / "empty.yaml").touch()
+    with pytest.warns(UserWarning, match="empty.yaml has no objects"):
+        assert kube.apply(tmp_path / "empty.yaml") == []
 
 
 @pytest.mark.needs("kubectl")
