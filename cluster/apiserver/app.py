@@ -188,7 +188,7 @@ class App:
         try:
             # Authorization takes a seat, so that one flow cannot flood an authorization webhook.
             await self._authorize(request, asked)
-            return await (await self._dispatch(request, target, user, ticket))
+            return await self._dispatch(request, target, user, ticket)
         finally:
             ticket.leave()
 
@@ -215,22 +215,21 @@ class App:
 
     async def _dispatch(
         self, request: Request, target: Target | None, user: User, ticket: Ticket
-    ) -> Awaitable[Response | None]:
-        """Return the request's work unstarted, because each resumption visits all waiting calls."""
+    ) -> Response | None:
         if request.method == UNKNOWN_METHOD:
             raise _method_not_allowed()
         owner = await self._aggregation.owner(request.path)
         if owner is not None:
-            return self._forward(request, target, user, ticket, owner)
+            return await self._forward(request, target, user, ticket, owner)
         if target is None:
             if request.path.startswith(DESCRIPTIONS):
                 await self._context.catalogue.settled()
-            return self._page(request)
+            return await self._page(request)
         for each in self._questions:
             if each.has(target):
                 allowed_s = deadlines.allowed_s(request)
                 answer = _accounted(request, each.answer, request, target, user)
-                return self._deadlines.within(allowed_s, answer)
+                return await self._deadlines.within(allowed_s, answer)
         return await self._resource(request, target, user, ticket)
 
     async def _authenticate(
@@ -291,7 +290,7 @@ class App:
 
     async def _resource(
         self, request: Request, target: Target, user: User, ticket: Ticket
-    ) -> Awaitable[Response | None]:
+    ) -> Response | None:
         handler, served = await self.find(target)
         if request.method == "HEAD" and target.subresource != "proxy":
             raise _method_not_allowed()
@@ -301,12 +300,12 @@ class App:
         if target.subresource in CONNECTS:
             if request.audit is not None:
                 request.audit.watch_stream()
-            return handler(call)
+            return await handler(call)
         if (target.subresource, target.verb) in STREAMING:
             if request.audit is not None:
                 request.audit.watch_stream()
             _leave_with_stream(request, ticket)
-            return handler(call)
+            return await handler(call)
         if isinstance(served.form, CustomKind) and served.form.is_expensive(request.body):
             offload.mark_large()
         allowed_s = deadlines.allowed_s(request)
@@ -314,7 +313,7 @@ class App:
         answer = (
             _accounted(request, handler, call, opaque=opaque) if request.body else handler(call)
         )
-        return self._deadlines.within(allowed_s, answer)
+        return await self._deadlines.within(allowed_s, answer)
 
     async def _forward(
         self,

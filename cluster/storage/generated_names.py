@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import uuid
+
 from actors.seams import Seams
 from cluster.machinery.meta import SUFFIX_LETTERS
 
@@ -20,7 +22,4 @@ def name_suffix(seams: Seams) -> str:
 
 
 def new_uid(seams: Seams) -> str:
-    """Return a version 4 UUID, in less than half the time that `uuid.UUID` takes."""
-    text = seams.randomness.randbytes(16)[::-1].hex()
-    variant = "89ab"[int(text[16], 16) % 4]
-    return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-{variant}{text[17:20]}-{text[20:]}"
+    return str(uuid.UUID(int=seams.randomness.getrandbits(128), version=4))
