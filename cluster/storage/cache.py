@@ -23,6 +23,7 @@ from cluster.storage.encoding import Object
 from cluster.storage.entry import Change, Entry, Fields, FieldsOf, of_decoded, read
 from cluster.storage.feed import Follower
 from cluster.storage.selection import Selection
+from cluster.storage.selector_index import LAST, SelectorIndexes
 from cluster.storage.stored_form import AS_SERVED
 from cluster.storage.watcher import Batch, Deliver, Watcher, pieces
 
@@ -36,7 +37,6 @@ EXPIRED_CHANGES, EXPIRED_BYTES = 100, 1 << 20
 """This much history stays at any age, as upstream, for clients that watch without bookmarks."""
 SHARED_BATCHES = 32
 SHARED_LABEL_SETS, SHARED_LABELS_MAX = 256, 32
-LAST = "\U0010ffff"
 
 
 class ResourceCache:
@@ -63,6 +63,7 @@ class ResourceCache:
         self.form = AS_SERVED if converted else views.of(resource)
         self.mirrors: list[Follower] = []
         self._entries: Any = SortedDict()
+        self._indexes = SelectorIndexes(self._entries)
         self._prepared: dict[tuple[str, int], Entry] = {}
         self._window: deque[Change] = deque()
         self._window_size = window
@@ -105,6 +106,7 @@ class ResourceCache:
                 for key, data, rev in stored
             }
         )
+        self._indexes = SelectorIndexes(self._entries)
         self.first_sequence = self.end_sequence
         self._window.clear()
         self._window_bytes = 0
@@ -143,6 +145,7 @@ class ResourceCache:
             mirror.delete(key, revision)
 
     def _remember(self, change: Change) -> None:
+        self._indexes.update(change.key, change.previous, change.entry)
         self._window.append(change)
         self._window_bytes += change.size_bytes
         self.end_sequence += 1
@@ -240,10 +243,18 @@ class ResourceCache:
         keys_ = entries.irange(after or prefix, prefix + LAST, inclusive=(not after, True))
         return map(entries.__getitem__, keys_)
 
-    def select(self, selection: Selection, after: str = "") -> Iterator[Entry]:
+    def select(self, selection: Selection) -> Iterator[Entry]:
         """Iterate in key order over the entries that match a selection."""
-        found = self.entries(selection.prefix, after)
+        found = self.candidates(selection)
         return filter(selection.matches, found) if selection.selective else found
+
+    def candidates(self, selection: Selection, after: str = "") -> Iterator[Entry]:
+        """Iterate in key order over entries that include all matches of a selection."""
+        if selection.selective and not selection.is_costly:
+            keys_ = self._indexes.candidates(selection, after, self.count(selection.prefix, after))
+            if keys_ is not None:
+                return map(self._entries.__getitem__, keys_)
+        return self.entries(selection.prefix, after)
 
     def count(self, prefix: str, after: str = "") -> int:
         """Count the entries with a key prefix, starting after the key `after`."""
@@ -251,14 +262,15 @@ class ResourceCache:
         start = entries.bisect_right(after) if after else entries.bisect_left(prefix)
         return int(entries.bisect_right(prefix + LAST) - start)
 
-    def entries_at(self, revision: int, prefix: str, after: str = "") -> Iterator[Entry]:
-        """Iterate over the entries with a key prefix as they were at `revision`, starting after
-        `after`.
+    def candidates_at(
+        self, revision: int, selection: Selection, after: str = ""
+    ) -> Iterator[Entry]:
+        """Iterate over a selection's `candidates` as they were at `revision`.
 
         The revision must be within the cache's retained history (see `floor`).
         """
-        current = self.entries(prefix, after)
-        if not (earlier := self._earlier(revision, prefix, after)):
+        current = self.candidates(selection, after)
+        if not (earlier := self._earlier(revision, selection.prefix, after)):
             return current
         unchanged = (entry for entry in current if entry.key not in earlier)
         restored = sorted(filter(None, earlier.values()), key=attrgetter("key"))

@@ -155,7 +155,9 @@ class Lister:
         name = ""
         if selection.fields is not None and not (after or spans_namespaces):
             name = selection.fields.exact("metadata.name") or ""
-        found = self._cache.entries_at(revision, prefix + name, after)
+        # A webhook can change labels and fields, so the stored ones must not narrow the list.
+        narrowed = Selection(prefix + name) if name or self._form.uses_webhook else selection
+        found = self._cache.candidates_at(revision, narrowed, after)
         if name:  # A name sorts before all names that begin with it.
             found = islice(found, 1)
         if self._form.uses_webhook:

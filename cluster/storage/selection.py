@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from cluster.machinery.selectors import FieldSelector, LabelSelector, Requirement
 from cluster.storage.entry import Change, Entry, EventType, Fields
@@ -12,20 +13,30 @@ from cluster.storage.entry import Change, Entry, EventType, Fields
 INLINE_LABELS_MAX = 32
 
 
+class Attribute(NamedTuple):
+    """A label or a field that selectors can name."""
+
+    name: str
+    is_label: bool
+
+    def value_of(self, entry: Entry) -> str | None:
+        return entry.labels.get(self.name) if self.is_label else entry.fields.get(self.name, "")
+
+
 class _Constraint:
     """All requirements on the value of one label or field, merged."""
 
-    __slots__ = ("_allowed", "_bounds", "_excluded")
+    __slots__ = ("_bounds", "_excluded", "allowed")
 
     def __init__(self) -> None:
-        self._allowed: set[str] | None = None
+        self.allowed: set[str] | None = None
         self._excluded: set[str] | None = None
         self._bounds: tuple[Requirement, ...] = ()
 
     def add(self, requirement: Requirement) -> None:
         operator, values = requirement.operator, requirement.values
         if operator in ("in", "!"):  # "!" has no values, so it allows none.
-            self._allowed = set(values) if self._allowed is None else self._allowed & set(values)
+            self.allowed = set(values) if self.allowed is None else self.allowed & set(values)
         elif operator == "notin":
             self._excluded = self._excluded or set()
             self._excluded.update(values)
@@ -36,7 +47,7 @@ class _Constraint:
             self._bounds = (bound, *(b for b in self._bounds if b.operator != operator))
 
     def accepts(self, value: str) -> bool:
-        if self._allowed is not None and value not in self._allowed:
+        if self.allowed is not None and value not in self.allowed:
             return False
         if self._excluded and value in self._excluded:
             return False
@@ -83,6 +94,15 @@ class Selection:
     def is_costly(self) -> bool:
         """Whether the selector is too expensive to evaluate on the event loop."""
         return len(self._by_label) > INLINE_LABELS_MAX
+
+    def allowed_values(self) -> Iterator[tuple[Attribute, set[str]]]:
+        """Yield the attributes for which every match has one of a known set of values."""
+        for key, constraint in self._by_label.items():
+            if constraint.allowed is not None and key in self._required:
+                yield Attribute(key, is_label=True), constraint.allowed
+        for path, constraint in self._by_field.items():
+            if constraint.allowed is not None:
+                yield Attribute(path, is_label=False), constraint.allowed
 
     def matches(self, entry: Entry) -> bool:
         for path, constraint in self._by_field.items():
