@@ -1,12 +1,9 @@
 site_name: raykube
 site_dir: build/site
 strict: true
-theme:
-  name: material
-  font: false
-  features: [content.code.copy, navigation.footer, search.highlight]
+theme: {name: mkdocs, highlightjs: false}
 validation: {omitted_files: warn, anchors: warn, unrecognized_links: warn}
-markdown_extensions: [pymdownx.superfences, {toc: {permalink: true}}]
+markdown_extensions: [pymdownx.superfences, {pymdownx.highlight: {noclasses: true}}, {toc: {permalink: true}}]
 hooks: [scripts/site_pages.py]
 plugins:
 - search

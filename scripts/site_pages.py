@@ -10,7 +10,11 @@ ROOT = Path(__file__).parents[1]
 DOCS = ROOT / "docs"
 LINK = re.compile(r"(?<=\]\()(?!\w+:)[^)#\s]+")
 MODULES = re.findall(r"(?m)^## (\S+)", (DOCS / "reference/api-reference.md").read_text("utf-8"))
-OUTSIDE = [*ROOT.glob("*.md"), *filter(Path.is_file, ROOT.glob("examples/*/*"))]
+OUTSIDE = [
+    *ROOT.glob("*.md"),
+    *ROOT.glob("tests/**/*.md"),
+    *filter(Path.is_file, ROOT.glob("examples/*/*")),
+]
 
 
 def address(file):
@@ -46,7 +50,7 @@ def on_page_markdown(markdown, page, **_):
     path = page.file.src_uri
     if path.startswith("project/examples/"):
         return markdown
-    source = ROOT if path.startswith("project/") else (DOCS / path).parent
+    source = ROOT / path.removeprefix("project/") if path.startswith("project/") else DOCS / path
     return LINK.sub(
-        lambda link: os.path.relpath(address(source / link[0]), Path(path).parent), markdown
+        lambda link: os.path.relpath(address(source.parent / link[0]), Path(path).parent), markdown
     )

@@ -9,12 +9,15 @@ from pathlib import Path
 
 DOCS = Path(__file__).parents[1] / "docs"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
-ON_THE_SHOP = ("faults", "pod-faults", "network-faults", "chaos-mesh")
+ON_THE_SHOP = ("faults", "pod-faults", "network-faults", "chaos-mesh", "stress")
+ON_DATABASES = {"find-data-loss": "redis", "consistency": "etcd", "disk-faults": "postgres"}
 EXECUTED = (
     "your-own-image",
     "first-experiment",
     *ON_THE_SHOP,
     "explore",
+    *ON_DATABASES,
+    "operator-tests",
     "kind",
     "ci",
     "ray-resources",

@@ -1,4 +1,3 @@
-# raykube test operator websites-generated.yaml
 apiVersion: testing.raykube.dev/v1alpha1
 kind: OperatorTest
 metadata: {name: websites}

@@ -144,7 +144,8 @@ def test_an_example_shows_its_file_as_it_is(name: str) -> None:
     ]
     assert files
     for language, content in manual_pages.BLOCK.findall(text):
-        assert language in ("", "text") or content in files
+        if language == "python" or "apiVersion" in content:
+            assert content in files
 
 
 def test_errors_name_pages_that_the_command_prints() -> None:

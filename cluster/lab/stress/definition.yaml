@@ -25,15 +25,15 @@ spec:
                 type: object
                 default: {}
                 properties:
-                  create: {type: string, format: duration, default: 1s}
-                  delete: {type: string, format: duration, default: 1s}
-                  patch: {type: string, format: duration, default: 1s}
-                  get: {type: string, format: duration, default: 1s}
-                  list: {type: string, format: duration, default: 30s}
-                  podStart: {type: string, format: duration, default: 5s}
-                  ready: {type: string, format: duration, default: 5s}
+                  create: {type: string, format: duration, default: 1s, description: "For creating an object."}
+                  delete: {type: string, format: duration, default: 1s, description: "For deleting an object."}
+                  patch: {type: string, format: duration, default: 1s, description: "For updating an object."}
+                  get: {type: string, format: duration, default: 1s, description: "For reading an object."}
+                  list: {type: string, format: duration, default: 30s, description: "For listing a set."}
+                  podStart: {type: string, format: duration, default: 5s, description: "From the creation of a pod until it is ready."}
+                  ready: {type: string, format: duration, default: 5s, description: "From a write until the operator has reconciled the object."}
                   finalize: {type: string, format: duration, description: "How long a deleted object may wait for finalizers. The default is the limit for ready."}
-              failedRequestsPercent: {type: number, minimum: 0, maximum: 100, default: 0}
+              failedRequestsPercent: {type: number, minimum: 0, maximum: 100, default: 0, description: "The share of requests that may fail."}
               objects:
                 description: Sets of the user's objects, which are created in this order.
                 type: array
@@ -48,10 +48,10 @@ spec:
                       description: "A Go template of one object, or its path from the profile. .Replica counts from 1."
                       type: string
                       minLength: 1
-                    count: {type: integer, minimum: 1, maximum: 200000, default: 1}
+                    count: {type: integer, minimum: 1, maximum: 200000, default: 1, description: "The number of objects."}
                     churnPerSecond: {type: number, minimum: 0, maximum: 10000, default: 1, description: "How many of the oldest objects are replaced each second."}
                     update: {type: string, minLength: 1, description: "A template of a merge patch, or its path. .Update counts each object's updates from 1."}
-                    updatesPerSecond: {type: number, minimum: 0.01, maximum: 10000}
+                    updatesPerSecond: {type: number, minimum: 0.01, maximum: 10000, description: "How many objects get the update each second."}
                     ready:
                       description: "A CEL expression that holds for a reconciled `object`. The default tests the Ready condition and observedGeneration, if the CRD's status schema has them, and \"\" turns it off."
                       type: string
@@ -61,14 +61,14 @@ spec:
                       type: object
                       default: {}
                       properties:
-                        create: {type: string, format: duration}
-                        delete: {type: string, format: duration}
-                        get: {type: string, format: duration}
-                        list: {type: string, format: duration}
-                        podStart: {type: string, format: duration}
-                        ready: {type: string, format: duration}
-                        patch: {type: string, format: duration}
-                        finalize: {type: string, format: duration}
+                        create: {type: string, format: duration, description: "For creating an object."}
+                        delete: {type: string, format: duration, description: "For deleting an object."}
+                        get: {type: string, format: duration, description: "For reading an object."}
+                        list: {type: string, format: duration, description: "For listing a set."}
+                        podStart: {type: string, format: duration, description: "From the creation of a pod until it is ready."}
+                        ready: {type: string, format: duration, description: "From a write until the operator has reconciled the object."}
+                        patch: {type: string, format: duration, description: "For updating an object."}
+                        finalize: {type: string, format: duration, description: "From a deletion until the finalizers are removed."}
                   x-kubernetes-validations:
                   - rule: has(self.update) == has(self.updatesPerSecond)
                     message: give both update and updatesPerSecond
@@ -77,15 +77,15 @@ spec:
                 type: object
                 properties:
                   command: {type: array, minItems: 1, items: {type: string}, description: "Runs in the profile's directory with an administrator's KUBECONFIG, and is restarted if it exits. Its output is in logs/stress-operator.log in the cluster's directory."}
-                  environment: {type: object, default: {}, additionalProperties: {type: string}}
+                  environment: {type: object, default: {}, additionalProperties: {type: string}, description: "Variables for the command."}
                   ignoreErrors: {type: array, default: [], items: {type: string, minLength: 1}, description: Errors that contain one of these texts are harmless.}
                   deployment:
                     description: "The operator's Deployment, whose service account's requests are counted."
                     type: object
                     required: [name]
                     properties:
-                      name: {type: string, minLength: 1}
-                      namespace: {type: string, default: default}
+                      name: {type: string, minLength: 1, description: "The Deployment's name."}
+                      namespace: {type: string, default: default, description: "The Deployment's namespace."}
                 x-kubernetes-validations:
                 - rule: has(self.command) != has(self.deployment)
                   message: give either command or deployment
@@ -99,9 +99,9 @@ spec:
                   required: [name, requestsPerSecond]
                   # `profile.py` adds http, kind, client, endpoints and keys from the schema of experiments.
                   properties:
-                    name: {type: string, maxLength: 40, pattern: *name}
-                    requestsPerSecond: {type: number, minimum: 0.1, maximum: 1000000}
-                    p99: {type: string, format: duration, default: 1s}
+                    name: {type: string, maxLength: 40, pattern: *name, description: "Names the objectives and the generators' pods."}
+                    requestsPerSecond: {type: number, minimum: 0.1, maximum: 1000000, description: "The rate of all generators together."}
+                    p99: {type: string, format: duration, default: 1s, description: "The limit for the 99th percentile of the latency."}
                     failedRequestsPercent: {type: number, minimum: 0, maximum: 100, description: "The default is spec.failedRequestsPercent."}
                     timeout: {type: string, format: duration, default: 10s, description: "A request that takes longer has failed."}
                     generators: {type: integer, minimum: 1, maximum: 200, description: "The number of pods, each of which uses at most one CPU. The default is one on each host with an untainted node."}

@@ -166,6 +166,10 @@ ELSEWHERE = {
         "scripts/simulate store --seeds 1..30 --without all",
         'scripts/simulate planted --only "watch"',
     ],
+    "tests/behaviour/tools/test_stress.py": [
+        "raykube stress --kubeconfig ~/.kube/config --context staging --profile profile.yaml "
+        "--ray-address auto"
+    ],
     "tests/behaviour/handle/test_experiments.py": ["pytest examples/ray/test_serve.py"],
     "tests/unit/lab/results/test_comparison.py": ["raykube chaos compare RUN OTHER_RUN"],
     "tests/unit/cli/test_cli_images.py": [

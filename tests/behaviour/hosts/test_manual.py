@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import database_images
 import manual_pages
 import pytest
 from profile_hosts import login, profile_hosts
@@ -19,15 +20,30 @@ def shell(hosts: Hosts, commands: str) -> str:
 
 
 @pytest.fixture(scope="module")
-@fixture_needs("host-profiles", "busybox", "curl", "iptables")
+@fixture_needs(
+    "host-profiles", "busybox", "curl", "iptables", "server-images", "etcd", "etcdctl", "patroni"
+)
 def hosts() -> Iterator[Hosts]:
-    with profile_hosts("user-single-id", 1, registry=False, ray=False) as running:
+    with profile_hosts("user", 1, registry=False, ray=False) as running:
         shell(running, "raykube examples; raykube up --wait 10m")
         yield running
 
 
+@pytest.fixture(scope="module")
+def images(hosts: Hosts) -> None:
+    for layout in database_images.build_all(hosts.shared / "images"):
+        login(hosts).raykube("images", "load", str(layout))
+
+
 @pytest.mark.parametrize("page", manual_pages.EXECUTED)
-def test_the_commands_print_what_the_page_shows(hosts: Hosts, page: str) -> None:
+def test_the_commands_print_what_the_page_shows(
+    hosts: Hosts, page: str, request: pytest.FixtureRequest
+) -> None:
+    if page in manual_pages.ON_DATABASES:
+        request.getfixturevalue("images")
+    # The guides need the shop without the tutorial's fixes, and idle databases would use the CPU.
+    if namespace := {"first-experiment": "shop", **manual_pages.ON_DATABASES}.get(page):
+        request.addfinalizer(lambda: shell(hosts, f"kubectl delete namespace {namespace}"))
     if page in manual_pages.ON_THE_SHOP:
         deploy, _ = next(manual_pages.steps(manual_pages.example("first-experiment")))
         shell(hosts, deploy)
@@ -40,5 +56,3 @@ def test_the_commands_print_what_the_page_shows(hosts: Hosts, page: str) -> None
         output = shell(hosts, commands.strip() + (" || [ $? = 1 ]" if "Failed" in shown else ""))
         print(commands, output, sep="")
         assert manual_pages.missing_lines(shown, output) == []
-    if page == "first-experiment":  # The guides need the shop without the tutorial's fixes.
-        shell(hosts, "kubectl delete namespace shop")
