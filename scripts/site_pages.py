@@ -50,6 +50,7 @@ def on_page_markdown(markdown, page, **_):
     path = page.file.src_uri
     if path.startswith("project/examples/"):
         return markdown
+    markdown = markdown.replace("][", "] [") if path.startswith("project/tests/") else markdown
     source = ROOT / path.removeprefix("project/") if path.startswith("project/") else DOCS / path
     return LINK.sub(
         lambda link: os.path.relpath(address(source.parent / link[0]), Path(path).parent), markdown
