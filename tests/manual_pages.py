@@ -43,7 +43,7 @@ def steps(text: str) -> Iterator[tuple[str, str]]:
 def missing_lines(shown: str, output: str) -> list[str]:
     """Return the shown lines that are not in the output.
 
-    Spacing may differ, and `...` stands for any text. So may the measurements of a verdict.
+    Spacing and the measurements of a verdict may differ, and `...` matches any text.
     """
     missing = []
     for line in shown.splitlines():

@@ -14,6 +14,7 @@ REPLY_S = 0.5
 """A fault that stops or kills a process waits this long, so that the process can reply first."""
 SIDE_EFFECT = "side effect: "
 """Starts a warning about harm that the mechanism of a fault does, apart from the fault itself."""
+CPU_USED = "CPU seconds used"
 WARNINGS_MAX = 10
 
 Undo = Callable[[], Awaitable[None] | None]

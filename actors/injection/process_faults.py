@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from actors import process_names, syscalls
-from actors.injection import REPLY_S, Fault, Injection, Undo, emulated_host, ray_daemons
+from actors.injection import CPU_USED, REPLY_S, Fault, Injection, Undo, emulated_host, ray_daemons
 from actors.injection.disk import DiskFault, DiskFaults
 from actors.injection.links import LinkFaults, LinkRule
 from actors.seams import Seams
@@ -154,7 +154,7 @@ def _cpu(injection: Injection) -> Undo:
     def used_s(fields: list[str]) -> float:
         return sum(map(int, fields[_CPU_FIELDS])) / os.sysconf("SC_CLK_TCK")
 
-    injection.measure = partial(_record_peak, injection, "CPU seconds used", group, used_s)
+    injection.measure = partial(_record_peak, injection, CPU_USED, group, used_s)
     return group.kill
 
 

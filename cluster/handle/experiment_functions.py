@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
@@ -25,7 +26,7 @@ class Functions:
         self._threads = threading.Semaphore(HUNG_CALLS_MAX)
 
     def serialize(self, value: Any, key: str = "") -> Any:
-        """Return a document with only JSON values, in which a name stands for each function."""
+        """Return a document with only JSON values, in which a name replaces each function."""
         if key == "checks" and (callable(value) or isinstance(value, Mapping)):
             check = {"python": value} if callable(value) else dict(value)
             if callable(check.get("python")):
@@ -67,7 +68,10 @@ class Functions:
 
     async def _begin(self, place: str, call: str, pods: Sequence[str], seconds: float) -> Outcome:
         step = self._steps[call] = StepCall(self.by_place[place])
-        return await in_new_thread(partial(step.begin, self._kube, pods, seconds))
+        outcome = await in_new_thread(partial(step.begin, self._kube, pods, seconds))
+        if not outcome["is_lasting"]:
+            del self._steps[call]
+        return outcome
 
     async def _end(self, _place: str, call: str) -> Outcome:
         return await in_new_thread(self._steps.pop(call).end)
@@ -75,7 +79,9 @@ class Functions:
     def end_all(self) -> None:
         """Remove the faults that the experiment has left, as after its process was killed."""
         while self._steps:
-            self._steps.popitem()[1].end()
+            outcome = self._steps.popitem()[1].end()
+            if problem := outcome.get("error") or outcome.get("failure"):
+                print(f"warning: failed to remove a Python fault: {problem}", file=sys.stderr)
 
 
 def _name(function: object) -> str:

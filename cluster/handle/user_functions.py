@@ -8,6 +8,7 @@ import inspect
 import math
 import numbers
 import os
+import threading
 import traceback
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
 CALLER = "<caller>"
 """The file name of a function that the Python program which started the experiment passed."""
+YIELD_S = 30.0
 TEXT_CHARACTERS_MAX, EFFECTS_MAX = 500, 20
 
 
@@ -62,6 +64,7 @@ class StepCall:
     def __init__(self, function: Callable[..., object]) -> None:
         self._function = function
         self._generator: Generator[object, Any, object] | None = None
+        self._running = threading.Lock()
 
     def begin(self, kube: Any, pods: Sequence[str], seconds: float) -> Outcome:
         """Run the function up to its `yield`. `pods` are NAMESPACE/NAME."""
@@ -77,10 +80,15 @@ class StepCall:
             self._generator = result
             return next(result)
 
-        return {**_outcome(start), "is_lasting": self._generator is not None}
+        with self._running:
+            return {**_outcome(start), "is_lasting": self._generator is not None}
 
     def end(self) -> Outcome:
+        """Run the code after the `yield`. A function that is still on its way there is awaited."""
+        if not self._running.acquire(timeout=YIELD_S):
+            return {"error": "it has not reached its `yield`, so its fault was not removed"}
         generator, self._generator = self._generator, None
+        self._running.release()
 
         def resume() -> None:
             if generator is not None:

@@ -357,9 +357,8 @@ class Runner:
             if occurrence.targets and fault.variant.injector not in ("drain", "restart"):
                 occurrence.injection_s = self.now() - occurrence.at_s
             # A drain has already spent its time on evictions.
-            end_s = (
-                begun_s if fault.variant.injector == "drain" else time.monotonic()
-            ) + occurrence.fault.for_s
+            start_s = begun_s if fault.variant.injector == "drain" else time.monotonic()
+            end_s = start_s + occurrence.fault.for_s
             self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))
             self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
             occurrence.injected.set()

@@ -20,11 +20,11 @@ from actors.injection import Evidence
 from actors.tasks import alongside, end
 from cluster.client import ClientError
 from cluster.handle.user_functions import Outcome
-from cluster.lab.chaos import cleanup
+from cluster.lab.chaos import cleanup, coverage
 from cluster.lab.chaos.faults import disk_preparation
 from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.observers.workloads import WorkloadChecks
-from cluster.lab.chaos.runner import NotStarted, Runner, Tell
+from cluster.lab.chaos.runner import POLL_S, NotStarted, Runner, Tell
 from cluster.lab.chaos.spec.action_types import OnHost
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Experiment, read
@@ -34,6 +34,7 @@ from cluster.lab.results.runs import Run
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
+WORKLOAD_S, PROBES_S = 1.0, 10.0
 _BLOCK = "the assertions of the block held"
 
 
@@ -126,12 +127,25 @@ class ScriptedRunner(Runner):
         if not for_s or (is_timed and not at_once):
             await asyncio.wait([task])
         elif not task.done():
+            if not at_once:
+                await self._await_probes(occurrence)
             await self._lift(occurrence, task)
         elif occurrence.targets and not is_timed and occurrence.lasted_s is None:
             occurrence.incomplete.append(f"the block: it expired after {for_s:g} s; pass `seconds`")
         if all(other.done() for _, other, _ in self._open.values()):
             self._recovery.faults_end(time.monotonic())
         return occurrence.summary()["evidence"]
+
+    async def _await_probes(self, occurrence: Occurrence) -> None:
+        """Keep the fault of a short block until the checks and workloads have met it."""
+        start_s = occurrence.at_s + occurrence.injection_s
+        if self._clients:
+            await asyncio.sleep(start_s + WORKLOAD_S - self.now())
+        while (lasted_s := self.now() - start_s) < PROBES_S:
+            fault = occurrence.summary() | {"forSeconds": lasted_s}
+            if not any(any(coverage.unprobed(each.history, [fault])) for each in self.monitors):
+                return
+            await asyncio.sleep(POLL_S)
 
     async def _lift(self, occurrence: Occurrence, task: asyncio.Task[None]) -> None:
         await end(task)

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 
+from actors.injection import CPU_USED
 from cluster.lab.chaos import control_plane_claims, coverage, observations
 from cluster.lab.chaos.load.checker import wrong_answers
 from cluster.lab.chaos.observations import Observations
@@ -49,7 +51,7 @@ def judge(experiment: Experiment, seen: Observations) -> Judgement:
             _completion(seen),
             *(_fault_claim(place, action, seen) for place, action in faults.items()),
         ]
-    result = judgement(claim.excused(seen.host.explain) for claim in claims)
+    result = judgement(claim.excused(partial(_starvation, seen)) for claim in claims)
     return {
         **result,
         "warnings": [*_warnings(seen), *(text for _, text in side_effects[:REASONS_MAX])],
@@ -100,6 +102,17 @@ def _attributed(
     for claim in (*seen.claims, *checks, control_plane_claims.workloads(seen)):
         yield claim.excused(other_cause)
     yield components.excused(lambda _: own_failure if has_raykube_failed else "")
+
+
+def _starvation(seen: Observations, failure: Counterexample) -> str:
+    """Excuse a failure on a starved host, unless a fault was meant to starve the host."""
+    for fault in seen.faults:
+        start_s, for_s = fault["atSeconds"], fault["forSeconds"]
+        overlaps = start_s <= failure.end_s and failure.start_s <= start_s + for_s
+        used_s = fault.get("evidence", {}).get(CPU_USED, 0)
+        if overlaps and used_s > for_s * seen.host.cpus / 2:
+            return ""
+    return seen.host.explain(failure)
 
 
 def _completion(seen: Observations) -> Claim:

@@ -11,7 +11,7 @@ from typing import Literal, NotRequired, TypedDict
 Verdict = Literal["Passed", "Failed", "Undecided"]
 ClaimState = Literal["proved", "refuted", "unproved"]
 Figures = dict[str, float | None]
-"""Measurements by name. None stands for an unknown value."""
+"""Measurements by name. An unknown value is None."""
 
 
 class ClaimRecord(TypedDict):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 from collections import deque
 from collections.abc import Callable
@@ -31,6 +32,7 @@ class Sample(NamedTuple):
 class HostLoad:
     def __init__(self) -> None:
         self.samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
+        self.cpus = os.cpu_count() or 1
 
     async def run(self, now: Callable[[], float]) -> None:
         """Sample the host until cancelled. Without scheduler statistics, there are no samples."""
@@ -39,7 +41,7 @@ class HostLoad:
                 tasks = Path("/proc/loadavg").read_bytes().split()[3].partition(b"/")[0]
                 times_ns = Path("/proc/thread-self/schedstat").read_bytes().split()
                 running_s, waiting_s = (int(each) / 1e9 for each in times_ns[:2])
-                tasks_per_cpu = int(tasks) / (os.cpu_count() or 1)
+                tasks_per_cpu = int(tasks) / self.cpus
                 self.samples.append(Sample(now(), tasks_per_cpu, running_s, waiting_s))
                 await asyncio.sleep(PERIOD_S)
 
@@ -59,6 +61,8 @@ class HostLoad:
 
     def explain(self, failure: Counterexample) -> str:
         """Return an explanation if starvation alone can have caused a failure, or else ""."""
+        if math.isinf(failure.excess):
+            return ""
         slowdown = self.slowdown(failure.start_s, failure.end_s)
         if slowdown < max(STARVED, failure.excess):
             return ""

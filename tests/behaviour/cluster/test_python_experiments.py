@@ -75,15 +75,16 @@ def test_each_fault_lasts_as_long_as_its_block(kube: raykube.Cluster) -> None:
     assert "the table is locked" in Path(outer.run.report).read_text()
 
 
-def test_a_failed_check_fails_the_block(kube: raykube.Cluster) -> None:
+def test_a_check_meets_the_fault_of_even_an_empty_block(kube: raykube.Cluster) -> None:
     losses = []
 
     def has_data() -> None:
-        assert not (losses and losses.pop()), "rows are missing"
+        assert not losses, "rows are missing"
 
-    def wipe() -> dict[str, int]:
+    def wipe() -> Iterator[dict[str, int]]:
         losses.append("all")
-        return {"disks wiped": 1}
+        yield {"disks wiped": 1}
+        losses.clear()
 
     with (
         pytest.raises(raykube.ExperimentFailed, match=r"has_data .*rows are missing"),

@@ -99,7 +99,7 @@ class WorkloadChecks:
                 yield f"{key}: {problem}"
 
     def judge_only(self, namespaces: Collection[str] | None) -> None:
-        """Choose the namespaces to check, besides that of the load. None stands for all."""
+        """Choose the namespaces to check, besides that of the load. None selects all."""
         self._judged = None if namespaces is None else {*namespaces, self._load_namespace}
 
     def _is_judged(self, key: str) -> bool:

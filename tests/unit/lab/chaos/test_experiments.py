@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import re
 from importlib import resources
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -19,10 +21,13 @@ from cluster.lab.chaos.faults.evidence import Occurrence
 from cluster.lab.chaos.load.history import Call, Write
 from cluster.lab.chaos.observations import Observations
 from cluster.lab.chaos.observers.pod_lives import PodLives
+from cluster.lab.chaos.spec import actions, schema
 from cluster.lab.chaos.spec.experiment import Experiment, Target, moments, read
 from cluster.lab.chaos.verdict import judge
 from cluster.lab.results import claims, report
+from cluster.lab.results.starvation import Sample
 from cluster.machinery import config_files
+from cluster.machinery.customresources.documents import Documents
 
 CATALOGUE = [
     file
@@ -367,3 +372,30 @@ def test_a_failure_of_raykube_is_not_blamed_on_the_application() -> None:
     result = judge(experiment, observed(unsettled=unsettled, restarted=["node-0"]))
     assert result["verdict"] == claims.UNDECIDED
     assert "node-0 restarted, although no fault stopped it" in result["reasons"]
+
+
+@pytest.mark.parametrize(("used_s", "verdict"), [(0, claims.UNDECIDED), (15, claims.FAILED)])
+def test_starvation_is_no_excuse_if_a_fault_caused_it(
+    experiment: Experiment, used_s: int, verdict: str
+) -> None:
+    seen = observed(whole_after_s=None)
+    seen.host.cpus = 2
+    seen.host.samples.extend(Sample(second, 20, second / 100, second / 5) for second in range(20))
+    seen.faults[0] |= {"forSeconds": 10, "evidence": {"CPU seconds used": used_s}}
+    assert judge(experiment, seen)["verdict"] == verdict
+
+
+def test_the_definition_in_the_manual_is_enough_for_a_new_action(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    page = (Path(__file__).parents[4] / "docs/internals/extending.md").read_text()
+    action = eval(re.search(r"(?ms)^Action\(.*?^\)", page)[0], vars(actions))
+    monkeypatch.setitem(actions.ACTIONS, action.name, action)
+    documents = Documents(schema.definition())
+    monkeypatch.setattr("cluster.lab.chaos.spec.experiment._documents", lambda: documents)
+    with pytest.raises(ValueError, match=r"needs target\.pods"):
+        read(written(action=action.name))
+    experiment = read(written(action=action.name, target={"pods": {"load": True}}))
+    seen = observed(lives=PodLives(restarted=["web"]))
+    seen.faults[0] |= {"action": action.name, "targets": ["web"], "pods": ["chaos/web"]}
+    assert judge(experiment, seen)["verdict"] == claims.PASSED
