@@ -43,10 +43,10 @@ def html(workload: WorkloadRecord) -> Iterator[Content]:
         kinds.add(anomaly["kind"])
     totals = workload["operations"]
     outcomes = [name for name in OUTCOME_NAMES if totals.get(name)]
-    head = ["Endpoint", *(OUTCOME_NAMES[name].capitalize() for name in outcomes), "p50", "p99"]
+    head = ["Operations at", *(OUTCOME_NAMES[name].capitalize() for name in outcomes), "p50", "p99"]
     rows = [_endpoint_row(each, outcomes) for each in workload.get("endpoints", ())]
     if outcomes and len(rows) != 1:
-        rows.append(["all", *(totals[name] for name in outcomes), "", ""])
+        rows.append(["all endpoints", *(totals[name] for name in outcomes), "", ""])
     yield table(head, rows)
     yield folded("More examples", len(more), more)
     errors = [

@@ -29,6 +29,8 @@ class _Aspect:
     anomalies: list[Anomaly] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
     excess: float = math.inf
+    since_s: float = 0.0
+    """The time from which a slow host can have contributed to the anomalies."""
     summary: str = ""
     """Replaces the explanations of the anomalies."""
 
@@ -37,7 +39,7 @@ class _Aspect:
         for anomaly in self.anomalies:
             text = f"{name}: {self.summary or anomaly.explanation}"
             end_s = max(witness.operation.returned_s for witness in anomaly.witnesses)
-            counterexamples.setdefault(text, Counterexample(text, 0, end_s, self.excess))
+            counterexamples.setdefault(text, Counterexample(text, self.since_s, end_s, self.excess))
         doubts = [f"{name}: {text}" for text in self.doubts]
         return Claim(f"{name} {self.predicate}", self.evidence, [*counterexamples.values()], doubts)
 
@@ -54,7 +56,7 @@ def judge(
     summary = findings.summary
     aspects = [
         _Aspect("is consistent", summary, findings.anomalies, findings.doubts, summary=summary),
-        _recovery(workload, recovery),
+        _recovery(workload, recovery, faults),
         _activity(regular, faults),
     ]
     if workload.kind != "lock":
@@ -114,9 +116,10 @@ def _durability(recovery: Recovery, faults: Sequence[FaultRecord]) -> _Aspect:
     return aspect
 
 
-def _recovery(workload: Workload, recovery: Recovery) -> _Aspect:
+def _recovery(workload: Workload, recovery: Recovery, faults: Sequence[FaultRecord]) -> _Aspect:
     endpoints = writable(workload, recovery.last_writes)
-    aspect = _Aspect("recovered", excess=1)
+    last_fault_s = max((fault["atSeconds"] for fault in faults), default=0)
+    aspect = _Aspect("recovered", excess=1, since_s=last_fault_s)
     if endpoints and recovery.last_reads:
         success = "the lock was acquired" if workload.kind == "lock" else "writes succeeded"
         aspect.evidence = f"{success} again at {listed(sorted(endpoints))}"
@@ -198,7 +201,7 @@ def _anomaly(workload: Workload, anomaly: Anomaly) -> AnomalyRecord:
     wrong = [each for each in anomaly.witnesses if each.is_wrong]
     return {
         "kind": anomaly.kind,
-        "atSeconds": round((wrong or anomaly.witnesses)[0].operation.invoked_s, 2),
+        "atSeconds": round((wrong[-1] if wrong else anomaly.witnesses[0]).operation.invoked_s, 2),
         "explanation": anomaly.explanation,
         "operations": [
             {

@@ -109,7 +109,7 @@ def _absence(missing: dict[Write, Operation]) -> list[Witness]:
     witnesses, absent = [], defaultdict(list)
     for which, write in shown.items():
         label = f"{write}: acknowledged, the {which} missing write"
-        witnesses.append(Witness(write.operation, label))
+        witnesses.append(Witness(write.operation, label, is_wrong=True))
         absent[missing[write]].append(str(write.value))
     for read, values in absent.items():
         size = f"{len(read.result):,} elements, " if read.function == "members" else ""
