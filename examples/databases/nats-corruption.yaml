@@ -17,4 +17,4 @@ spec:
   - target: {pods: {namespace: nats, names: [nats-1]}}
     after: 8s
     action: Corrupt
-    corrupt: {volumePath: /data, path: "/data/**/streams/**/*.blk", files: 100}
+    corrupt: {volumePath: /data, path: "/data/**/streams/**/1.blk", files: 100}
