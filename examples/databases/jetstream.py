@@ -4,7 +4,7 @@ import json
 import socket
 import uuid
 
-MESSAGE_BYTES = 100_000  # Large messages fill the first block file, of 8 MB, within seconds.
+MESSAGE_BYTES = 250_000  # Large messages fill the first block file, of 8 MB, within seconds.
 
 
 class Stream:

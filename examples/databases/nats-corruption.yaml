@@ -4,17 +4,18 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: nats-corruption}
 spec:
-  duration: 12s
+  duration: 11s
   load: {clients: 0}
-  objectives: {recovery: 40s}
+  objectives: {recovery: 1m}
   workloads:
   - name: messages
     kind: set
     namespace: nats
     client: {python: "jetstream.py:Stream"}
     endpoints: [nats-0.nats, nats-1.nats, nats-2.nats]
+    operationsPerSecond: 8
   faults:
   - target: {pods: {namespace: nats, names: [nats-1]}}
-    after: 8s
+    after: 10s
     action: Corrupt
     corrupt: {volumePath: /data, path: "/data/**/streams/**/1.blk", files: 100}
