@@ -81,8 +81,8 @@ class Record:
         self.watched: set[str] = set()
         self.touched: set[str] = set()
         """The resources of the operator's requests, other than watches."""
-        self.pod_access = ""
-        """The operator's last attempt to reach a container through the API server."""
+        self.pod_accesses, self.pod_access = 0, ""
+        """The number of attempts to reach a container through the API, and the last one."""
         self.failed_object: Object = {}
         """The reference to the object whose write got an injected error."""
         self.failed_write = ""
@@ -116,6 +116,7 @@ class Record:
         if event["verb"] in READS:  # A successful read must not hide a refused write.
             name += f" ({event['verb']})"
         if about.get("subresource") in _POD_ACCESS and status["code"] != 403:
+            self.pod_accesses += 1
             self.pod_access = f"the operator requested {name}"
         elif status["code"] in (400, 403, 422):
             self.refusals[name] = status.get("message", "")

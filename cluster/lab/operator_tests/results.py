@@ -165,7 +165,7 @@ class Results:
                 finding["script"] = _save_export(Path(finding["file"]).with_suffix(""), files)
             self.findings[symptom.name] = finding
             self._append({"finding": finding})
-            self._progress.say(f"     confirmed {symptom.name}")
+            self._progress.say(f"     {'notice' if symptom.caveat else 'confirmed'} {symptom.name}")
 
     def _save_test(self, symptom: Symptom, steps: Sequence[Step], plan: Plan | None) -> str:
         if self._directory is None:

@@ -33,7 +33,6 @@ from cluster.lab.operator_tests.verdict import FOUND, PASSED, UNDECIDED
 from cluster.lab.results import health
 from cluster.lab.search import parallel, trials
 from cluster.machinery import meta
-from cluster.machinery.meta import Object
 
 QUIET_S = 0.4
 """The initial quiet time. At 5 requests per second, client-go's rate limit pauses half as long."""
@@ -233,22 +232,28 @@ class Campaign:
         for number, symptom in [*examiner.symptoms(case, run)]:
             if symptom.name in self._usual_symptoms:
                 continue
-            instead: Sequence[str] = ()
+            instead: Sequence[Symptom] = ()
+            if symptom.caveat:  # A notice fails no test, so it is not worth further runs.
+                self._record(symptom, case.keeping(range(1, number + 1)) or case, [run])
             with self._confirming.setdefault(symptom.name, threading.Lock()):
                 if examiner.quiet_s == quiet_s and symptom.name not in self._results.findings:
                     instead = self._confirm(case, number, symptom)
+            if notice := next((each for each in instead if each.caveat), None):
+                self._record(notice, case, [run])
             is_confirmed = symptom.name in self._results.findings
             is_noise = symptom.name not in [each.name for _, each in examiner.symptoms(case, run)]
             if repeats and (is_noise or examiner.quiet_s > quiet_s):
                 return self._examine(case, repeats - 1)
             if is_confirmed:
                 trial.symptoms.append(symptom.name)
+            elif notice:
+                trial.symptoms.append(notice.name)
             else:
                 trial.verdict = UNDECIDED
                 trial.notes += [
                     f"not confirmed by a second run: {symptom.name}",
                     *symptom.lines[:3],
-                    *(f"the second run showed instead: {name}" for name in instead),
+                    *(f"the second run showed instead: {each.name}" for each in instead),
                 ]
         rejection = next((each.rejection for each in run.snapshots if each.rejection), "")
         if trial.symptoms:
@@ -264,7 +269,7 @@ class Campaign:
 
     def _has_new_symptom(self, case: Case, run: Outcome) -> bool:
         symptoms = self._examiner.symptoms(case, run)
-        return any(symptom.name not in self._results.findings for _, symptom in symptoms)
+        return any(not (s.caveat or s.name in self._results.findings) for _, s in symptoms)
 
     def _describe_effect(self, case: Case, run: Outcome, trial: Trial) -> None:
         if case.change is None:
@@ -283,13 +288,12 @@ class Campaign:
         }
         trial.affected = ", ".join(sorted(kinds))
 
-    def _confirm(self, case: Case, last_step: int, symptom: Symptom) -> list[str]:
+    def _confirm(self, case: Case, last_step: int, symptom: Symptom) -> list[Symptom]:
         """Shrink the case, and record a finding if a patient run shows the symptom again.
 
-        Return the names of the other symptoms that patient runs showed.
+        Return the other symptoms that patient runs showed.
         """
-        examiner, others = self._examiner, set[str]()
-        manifests: list[Object] = []
+        examiner, others, runs = self._examiner, dict[str, Symptom](), list[Outcome]()
 
         def attempt(numbers: Sequence[int], phase: str) -> list[str]:
             nonlocal symptom
@@ -305,8 +309,8 @@ class Campaign:
             }
             symptom = observed.get(symptom.name, symptom)
             if is_patient:
-                manifests.extend(obj for each in run.snapshots for obj in each.manifests)
-                others.update(observed.keys() - {symptom.name})
+                runs.append(run)
+                others.update({name: s for name, s in observed.items() if name != symptom.name})
             return [*observed]
 
         search = trials.Search(attempt, trials.Budget(time.monotonic, trials=SHRINK_RUNS_MAX))
@@ -317,7 +321,11 @@ class Campaign:
         if not shrunk.repeats:
             raise trials.Stopped
         if shrunk.reproduced and (smallest := case.keeping(shrunk.steps)):
-            specs = [step for step in smallest.steps if step.verb == SET]
-            manifests += examiner.fresh(specs[-1]).manifests
-            self._results.add_finding(symptom, smallest.steps, smallest.plan, manifests)
-        return sorted(others)
+            self._record(symptom, smallest, runs)
+        return [*others.values()]
+
+    def _record(self, symptom: Symptom, case: Case, runs: Sequence[Outcome]) -> None:
+        specs = [step for step in case.steps if step.verb == SET]
+        taken = [self._examiner.fresh(specs[-1]), *(each for run in runs for each in run.snapshots)]
+        manifests = [obj for each in taken for obj in each.manifests]
+        self._results.add_finding(symptom, case.steps, case.plan, manifests)

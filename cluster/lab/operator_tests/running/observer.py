@@ -20,14 +20,15 @@ OPERATOR = "the operator"
 class Observer:
     def __init__(self, session: Session, is_isolated: bool) -> None:
         self._session, self._test, self._is_isolated = session, session.request.test, is_isolated
+        self._packets, self._unanswered = self._unroutable_packets(), ""
         self.begin_step()
 
     def begin_step(self) -> None:
         session, record = self._session, self._session.record
         record.refusals.clear()
         record.touched.clear()
-        record.pod_access = session.output = session.recent_output = ""
-        self._packets = self._unroutable_packets()
+        session.output = session.recent_output = ""
+        record.pod_accesses = 0
 
     def _unroutable_packets(self) -> int:
         return isolation.unroutable_packets() if self._is_isolated else 0
@@ -55,7 +56,7 @@ class Observer:
             manifests=objects,
             example=example,
             problems=[*self.own_problems(), *self._example_problems(example)],
-            unanswered=self._unanswered(objects, output) if self._test.command else "",
+            unanswered=self._missing_response(objects, output) if self._test.command else "",
             has_reacted=any(name.partition("/")[0] != own_resource for name in record.touched),
         )
 
@@ -88,15 +89,16 @@ class Observer:
             problems.append(Problem(Aspect.READINESS, name, text))
         return problems
 
-    def _unanswered(self, objects: Sequence[Object], output: str) -> str:
+    def _missing_response(self, objects: Sequence[Object], output: str) -> str:
+        """Describe a call that got no response. It can also block the work of later steps."""
         if match := operator_log.UNREACHABLE.search(output):
-            return f"the operator logged `{match[0].strip()}`"
-        if self._unroutable_packets() > self._packets:
-            return "the operator tried to reach a pod or another host"
+            self._unanswered = f"the operator logged `{match[0].strip()}`"
+        elif self._unroutable_packets() > self._packets and not self._unanswered:
+            self._unanswered = "the operator tried to reach a pod or another host"
         for obj in objects:
             if obj["kind"] == "Job" and obj["status"].get("active"):
                 return f"Job {meta.key(obj)} has not finished"
-        return self._session.record.pod_access
+        return self._session.record.pod_access or self._unanswered
 
     def _list(self, resource: str) -> list[Object]:
         try:

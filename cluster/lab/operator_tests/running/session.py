@@ -28,6 +28,8 @@ RETRY_S, RETRIES_MAX = 65.0, 10
 """The wait for announced retries, unless the patience is longer. kopf's default delay is 60 s."""
 EXITS_MAX = 5
 """How often an operator may exit by itself before a handwritten scenario stops waiting for it."""
+POD_ACCESSES_MAX = 10
+"""With more attempts in one step, the operator is polling a pod that will never respond."""
 WRITES_MAX = 300
 """An operator that modifies one object this often after a single step is in a loop."""
 
@@ -109,9 +111,8 @@ class Session:
                 return True
             if self.has_crashed or clock.elapsed_s > since_s + (limit_s or self.request.patience_s):
                 return False
-            clock.sleep(
-                min(SAMPLE_S_MAX, max(POLL_S, (clock.idle_s - self.activity.changed_s) / 8))
-            )
+            pause_s = min(SAMPLE_S_MAX, max(POLL_S, (clock.idle_s - self.activity.changed_s) / 8))
+            clock.sleep(pause_s, is_polling=self.record.pod_accesses > POD_ACCESSES_MAX)
 
     @property
     def has_crashed(self) -> bool:

@@ -33,7 +33,8 @@ class LoadClock:
         self.idle_s = self.elapsed_s = 0.0
         self._ticks: dict[str, int] = {}
 
-    def sleep(self, seconds: float) -> None:
+    def sleep(self, seconds: float, *, is_polling: bool = False) -> None:
+        """Sleep. With `is_polling`, CPU time counts as idle, as the work would never stop."""
         started_s = time.monotonic()
         time.sleep(seconds)
         threads = dict(_threads_below(os.getpid()))
@@ -42,7 +43,7 @@ class LoadClock:
         is_idle = all(stat[0] not in b"RD" for stat in threads.values())
         idle_s = max(0.0, seconds - cpu_s) if is_idle else 0.0
         wall_s, self._ticks = time.monotonic() - started_s, ticks
-        self.idle_s += idle_s
+        self.idle_s += min(wall_s, idle_s + cpu_s) if is_polling else idle_s
         self.elapsed_s += min(wall_s, max(idle_s + cpu_s, wall_s / _SLOWDOWN_MAX))
 
 
