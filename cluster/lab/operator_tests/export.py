@@ -37,7 +37,8 @@ _NEEDS = {
     Miss: "a proxy that drops the operator's watch events, or stopping it during those steps",
 }
 _HEAD = """#
-# Apply install.yaml to a test cluster, start the operator, and run this script with the context.
+# On a test cluster, run `kubectl apply --server-side -f install.yaml`, and start the operator
+# unless that file deploys it. Then run this script with the name of the context.
 # SETTLE is the wait after each step in seconds. RESTART is a command that restarts the operator.
 # Exit codes: 0 if the results agree, 1 if the bug shows, 2 after an error, 3 to judge by yourself.
 set -eu
@@ -90,7 +91,11 @@ class _Script:
 
     def __init__(self, test: OperatorTest) -> None:
         self._test, self._current = test, Object()
-        self.files = {"install.yaml": _encode(test.manifests)}
+        own = [obj for obj in test.manifests if obj["kind"] == "Namespace"]
+        names = {*map(meta.namespace, test.manifests)} - {"", "default", *map(meta.name, own)}
+        own += ({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": n}} for n in names)
+        others = (obj for obj in test.manifests if obj["kind"] != "Namespace")
+        self.files = {"install.yaml": _encode([*own, *others])}
         self._created: list[str] = []
 
     def comparison(self, steps: Sequence[Step], plan: Plan | None) -> Iterator[str]:

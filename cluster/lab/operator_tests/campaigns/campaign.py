@@ -327,5 +327,5 @@ class Campaign:
     def _record(self, symptom: Symptom, case: Case, runs: Sequence[Outcome]) -> None:
         specs = [step for step in case.steps if step.verb == SET]
         taken = [self._examiner.fresh(specs[-1]), *(each for run in runs for each in run.snapshots)]
-        manifests = [obj for each in taken for obj in each.manifests]
+        manifests = [obj for each in taken for obj in (*each.manifests, each.example) if obj]
         self._results.add_finding(symptom, case.steps, case.plan, manifests)

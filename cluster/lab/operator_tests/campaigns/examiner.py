@@ -135,6 +135,8 @@ class Examiner:
             else:
                 reference = self.fresh(step, is_patient=is_patient)
                 symptom = oracles.after_change(found, reference, self.fresh(EXAMPLE), self.noise)
+                ignore, before = self._request.test.ignore, run.snapshots[number - 2]
+                symptom = symptom or oracles.erased_status(ignore, found, reference, before)
             if symptom:
                 yield number, oracles.with_caveat(symptom, found, reference)
                 return

@@ -148,6 +148,27 @@ def _new_problems(found: Snapshot, reference: Snapshot) -> list[str]:
     return [problem.text for problem in found.problems if problem.aspect not in usual]
 
 
+def erased_status(
+    ignore: Sequence[IgnoreRule], found: Snapshot, *references: Snapshot
+) -> Symptom | None:
+    """Report the fields of the status that are gone, although all references have them."""
+
+    def fields(snapshot: Snapshot) -> set[str]:
+        status = snapshot.example.get("status")
+        return {*status} - {"kopf"} if isinstance(status, dict) else set()
+
+    if any(each.unready or each.problems or not each.example for each in (found, *references)):
+        return None
+    name, status = snapshots.place(found.example), references[0].example.get("status", {})
+    gone = set.intersection(*map(fields, references)) - fields(found)
+    if not (erased := [k for k in gone if not comparison.is_ignored(ignore, name, f"status.{k}")]):
+        return None
+    differences = [
+        Difference(name, f"status.{key}", status[key], MISSING) for key in sorted(erased)
+    ]
+    return Symptom(ROUTE, "the operator erases a part of the status", (), differences, found.log)
+
+
 def after_restart(
     found: Snapshot, before: Snapshot, ignore: Sequence[IgnoreRule]
 ) -> Symptom | None:
@@ -157,7 +178,7 @@ def after_restart(
         return Symptom(RESTARTED, title, (), differences, found.log)
     if problems := _new_problems(found, before):
         return Symptom(RESTARTED, "the operator fails after a restart", problems, log=found.log)
-    return None
+    return erased_status(ignore, found, before)
 
 
 def after_drift(

@@ -222,6 +222,15 @@ def test_a_leak_lists_the_leaked_object_first() -> None:
     assert "Role /a" in oracles.after_change(changed, fresh, fresh, oracles.Noise()).lines[0]
 
 
+def test_a_status_field_may_vanish_only_if_the_new_spec_does_not_have_it() -> None:
+    full, bare = (
+        Snapshot(example={"kind": "Shop", "metadata": {"name": "a"}, "status": status})
+        for status in ({"url": "x"}, {})
+    )
+    assert oracles.erased_status((), bare, bare, full) is None
+    assert "status.url is missing" in oracles.erased_status((), bare, full, full).lines[0]
+
+
 def test_a_campaign_without_trials_is_undecided() -> None:
     assert run("--budget=0s")["verdict"] == "Undecided"
 
