@@ -31,7 +31,7 @@ def on_config(config):
     for section in (DOCS / "README.md").read_text("utf-8").split("\n## ")[1:]:
         title, _, text = section.partition("\n")
         config.nav.append({title: [address(DOCS / link) for link in LINK.findall(text)]})
-    config.nav.append({"Python reference": [f"python/{module}.md" for module in MODULES]})
+    config.nav.append({"Python": [f"python/{module}.md" for module in MODULES]})
 
 
 def on_files(files, config):
@@ -50,7 +50,8 @@ def on_page_markdown(markdown, page, **_):
     path = page.file.src_uri
     if path.startswith("project/examples/"):
         return markdown
-    markdown = markdown.replace("][", "] [") if path.startswith("project/tests/") else markdown
+    if path.startswith("project/tests/"):  # The tags of upstream's tests look like references.
+        markdown = markdown.replace("[DRA]", r"\[DRA\]")
     source = ROOT / path.removeprefix("project/") if path.startswith("project/") else DOCS / path
     return LINK.sub(
         lambda link: os.path.relpath(address(source.parent / link[0]), Path(path).parent), markdown

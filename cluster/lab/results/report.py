@@ -101,7 +101,7 @@ def _application(result: Timeline) -> Iterator[Content]:
     if probed or faults or histories:
         yield tag("h2", "Application and faults" if checks or histories else "Faults")
         if probed:
-            yield cards(*_application_cards(probed, faults))
+            yield cards(*_application_cards(probed))
         yield Chart(result).application()
         if probed:
             yield soft(LEGEND)
@@ -149,9 +149,7 @@ def _log_line(line: LogRecord) -> Sequence[str]:
     return f"{line['atSeconds']:.1f} s", line["source"], line["text"] + repeats
 
 
-def _application_cards(
-    checks: Sequence[CheckRecord], faults: Sequence[FaultRecord]
-) -> Iterator[tuple[str, str]]:
+def _application_cards(checks: Sequence[CheckRecord]) -> Iterator[tuple[str, str]]:
     if checks:
         held = sum(summaries.check_result(check) == "held" for check in checks)
         yield f"{held} of {len(checks)}", "checks held"
@@ -160,9 +158,6 @@ def _application_cards(
     elif measured := [*filter(summaries.longest_outage, checks)]:
         longest = max(measured, key=lambda check: check["longestOutageSeconds"])
         yield summaries.longest_outage(longest), "longest outage of a check"
-    if faults:
-        proven = sum(fault.get("tookEffect", False) for fault in faults)
-        yield f"{proven:,} of {len(faults):,}", "faults took full effect"
 
 
 def _load(result: Result, note: str, shown: Cards) -> Iterator[Content]:
