@@ -6,6 +6,7 @@ snapshot of a new cluster in which the example was created with that spec.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
@@ -24,6 +25,8 @@ from cluster.machinery.meta import Object
 CRASH, CHURN, LEAK, ROUTE = "crash", "never settles", "leak", "route dependence"
 RECOVERY, DELETION, CHECK = "no recovery", "incomplete deletion", "failed check"
 UNHEALTHY, DRIFT, RESTARTED, COLLISION = "unhealthy", "drift", "restart", "collision"
+_DENIED = re.compile(r'is forbidden: [Uu]ser "')
+"""Matches RBAC's denials. Admission and quotas use the same status code."""
 _AREAS_MAX = 2
 
 
@@ -110,7 +113,7 @@ def unhealthy(found: Snapshot, change: Step) -> Symptom | None:
         is_passed_on = any(f".{path.rpartition('.')[2]}" in problem.text for path in fields)
         is_own_fault = not fields or (is_switch and not is_passed_on)
         kind = kind_of(problem.subject)
-        if problem.aspect is Aspect.REFUSALS and '" cannot ' in problem.text:
+        if problem.aspect is Aspect.REFUSALS and _DENIED.search(problem.text):
             title = f"the operator lacks a permission for {kind}"
         elif problem.aspect is Aspect.REFUSALS and is_own_fault:
             title = f"the API server refuses the operator's {kind}"

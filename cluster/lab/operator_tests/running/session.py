@@ -145,7 +145,7 @@ class Session:
     def await_retries(self) -> bool:
         """Let the operator repeat what has failed. Return whether there was anything to wait for.
 
-        Raises Impossible if the first retry is too far away.
+        Raises Impossible if the first retry is due after the limit.
         """
         record, patience_s = self.record, self.request.patience_s
         if not (record.failed_write or self.next_retry_s()):

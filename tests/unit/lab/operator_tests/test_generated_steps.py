@@ -18,12 +18,14 @@ from cluster.cli.main import cli
 from cluster.lab.operator_tests import inputs, snapshots
 from cluster.lab.operator_tests.campaigns import oracles
 from cluster.lab.operator_tests.campaigns.changes import Generator
+from cluster.lab.operator_tests.definition_file import Step
 from cluster.lab.operator_tests.good_runs import Outcome
 from cluster.lab.operator_tests.operator_log import Crash
 from cluster.lab.operator_tests.record import Record
 from cluster.lab.operator_tests.request import Impossible, Request
 from cluster.lab.operator_tests.running import runners
 from cluster.lab.operator_tests.snapshots import Snapshot
+from cluster.lab.results.health import Aspect, Problem
 from cluster.machinery.patch import merge_patch
 
 CRD = """
@@ -229,6 +231,22 @@ def test_a_status_field_may_vanish_only_if_the_new_spec_does_not_have_it() -> No
     )
     assert oracles.erased_status((), bare, bare, full) is None
     assert "status.url is missing" in oracles.erased_status((), bare, full, full).lines[0]
+
+
+@pytest.mark.parametrize(
+    ("value", "error", "is_bug"),
+    [
+        ("x", 'secrets is forbidden: User "a" cannot create resource "secrets"', True),
+        ("x", 'Secret in version "v1" cannot be handled as a Secret', False),
+        (True, 'Service "a" is invalid: spec.ports: Required value', True),
+        (True, 'Pod "a" is invalid: spec.field: Forbidden', False),
+    ],
+)
+def test_a_refusal_is_a_bug_unless_the_generated_value_explains_it(
+    value: object, error: str, is_bug: bool
+) -> None:
+    found = Snapshot(problems=[Problem(Aspect.REFUSALS, "things /a", error)])
+    assert bool(oracles.unhealthy(found, Step("set", merge={"spec": {"field": value}}))) == is_bug
 
 
 def test_a_campaign_without_trials_is_undecided() -> None:
