@@ -23,6 +23,9 @@ os.environ["PYTHONPATH"] = os.pathsep.join(
     filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")])
 )
 
+# Tests share the host, and a planted outage must fail whatever the other tests do meanwhile.
+os.environ.setdefault("RAYKUBE_EXCUSE_STARVATION", "0")
+
 # An example's duration only reflects the host's load, so there is no deadline.
 settings.register_profile("usual", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("usual")

@@ -32,6 +32,11 @@ KINDS = {
 FAULTS = {"KillContainer": {}, "Partition": {"for": "3s"}, "PowerOff": {"for": "1s"}}
 
 
+@pytest.fixture(autouse=True)
+def default_verdicts(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("RAYKUBE_EXCUSE_STARVATION")
+
+
 def server(kind: str, fault: str) -> dict[str, Any]:
     container = {
         "name": "server",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
-import math
 import subprocess
 import sys
 import time
@@ -22,7 +21,6 @@ from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 from cluster.handle.cluster import Cluster
 from cluster.lab.operator_tests.process import OperatorProcess
-from cluster.lab.results import starvation
 from cluster.lab.stress import cleanup, profile, runner, steady
 from cluster.lab.stress.burner import config
 from cluster.lab.stress.burner.jobs import Jobs
@@ -98,7 +96,6 @@ class Runs:
 
 @pytest.fixture
 def runs(kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Runs]:
-    monkeypatch.setattr(starvation, "STARVED", math.inf)  # Other tests share the host.
     yield (made := Runs(kube, tmp_path))
     made.clean()
 

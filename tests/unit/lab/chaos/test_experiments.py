@@ -25,6 +25,7 @@ from cluster.lab.chaos.spec import actions, schema
 from cluster.lab.chaos.spec.experiment import Experiment, Target, moments, read
 from cluster.lab.chaos.verdict import judge
 from cluster.lab.results import claims, report
+from cluster.lab.results.claims import Claim, Counterexample
 from cluster.lab.results.starvation import Sample
 from cluster.machinery import config_files
 from cluster.machinery.customresources.documents import Documents
@@ -399,3 +400,10 @@ def test_the_definition_in_the_manual_is_enough_for_a_new_action(
     seen = observed(lives=PodLives(restarted=["web"]))
     seen.faults[0] |= {"action": action.name, "targets": ["web"], "pods": ["chaos/web"]}
     assert judge(experiment, seen)["verdict"] == claims.PASSED
+
+
+def test_a_workloads_own_verdict_has_the_excuses_of_the_run() -> None:
+    lost = [Claim("workload w lost no write", counterexamples=[Counterexample("3 were lost")])]
+    seen = observed(claims=lost, histories=[claims.decide(lost)], restarted=["node-0"])
+    [workload] = judge(read(written(action="DeletePod", target=PODS)), seen)["histories"]
+    assert (workload["verdict"], workload["reasons"][0]) == (claims.UNDECIDED, "3 were lost")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
+from actors.tasks import alongside
 from cluster.lab.results.claims import FAILED, PASSED, UNDECIDED, Claim, Counterexample, decide
 from cluster.lab.results.starvation import HostLoad, Sample
 
@@ -44,3 +46,17 @@ def test_starvation_excuses_only_the_delays_that_it_explains(
     host = HostLoad()
     host.samples.extend(Sample(s, tasks, s / 100, waiting * s / 100) for s in range(20))
     assert replace(PROVED, counterexamples=[failure]).excused(host.explain).state == state
+
+
+@pytest.mark.parametrize(("switch", "count"), [("", 1), ("0", 0)])
+def test_this_host_is_sampled_unless_excuses_are_off(
+    switch: str, count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def sample() -> None:
+        async with alongside(host.run(lambda: 0)):
+            await asyncio.sleep(0)
+
+    monkeypatch.setenv("RAYKUBE_EXCUSE_STARVATION", switch)
+    host = HostLoad()
+    asyncio.run(sample())
+    assert [each.tasks_per_cpu > 0 for each in host.samples] == [True] * count
