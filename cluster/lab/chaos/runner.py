@@ -166,6 +166,9 @@ class Runner:
         if failures := [failure for each in self.occurrences for failure in each.failures]:
             seen.claims.append(Claim("the assertions of the steps held", counterexamples=failures))
         seen.has_prepared_volumes = any(PREPARED_VOLUMES in f["evidence"] for f in seen.faults)
+        seen.has_prepared_volumes |= any(
+            "volume_path" in each.fault.settings for each in self.occurrences if each.targets
+        )
         seen.checks = [monitor.history.summary() for monitor in self.monitors]
         for row, monitor in zip(seen.checks, self.monitors, strict=True):
             if not (seen.interrupted or seen.stopped):

@@ -23,7 +23,7 @@ from cluster.lab.results.claims import (
     judgement,
     objective_claim,
 )
-from cluster.lab.results.records import CheckRecord, ClaimRecord, Judgement, WorkloadRecord
+from cluster.lab.results.records import CheckRecord, Judgement, WorkloadRecord
 
 COMPLETE = "the run was complete"
 
@@ -73,12 +73,6 @@ def _with_final_claims(workload: WorkloadRecord, result: Judgement) -> WorkloadR
     """Repeat a workload's own verdict, now that failures with another cause are excused."""
     own = {claim["claim"] for claim in workload["claims"]}
     return {**workload, **conclude([each for each in result["claims"] if each["claim"] in own])}
-
-
-def _with_final_claims(workload: WorkloadRecord, claims: Sequence[ClaimRecord]) -> WorkloadRecord:
-    """Apply the excuses that the run has accepted to a workload's own verdict."""
-    own = {claim["claim"] for claim in workload["claims"]}
-    return {**workload, **conclude([claim for claim in claims if claim["claim"] in own])}
 
 
 def unjudged(reason: str, warnings: Sequence[str] = ()) -> Judgement:

@@ -95,7 +95,7 @@ class Runs:
 
 
 @pytest.fixture
-def runs(kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Runs]:
+def runs(kube: Cluster, tmp_path: Path) -> Iterator[Runs]:
     yield (made := Runs(kube, tmp_path))
     made.clean()
 
