@@ -27,7 +27,8 @@ def test_the_serve_example_drops_requests_and_its_fix_passes() -> None:
 
 @pytest.mark.needs("host-profiles")
 def test_faults_reach_only_the_named_job_or_namespace() -> None:
-    with profile_hosts("user-single-id", registry=False) as hosts:
+    rays_default = {"RAY_health_check_failure_threshold": "5"}
+    with profile_hosts("user-single-id", registry=False, settings=rays_default) as hosts:
         program = shutil.copy(Path(__file__).with_name("ray_application.py"), hosts.shared)
         user = login(hosts)
         user.run(

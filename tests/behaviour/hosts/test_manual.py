@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.timeout(1800)]
 
 
 def shell(hosts: Hosts, commands: str) -> str:
-    return login(hosts).run("bash", "-ec", f"cd; {{\n{commands}\n}} 2>&1", usual_s=900)
+    script = f"cd; export RAYKUBE_EXCUSE_STARVATION=0; {{\n{commands}\n}} 2>&1"
+    return login(hosts).run("bash", "-ec", script, usual_s=900)
 
 
 @pytest.fixture(scope="module")

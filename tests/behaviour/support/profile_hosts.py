@@ -47,6 +47,7 @@ def profile_hosts(
     settings = {"SSL_CERT_FILE": f"/{TRUSTED}"}  # Python from conda has its own CA file.
     if options.get("ray", True):
         settings |= ray_head.SETTINGS | ({} if agents else {"RAY_START_HOOK": ray_lean.HOOK})
+    settings |= options.pop("settings", {})
     with Hosts(count, profile=profile, settings=settings, labels=False, **options) as hosts:
         if registry:
             serve_images(hosts)
