@@ -47,6 +47,7 @@ def find(
 
     `api_wait` estimates the share of the time for which the operator waited for API responses.
     """
+    is_late = not all(row.get("errors") for row in missed)  # Quick errors show no queue.
     subjects = {row["subject"] for row in missed}
     if is_api_stalled := OPERATOR in subjects and write_p99_s > SLOW_WRITE_S:
         subjects.add(RAYKUBE)
@@ -78,7 +79,7 @@ def find(
         return finding(SUBJECT, name, "; ".join(evidence))
     elif busiest and busiest["cores"] >= SATURATED:
         return finding(SUBJECT, name, "; ".join(evidence))
-    elif busiest and host and busiest["cores"] < IDLE_CORES:
+    elif busiest and host and is_late and busiest["cores"] < IDLE_CORES:
         evidence[0] += " with work queued, so it waits for a rate limit, a lock or a dependency"
         return finding(SUBJECT, name, "; ".join(evidence))
     return finding(UNKNOWN, "unknown", "; ".join(evidence))
