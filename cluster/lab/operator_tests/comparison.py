@@ -27,7 +27,7 @@ OWN_LIFE = frozenset({
     "containerID",
 })  # fmt: skip
 """Fields that differ in every run, at any depth."""
-TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _TOKEN_VOLUME = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 POD_CHECKSUM = re.compile(r"spec\.template\.metadata\.annotations\..*(checksum|hash)", re.I)
@@ -131,7 +131,7 @@ def mask(text: str, generated: Mapping[str, str]) -> str:
     """Replace the times, UIDs and generated names in a text with placeholders."""
     for name, placeholder in generated.items():
         text = text.replace(name, placeholder)
-    return RANDOM.sub("*", _TOKEN_VOLUME.sub("*", TIMESTAMP.sub(TIME, _UID.sub("*", text))))
+    return RANDOM.sub("*", _TOKEN_VOLUME.sub("*", _TIME.sub(TIME, _UID.sub("*", text))))
 
 
 def differences(expected: State, found: State) -> list[Difference]:

@@ -27,6 +27,8 @@ _BOOKKEEPING = re.compile(
     re.IGNORECASE,
 )
 """Matches the labels and annotations in which controllers record an object's history."""
+_ANY_TIME = re.compile(r"\b\d\d:\d\d:\d\d|\dT\d\d:\d\d|^[12]\d{9}(\d{3}|\.\d+)?$")
+"""Matches a time of day, and a Unix time."""
 _ASSIGNED = ("spec.nodeName", "spec.volumeName")
 _FROM_NODE = "metadata.labels.topology.kubernetes.io/"
 """The API server copies these labels to a pod from whichever node the scheduler chose."""
@@ -132,9 +134,7 @@ def exact(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> State:
         name = f"{obj['kind']} {meta.namespace(obj)}/{meta.name(obj)}"
         fields = {"metadata.uid": obj["metadata"].get("uid")}
         for path, value in leaves(_canonical(obj | {"status": None})):
-            if not path.startswith("spec.template.") and not comparison.TIMESTAMP.search(
-                str(value)
-            ):
+            if not path.startswith("spec.template.") and not _ANY_TIME.search(str(value)):
                 fields[path] = value
         match obj:
             case {"spec": {"template": template}}:

@@ -249,6 +249,16 @@ def test_a_refusal_is_a_bug_unless_the_generated_value_explains_it(
     assert bool(oracles.unhealthy(found, Step("set", merge={"spec": {"field": value}}))) == is_bug
 
 
+@pytest.mark.parametrize("value", ["2026-01-01T10:00:0{}.5", "Thu 10:00:0{} UTC", "179000000{}"])
+def test_a_restart_may_change_a_time_unless_that_restarts_pods(value: str) -> None:
+    for field, is_bug in (("heartbeat", False), ("template", True)):
+        obj = {"kind": "Deployment", "metadata": {"name": "a"}}
+        runs = (
+            Snapshot(manifests=[obj | {"spec": {field: {"at": value.format(n)}}}]) for n in (1, 2)
+        )
+        assert bool(oracles.after_restart(*runs, ())) == is_bug
+
+
 def test_a_campaign_without_trials_is_undecided() -> None:
     assert run("--budget=0s")["verdict"] == "Undecided"
 
