@@ -1,6 +1,6 @@
 """The steps of a simulated power loss that need no kubelet. They block, and raise OSError.
 
-The file `DATA/pods/UID/power-lost` tells any kubelet to give the pod a new sandbox before it starts
+The file `DATA/pods/UID/power-lost` makes any kubelet give the pod a new sandbox before it starts
 a container. `DATA/power-lost` exists while the power of the whole node is being cut.
 """
 

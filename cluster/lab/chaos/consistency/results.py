@@ -55,7 +55,9 @@ def judge(
     regular = [operation for operation in history if not operation.is_probe]
     summary = findings.summary
     aspects = [
-        _Aspect("is consistent", summary, findings.anomalies, findings.doubts, summary=summary),
+        _Aspect(
+            _guarantee(workload), summary, findings.anomalies, findings.doubts, summary=summary
+        ),
         _recovery(workload, recovery, faults),
         _activity(regular, faults),
     ]
@@ -72,7 +74,7 @@ def judge(
 
 def unchecked(workload: Workload, reason: str) -> tuple[WorkloadRecord, list[Claim]]:
     """Return the result of a workload whose history could not be collected."""
-    return _result(workload, [_Aspect("is consistent", doubts=[reason])], UNCHECKED, [], set())
+    return _result(workload, [_Aspect(_guarantee(workload), doubts=[reason])], UNCHECKED, [], set())
 
 
 def _result(
@@ -94,6 +96,15 @@ def _result(
         "endpoints": statistics.by_endpoint(workload, history, lost),
     }
     return record, claims
+
+
+def _guarantee(workload: Workload) -> str:
+    return {
+        "set": "has no extra elements",
+        "register": "is linearizable",
+        "lock": "had one holder at a time",
+        "list-append": f"satisfies {workload.consistency}",
+    }[workload.kind]
 
 
 def _durability(recovery: Recovery, faults: Sequence[FaultRecord]) -> _Aspect:
