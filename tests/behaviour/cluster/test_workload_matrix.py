@@ -110,7 +110,9 @@ def verdicts(
 def busy_processes(count: int) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         for _ in range(count):
-            process = stack.enter_context(subprocess.Popen(["sh", "-c", "while :; do :; done"]))
+            # Linux may share the CPU by session, and would then slow down only this process.
+            command = ["sh", "-c", "while kill -0 $PPID; do :; done"]
+            process = stack.enter_context(subprocess.Popen(command, start_new_session=True))
             stack.callback(process.kill)
         yield
 

@@ -7,10 +7,10 @@ import base64
 import itertools
 import math
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import orjson
 
@@ -24,9 +24,10 @@ from cluster.machinery.errors import PatchError
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
+T = TypeVar("T")
 RETRY_S = 0.5
 _PATIENCE_S = 120.0
-_CLOCK_SAMPLES = 8
+_CLOCK_SAMPLES, _CREATE_TRIES = 8, 4
 _UPLOAD_BYTES = 1 << 20
 _JSON = {"Content-Type": "application/json"}
 _MORE_CPU = "if the host is busy, request more CPU in client.podTemplate"
@@ -39,6 +40,16 @@ class WorkloadError(Exception):
 
 class _AgentExited(WorkloadError):
     """The container exited before its first response."""
+
+
+async def retried(create: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a request that gets no response, as when many pods start on a busy host."""
+    for _ in range(_CREATE_TRIES - 1):
+        try:
+            return await create()
+        except ClientError:
+            await asyncio.sleep(RETRY_S)
+    return await create()
 
 
 class ClientPod:
@@ -84,14 +95,21 @@ class ClientPod:
             pod = {"apiVersion": "v1", "kind": "Pod", **build(concession)}
             if node:
                 pod["spec"]["nodeName"] = node
-            response = await self._client.raw("POST", path, body=orjson.dumps(pod), headers=_JSON)
+            post = partial(self._client.raw, "POST", path, body=orjson.dumps(pod), headers=_JSON)
+            response = await retried(post)
             if response.status != 403:
                 break
-        if response.status >= 300:
+        if response.status >= 300 and not await self._exists(pod):
             cause = ApiError(orjson.loads(response.body)).message
             remedy = "; adjust client.podTemplate" if response.status in (400, 403, 422) else ""
             raise WorkloadError(f"failed to create the client pod {self._name}: {cause}{remedy}")
         await self.call("ping")
+
+    async def _exists(self, pod: Object) -> bool:
+        """Return whether an earlier request, whose response was lost, has created this pod."""
+        existing = await self._client.find("pods", self._name, self._namespace) or {}
+        labels: Object = existing.get("metadata", {}).get("labels", {})
+        return all(labels.get(key) == value for key, value in pod["metadata"]["labels"].items())
 
     async def _upload(self, path: Path) -> None:
         with await asyncio.to_thread(path.open, "rb") as file:

@@ -6,12 +6,13 @@ import asyncio
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
 from cluster.client import Client
 from cluster.lab.chaos.consistency import checker_process, manifests, results
-from cluster.lab.chaos.consistency.client_pod import ClientPod, WorkloadError
+from cluster.lab.chaos.consistency.client_pod import ClientPod, WorkloadError, retried
 from cluster.lab.chaos.consistency.phases import Phases
 from cluster.lab.chaos.consistency.spec import Workload
 from cluster.lab.results.claims import Claim
@@ -59,7 +60,9 @@ class WorkloadRun:
         settings = manifests.agent_settings(workload, run_id, seed, self._token)
         try:
             secret = manifests.secret(workload, settings, labels)
-            secret = await self._client.create("secrets", secret, workload.namespace)
+            secret = await retried(
+                partial(self._client.create, "secrets", secret, workload.namespace)
+            )
             await together(pod.create(workload, n, secret) for n, pod in enumerate(self._pods))
             await together(pod.compare_clocks() for pod in self._pods)
             await self._phases.rehearse()
