@@ -26,15 +26,15 @@ async def predict(number, attempts):
 def kube():
     address = ray.init(include_dashboard=False).address_info["gcs_address"]
     with full_cluster("--ray-address", address, "--members=1", "--nodes=1") as cluster:
+        serve.start(proxy_location="Disabled")
         yield cluster
 
 
 @pytest.mark.parametrize("attempts", [1, 3])
 def test_no_request_is_dropped(kube, attempts):
-    async def predictions():
+    async def calls():
         assert await asyncio.gather(*(predict(21, attempts) for _ in range(6))) == [42] * 6
 
     serve.run(model.bind())
-    checks = [{"python": predictions, "timeout": "1m"}]
-    with kube.observe(checks=checks), kube.fault("Kill", REPLICA) as fault:
-        print("killed", *fault.targets)
+    with kube.observe(checks=[{"python": calls, "timeout": "1m"}]), kube.fault("Kill", REPLICA):
+        pass  # The check runs before, during and after the block.

@@ -10,8 +10,7 @@ spec:
     latency: {p50: 300ms}
   faults:
   - action: Network
-    target: {pods: {namespace: shop, selector: app=web}}
-    to: {pods: {namespace: shop, selector: app=recommendations}}
+    target: {pods: {namespace: shop, selector: app=recommendations}}
     network: {delay: 200ms, jitter: 10ms}
     after: 1s
     for: 9s

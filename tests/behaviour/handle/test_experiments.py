@@ -21,7 +21,7 @@ def test_the_serve_example_drops_requests_and_its_fix_passes() -> None:
         output = login(hosts).run("sh", "-c", command, usual_s=900)
     print(output)
     assert "FAILED examples/ray/test_serve.py::test_no_request_is_dropped[1]" in output
-    assert re.search(r"check predictions failed in 1 of \d+ probes: Actor\w+Error", output)
+    assert re.search(r"check calls failed in 1 of \d+ probes: Actor\w+Error", output)
     assert "PASSED examples/ray/test_serve.py::test_no_request_is_dropped[3]" in output
 
 
