@@ -321,7 +321,7 @@ class AsyncCluster:
         manifest, pid = pod_specs.pod(metadata, main, spec or {}), os.getpid()
         try:
             await self._call(lambda client: _create_pod(client, manifest, pod.namespace))
-            await pod._until(pod_specs.has_started, "start", timeout_s)
+            await pod._await_start(timeout_s)
             yield pod
         finally:
             if os.getpid() == pid:  # A forked child must not delete its parent's pod.

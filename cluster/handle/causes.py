@@ -28,6 +28,15 @@ async def explain(client: Client, obj: Object | None) -> str:
     return cause if len(cause) <= _CHARACTERS_MAX else f"{cause[:_CHARACTERS_MAX]}..."
 
 
+async def pod_warnings(client: Client, name: str, namespace: str) -> list[str]:
+    """Return a pod's Warning events, such as that the host's files have replaced its image."""
+    selector = f"involvedObject.name={name},type=Warning"
+    with contextlib.suppress(ApiError, ClientError):
+        events = await client.list("events", namespace, field_selector=selector)
+        return [*map(_reason, events["items"])]
+    return []
+
+
 async def _find_cause(client: Client, obj: Object) -> str:
     if obj["metadata"].get("deletionTimestamp"):
         if finalizers := meta.finalizers(obj):

@@ -11,13 +11,14 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
 from actors.tasks import wait_for
 from cluster.client import Client, pod_exec, port_forward
 from cluster.client.paths import resource_of
-from cluster.handle import archives, blocking, diagnostics, pod_specs, waits
+from cluster.handle import archives, blocking, causes, diagnostics, pod_specs, waits
 from cluster.handle.pod_specs import Command
 from cluster.handle.process import AsyncProcess, Process, to_bytes
 from cluster.handle.session import Session, until_reachable
@@ -113,10 +114,14 @@ class AsyncPod:
     async def upload(
         self, source: AnyPath, destination: AnyPath, *, timeout_s: float | None = None
     ) -> None:
-        """Copy a local file or directory into the container. `destination` names the copy."""
+        """Copy a local file or directory into the container. `destination` names the copy.
+
+        A file can also be copied into an existing directory.
+        """
         local = Path(source)
         if not local.is_dir():
-            script = f'{_WRITE} && chmod {local.stat().st_mode & 0o777:o} "$1"'
+            inside = f'[ -d "$1" ] && set -- "$1"/{shlex.quote(local.name)} "$1"'
+            script = f'{inside}; {_WRITE} && chmod {local.stat().st_mode & 0o777:o} "$1"'
             with await self._session.offload(lambda: local.open("rb")) as file:
                 await self._transfer(script, destination, timeout_s, stdin=file)
             return
@@ -128,10 +133,15 @@ class AsyncPod:
     async def download(
         self, source: AnyPath, destination: AnyPath, *, timeout_s: float | None = None
     ) -> None:
-        """Copy a file or directory out of the container. `destination` names the copy."""
+        """Copy a file or directory out of the container. `destination` names the copy.
+
+        A file can also be copied into an existing directory.
+        """
         with tempfile.TemporaryFile() as received:
             await self._transfer(_DOWNLOAD, source, timeout_s, stdout=received)
-            await self._session.offload(lambda: _save_download(received, Path(destination)))
+            await self._session.offload(
+                lambda: _save_download(received, Path(destination), Path(source).name)
+            )
 
     async def logs(self, *, tail: int | None = None, previous: bool = False) -> str:
         """Return the container's log, or only its last `tail` lines. Raises ApiError."""
@@ -180,6 +190,15 @@ class AsyncPod:
             lambda pod: pod_specs.exit_code(pod, container) is not None, "exit", timeout_s
         )
         return pod_specs.exit_code(pod, container) or 0
+
+    async def _await_start(self, timeout_s: float) -> None:
+        try:
+            await self._until(pod_specs.has_started, "start", timeout_s)
+        except RuntimeError as error:
+            find = partial(causes.pod_warnings, name=self.name, namespace=self.namespace)
+            for warning in await self._session.call(find):
+                error.add_note(f"event {warning}")
+            raise
 
     async def _until(self, check: Callable[[Object], bool], verb: str, timeout_s: float) -> Object:
         def passes(pod: Object | None) -> bool:
@@ -280,11 +299,13 @@ def _prepare(command: Command, env: Mapping[str, str] | None, cwd: str) -> list[
     return ["sh", "-c", " && ".join([*steps, 'exec "$@"']), "sh", *arguments]
 
 
-def _save_download(received: IO[bytes], destination: Path) -> None:
+def _save_download(received: IO[bytes], destination: Path, name: str) -> None:
     received.seek(0)
     if received.read(1) == b"d":
         archives.unpack(received, destination)
         return
+    if destination.is_dir():
+        destination /= name
     destination.parent.mkdir(parents=True, exist_ok=True)
     with destination.open("wb") as file:
         shutil.copyfileobj(received, file)

@@ -140,6 +140,10 @@ def _configure_host(boot: Boot, profile: Profile) -> None:
         if not profile.is_container:
             os.mknod("/dev/net/tun", stat.S_IFCHR, os.makedev(10, 200))
             os.chmod("/dev/net/tun", 0o666)
+            if os.path.exists("/dev/fuse"):  # As with udev's rules, every user can open it.
+                os.mknod("/dev/net/fuse", stat.S_IFCHR, os.makedev(10, 229))
+                os.chmod("/dev/net/fuse", 0o666)
+                linux.mount("/dev/net/fuse", "/dev/fuse", flags=linux.MS_BIND)
     if profile.is_container:
         for path in ("/etc/hosts", "/etc/resolv.conf", "/etc/hostname"):
             linux.mount(path, path, flags=linux.MS_BIND)

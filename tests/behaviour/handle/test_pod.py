@@ -114,6 +114,9 @@ def test_files_and_directories_make_a_round_trip(pod: raykube.Pod, tmp_path: Pat
     with pytest.raises(FileNotFoundError, match="/typo in pod"):
         pod.download("/typo", tmp_path / "data")
     assert (tmp_path / "data").read_bytes() == (copy / "data").read_bytes() == DATA
+    pod.upload(source / "run", remote / "empty")
+    pod.download(remote / "empty/run", tmp_path)
+    assert (tmp_path / "run").read_text().endswith("ran")
     with pytest.raises(OSError, match="Is a directory"):
         pod.write_file(remote, DATA)
 

@@ -22,7 +22,15 @@ def shell(hosts: Hosts, commands: str) -> str:
 
 @pytest.fixture(scope="module")
 @fixture_needs(
-    "host-profiles", "busybox", "curl", "iptables", "server-images", "etcd", "etcdctl", "patroni"
+    "host-profiles",
+    "busybox",
+    "curl",
+    "iptables",
+    "fuse",
+    "server-images",
+    "etcd",
+    "etcdctl",
+    "patroni",
 )
 def hosts() -> Iterator[Hosts]:
     with profile_hosts("user", 1, registry=False, ray=False) as running:
