@@ -127,7 +127,7 @@ class Experiments:
                 child.call("finish", user_functions.describe(error))
                 with contextlib.suppress(CommandFailed):  # The user's exception matters more.
                     self._conclude(run, child)
-                    error.add_note(_summary(run))
+                    error.add_note(_summary(run, known=str(error)))
                 if isinstance(error, ExperimentUndecided):
                     error.result = run.result
                 raise
@@ -247,8 +247,10 @@ def _file(text: str) -> Iterator[str]:
         yield str(path)
 
 
-def _summary(run: Run) -> str:
-    lines = [f"verdict: {run.result['verdict']}", *run.result["reasons"], f"report: {run.report}"]
+def _summary(run: Run, known: str = "") -> str:
+    """Describe the verdict, without the reasons that repeat the text `known`."""
+    reasons = (text for text in run.result["reasons"] if not (known and known[:100] in text))
+    lines = [f"verdict: {run.result['verdict']}", *reasons, f"report: {run.report}"]
     return "\n  ".join(lines)
 
 

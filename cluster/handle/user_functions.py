@@ -8,17 +8,22 @@ import inspect
 import math
 import numbers
 import os
+import subprocess
 import threading
 import traceback
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypedDict
+
+import actors
 
 if TYPE_CHECKING:
     from cluster.handle.pod import Pod
 
 CALLER = "<caller>"
 """The file name of a function that the Python program which started the experiment passed."""
+_PLUMBING = "asyncio/", "concurrent/", "contextlib.py"
 YIELD_S = 30.0
 TEXT_CHARACTERS_MAX, EFFECTS_MAX = 500, 20
 
@@ -51,7 +56,7 @@ def check(function: Callable[[], object]) -> str:
         result = _awaited(function())
         if inspect.isgenerator(result) or inspect.isasyncgen(result):
             return f"{name} is a generator, so its body was not run; remove `yield`"
-        return "" if result is None or result else _shortened(f"{name} returned {result!r}")
+        return "" if _is_success(result) else _shortened(f"{name} returned {result!r}")
     except SystemExit as error:
         return f"exit code {error.code}" if error.code else ""
     except BaseException as error:  # pytest's failures are not Exceptions.
@@ -100,7 +105,25 @@ class StepCall:
 
 
 def _awaited(result: object) -> object:
-    return asyncio.run(result) if inspect.iscoroutine(result) else result
+    """Wait for a result that is only promised, such as a Ray ObjectRef, or a list of them."""
+
+    async def wait(awaitable: Awaitable[object]) -> object:
+        return await awaitable
+
+    if isinstance(result, Future):
+        return _awaited(result.result())
+    if inspect.isawaitable(result):
+        return _awaited(asyncio.run(wait(result)))
+    return [*map(_awaited, result)] if isinstance(result, list) else result
+
+
+def _is_success(result: object) -> bool:
+    """Return whether a check holds. The results of commands and requests are true in any case."""
+    if isinstance(result, subprocess.CompletedProcess):
+        return result.returncode == 0
+    if isinstance(status := getattr(result, "status_code", None), int):
+        return status < 400
+    return result is None or bool(result)
 
 
 def _outcome(work: Callable[[], object]) -> Outcome:
@@ -128,7 +151,12 @@ def _is_amount(value: object) -> bool:
 def describe(error: BaseException) -> Outcome:
     """Classify an exception of the user's code, and name the line of the user that raised it."""
     frames = traceback.extract_tb(error.__traceback__)
-    own = os.path.dirname(__file__), contextlib.__file__, os.path.dirname(asyncio.__file__)
+    library = os.path.dirname(contextlib.__file__)
+    own = (
+        os.path.dirname(__file__),
+        actors.__path__[0],
+        *(f"{library}/{name}" for name in _PLUMBING),
+    )
     frame = next((each for each in frames if not each.filename.startswith(own)), None)
     place = f" at {os.path.basename(frame.filename)}:{frame.lineno}" if frame else ""
     text = _shortened(f"{type(error).__name__}{place}: {str(error) or (frame and frame.line)}")

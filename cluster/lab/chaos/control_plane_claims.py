@@ -43,7 +43,7 @@ def workloads(seen: Observations) -> Claim:
 
 
 def recovery(experiment: Experiment, seen: Observations) -> Claim:
-    took_s, limit_s = seen.whole_after_s, experiment.recovery_s
+    took_s, limit_s = seen.whole_after_s, experiment.component_recovery_s
     failures = [Counterexample(text) for text in _unexpected_restarts(seen)]
     if (took_s is None or took_s > limit_s) and not seen.stopped:
         text = f"the cluster did not recover within {limit_s:g} s after the last fault"

@@ -403,18 +403,21 @@ class Runner:
             max(self._recovery.faults_end_s, time.monotonic()) + self._experiment.recovery_s
         )
 
-        async def wait_until(is_done: Callable[[], object]) -> None:
-            while not is_done() and time.monotonic() < deadline_s:  # noqa: ASYNC110 - it polls
+        async def wait_until(is_done: Callable[[], object], until_s: float = deadline_s) -> None:
+            while not is_done() and time.monotonic() < until_s:  # noqa: ASYNC110 - it polls
                 await asyncio.sleep(POLL_S)
 
         def unsettled() -> list[str]:
             return [*workloads.unsettled(), *workloads.unready(self._pods_hit())]
 
-        await wait_until(lambda: self._recovery.took_s is not None)
+        extra_s = self._experiment.component_recovery_s - self._experiment.recovery_s
+        await wait_until(lambda: self._recovery.took_s is not None, deadline_s + extra_s)
         seen.whole_after_s = self._recovery.took_s
         with contextlib.suppress(TimeoutError, StoreError):
             await wait_for(workloads.complete(), SETTLE_S)
         await wait_until(lambda: not any(unsettled()))
+        if not (self._experiment.checks or self._experiment.workloads):
+            await self._await_targets(deadline_s)
         for at_end in (False, True):
             monitors = (each for each in self.monitors if each.history.check.at_end == at_end)
             await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in monitors))
@@ -445,6 +448,16 @@ class Runner:
         workloads.lives.end(seen.ended_s)
         seen.lives = workloads.lives
         seen.crashed = sorted({*self._tasks.failures.counts, *self._faults.failures.counts})
+
+    async def _await_targets(self, deadline_s: float) -> None:
+        """Wait for the recovery of the targets, to the state before each fault's first start."""
+        first = {each.fault.place: each.recovery for each in self.occurrences[::-1] if each.targets}
+        for observe in filter(None, first.values()):
+            claim = await observe()
+            while claim.state != "proved" and time.monotonic() < deadline_s:
+                await asyncio.sleep(POLL_S)
+                claim = await observe()
+            self._seen.claims.append(claim)
 
     def _target_pods(self) -> set[str]:
         return {key for occurrence in self.occurrences for key in occurrence.pods}

@@ -12,6 +12,7 @@ import pytest
 import ray
 
 import raykube
+from cluster.handle import user_functions
 
 
 @ray.remote(max_restarts=-1, max_task_retries=-1, num_cpus=0)
@@ -37,6 +38,13 @@ def kill_and_pause(kube: raykube.Cluster) -> None:
         assert ray.get(reply, timeout=600) == before[named]
         with kube.fault("Kill", {"actors": {"namespace": "shop", "class": "Cart"}, "percent": 100}):
             assert [pid(actor) == old for actor, old in before.items()] == [False, False, True]
+    pid(mortal := Cart.options(name="mortal", max_restarts=0).remote())
+    with (
+        pytest.raises(raykube.ExperimentFailed, match="did not return"),
+        kube.observe(objectives={"recovery": "1s"}),
+        kube.fault("Kill", {"actors": {"namespace": "shop", "name": "mortal"}}),
+    ):
+        assert "Actor" in user_functions.check(mortal.pid.remote)
 
 
 def preempt(kube: raykube.Cluster) -> None:

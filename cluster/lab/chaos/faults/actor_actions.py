@@ -14,6 +14,7 @@ from actors.injection import Evidence
 from actors.tasks import in_new_thread
 from cluster.lab.chaos.faults.injector import Injector, NoTarget
 from cluster.lab.chaos.spec.action_types import OnActors
+from cluster.lab.results.claims import Claim, Counterexample
 from cluster.lab.results.effects import listed
 
 PAUSED = "PauseActors"
@@ -75,6 +76,7 @@ class ActorActions:
         if not (matching := [actor for actor in actors if matches(actor, self._selector)]):
             known = listed(sorted({actor["name"] or actor["className"] for actor in actors}))
             raise NoTarget(f"its target matches no actor; there are {known}")
+        self._occurrence.recovery = partial(self._recovery, len(matching))
         if self._injector.fault.variant.injector == "preempt":
             obstacles = await self._request("obstacles", workers=[a["worker"] for a in matching])
             if not (matching := [actor for actor in matching if actor["node"] not in obstacles]):
@@ -108,6 +110,18 @@ class ActorActions:
             case unknown:
                 assert_never(unknown)
         injector.hit(*actors)
+
+    async def _recovery(self, before: int) -> Claim:
+        subject = f"the actors of {self._occurrence.fault.place}"
+        statement = f"{subject} recovered"
+        try:
+            count = sum(matches(actor, self._selector) for actor in await self._request("list"))
+        except ActorError as error:
+            return Claim(statement, doubts=[f"failed to list {subject}: {error}"])
+        if count >= before:
+            return Claim(statement, f"{count} of them are alive")
+        text = f"{before - count} of {subject} did not return; set max_restarts, or add a check"
+        return Claim(statement, counterexamples=[Counterexample(text, excess=1)])
 
     async def _exits(self, actors: Mapping[str, Actor]) -> Mapping[str, Evidence]:
         alive = {actor["worker"] for actor in await self._request("list")}

@@ -15,7 +15,7 @@ from cluster.lab.chaos.faults.placements import Placement
 from cluster.lab.chaos.spec.action_types import OnActors, OnComponents
 from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Fault
-from cluster.lab.results.claims import Counterexample
+from cluster.lab.results.claims import Claim, Counterexample
 from cluster.lab.results.effects import GAP_S
 from cluster.lab.results.records import FaultRecord
 from cluster.machinery.status import ApiError
@@ -64,6 +64,8 @@ class Occurrence:
     """Extends the fault to new targets until the given time."""
     remover: Callable[[], Awaitable[None]] | None = None
     """Removes a fault that does not expire in a component."""
+    recovery: Callable[[], Awaitable[Claim]] | None = None
+    """Observes whether targets that are outside the cluster are back."""
     failures: list[Counterexample] = field(default_factory=list)
     """The assertions of the user's function that did not hold."""
     problem: str = ""

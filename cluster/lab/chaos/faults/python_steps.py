@@ -73,7 +73,10 @@ class _Step:
             self._has_begun.set()
             if outcome.get("is_lasting"):
                 await self._must_end.wait()
-                self._record(await self._request("end"))
+                outcome = await self._request("end")
+                if error := outcome.pop("error", ""):
+                    occurrence.incomplete.append(f"its removal, and may still be in force: {error}")
+                self._record(outcome)
         finally:
             self._has_begun.set()
             await self._function.stop()

@@ -24,6 +24,7 @@ from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 
 SEEDS = 1 << 31
+BYSTANDER_RECOVERY_S = 60.0
 MOST_TIMES = 100_000
 PROBES_PER_LIMIT, PERIOD_MIN_S = 4, 0.02
 PERCENTILES = {"p50": 50.0, "p90": 90.0, "p95": 95.0, "p99": 99.0, "p999": 99.9}
@@ -240,6 +241,12 @@ class Experiment:
         """Whether the subject is the user's application, and not raykube."""
         of_own_pods = [f for f in self.faults if f.target.pods and not f.target.pods.of_load]
         return bool(self.checks or self.workloads or of_own_pods or self.acts_outside_cluster)
+
+    @property
+    def component_recovery_s(self) -> float:
+        """The time limit for the components. One that no fault hit may miss a health probe."""
+        is_confined = all(fault.is_confined for fault in self.faults)
+        return max(self.recovery_s, BYSTANDER_RECOVERY_S) if is_confined else self.recovery_s
 
     @property
     def acts_outside_cluster(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import re
+from dataclasses import replace
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -407,3 +408,9 @@ def test_a_workloads_own_verdict_has_the_excuses_of_the_run() -> None:
     seen = observed(claims=lost, histories=[claims.decide(lost)], restarted=["node-0"])
     [workload] = judge(read(written(action="DeletePod", target=PODS)), seen)["histories"]
     assert (workload["verdict"], workload["reasons"][0]) == (claims.UNDECIDED, "3 were lost")
+
+
+def test_a_short_recovery_limit_for_pods_does_not_apply_to_the_components() -> None:
+    for fault, verdict in (({"action": "DeletePod", "target": PODS}, "Passed"), ({}, "Failed")):
+        experiment = replace(read(written(**fault)), recovery_s=1)
+        assert judge(experiment, observed(whole_after_s=5))["verdict"] == verdict

@@ -74,6 +74,8 @@ def test_a_query_check_passes_while_it_has_a_result(status: int, body: str, told
     [
         ("def whole(): assert 1 + 1 == 2", ""),
         ("def whole(): assert [], 'no orders'", "AssertionError('no orders')"),
+        ("from subprocess import run\ndef whole(): return run('false')", "returncode=1)"),
+        ("async def order(): 1 / 0\ndef whole(): return [order()]", "by zero')"),
         ("async def whole(): return False", "whole returned False"),
     ],
 )
