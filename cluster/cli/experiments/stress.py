@@ -147,7 +147,10 @@ def _is_given(option: str) -> bool:
 
 def _steady_load(plan: Plan, limits: profiles.Profile, find_limit: str | None) -> SteadyLoad:
     if not (plan.pods or limits.objects or limits.traffic):
-        raise CommandError("--pods 0 needs a profile with objects or traffic", code=USAGE)
+        hint = "pass --pods, whose default is 0 with --kubeconfig, or --profile"
+        raise CommandError(
+            "--pods 0 needs a profile with objects or traffic", hint=hint, code=USAGE
+        )
     if find_limit is None:
         return SteadyLoad(plan, limits)
     if plan.experiment:
