@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+from pathlib import Path
 
 import pytest
 
@@ -60,3 +62,9 @@ def test_role_changes_are_recognized_in_the_wording_of_several_databases(
     lines = LogLines()
     lines.add("db-0", 0, text)
     assert lines.rows[0]["level"] == level
+
+
+def test_a_result_of_an_older_release_has_a_report() -> None:
+    result = json.loads(Path(__file__).with_name("result-0.3.json").read_text())
+    for page in (report.page(result), report.comparison_page(result, result)):
+        assert "1 of 1 acknowledged writes" in page
