@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -71,7 +72,8 @@ def test_experiment_faults_are_injected_in_simulation():
         [*command, "store-follower-without-leader", "--seeds", "1"],
         capture_output=True, text=True, timeout=seconds(120),
     )  # fmt: skip
-    assert (done.returncode, done.stdout) == (0, "seed 1: Passed\n"), done.stderr
+    assert done.returncode == 0, done.stderr
+    assert re.fullmatch(r"seed 1: Passed: [\d,]+ revisions were checked, .*\n", done.stdout)
     refused = subprocess.run([*command, "cpu-busy"], capture_output=True, text=True)
     assert "spec.faults[0]: CPU is not simulated" in refused.stderr
     assert refused.returncode == 2

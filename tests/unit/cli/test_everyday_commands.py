@@ -86,7 +86,7 @@ def test_exported_pods_have_no_values_of_variables_or_headers() -> None:
 
 def test_completion_offers_commands_and_reads_no_file() -> None:
     assert "_RAYKUBE_COMPLETE=zsh_complete" in raykube("completion", "zsh").stdout
-    for line, offer in (("raykube doc", "doctor"), ("raykube up --config - --pub", "--publish")):
+    for line, offer in (("raykube doct", "doctor"), ("raykube up --config - --pub", "--publish")):
         words = {"COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
         environment = {"_RAYKUBE_COMPLETE": "bash_complete", **words}
         done = CliRunner().invoke(cli, env=environment, prog_name="raykube")

@@ -225,7 +225,7 @@ def test_no_pod_can_fork_while_pids_are_exhausted(rig: Rig) -> None:
 
 def test_faults_that_cannot_work_are_refused_with_the_cause(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
-        await pod.create(restartPolicy="Never")
+        await pod.create(restartPolicy="Never", container={"resources": {"limits": {"cpu": "1"}}})
         await pod.refuses("no container 'mian'; it has: main", "pod-pause", containers=["mian"])
         await pod.refuses("would not start again", "pod-failure")
         await pod.refuses("load must be from", "pod-cpu", load=50)
@@ -262,5 +262,13 @@ def test_without_cgroups_a_pause_stops_the_processes_by_signal(rig: Rig) -> None
         assert pod.log() == ["up"]
         await pod.heal(fault)
         await comes_true(lambda: "resumed" in pod.log())
+
+    with_pod(rig, test, cgroups=False)
+
+
+def test_cpu_stress_needs_no_cgroup_in_a_container_without_a_limit(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        await pod.create()
+        await pod.observes(await pod.inject("pod-cpu", load=0.5), "CPU seconds used", 0.01)
 
     with_pod(rig, test, cgroups=False)
