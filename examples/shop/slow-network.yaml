@@ -13,4 +13,4 @@ spec:
     target: {pods: {namespace: shop, selector: app=recommendations}}
     network: {delay: 200ms, jitter: 10ms}
     after: 1s
-    for: 9s
+    for: 20s

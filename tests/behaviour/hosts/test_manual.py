@@ -57,7 +57,9 @@ def test_the_commands_print_what_the_page_shows(
         deploy, _ = next(manual_pages.steps(manual_pages.example("first-experiment")))
         shell(hosts, deploy)
     if page == "ray-resources":
-        shell(hosts, "raykube down; ray start --head --include-dashboard=false >/dev/null 2>&1")
+        start = f"ray start --head --node-ip-address={hosts.address(1)} --include-dashboard=false"
+        shell(hosts, "raykube down")
+        shell(hosts, f"{start} >ray.log 2>&1 || {{ cat ray.log; false; }}")
         shell(hosts, "raykube up --ray-address auto --nodes auto --wait 10m")
     steps = [*manual_pages.steps(manual_pages.example(page))]
     assert any(shown for _, shown in steps)
