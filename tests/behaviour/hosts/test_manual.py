@@ -58,7 +58,7 @@ def test_the_commands_print_what_the_page_shows(
         shell(hosts, deploy)
     if page == "ray-resources":
         start = f"ray start --head --node-ip-address={hosts.address(1)} --include-dashboard=false"
-        shell(hosts, "raykube down")
+        shell(hosts, "raykube down; ray get-auth-token --generate")
         shell(hosts, f"{start} >ray.log 2>&1 || {{ cat ray.log; false; }}")
         shell(hosts, "raykube up --ray-address auto --nodes auto --wait 10m")
     steps = [*manual_pages.steps(manual_pages.example(page))]
