@@ -10,7 +10,7 @@ import copy
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from cluster.client import Informer, UnknownOutcome
-from cluster.controllers import pods
+from cluster.controllers import namespaces, pods
 from cluster.controllers.framework import Controller, Result
 from cluster.controllers.workloads import adoption
 from cluster.controllers.workloads.expectations import Expectations
@@ -157,7 +157,7 @@ class PodControl:
         try:
             await self._create_surely(pod)
         except ApiError as error:
-            if error.code == 404 or error.has_cause("NamespaceTerminating"):
+            if namespaces.is_ending(error):
                 self.expected.created(key, pod["metadata"]["name"])
                 return  # The owner is being deleted with its namespace.
             events.event(owner, "Warning", "FailedCreate", f"Error creating: {error}")

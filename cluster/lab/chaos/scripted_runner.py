@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import socket
 import time
 from dataclasses import replace
@@ -87,7 +86,7 @@ class ScriptedRunner(Runner):
         try:
             [fault] = read(document).faults
         except ValueError as error:  # The program gets only built-in types.
-            raise ValueError(re.sub(r"spec\.faults\[0\]", "fault", str(error))) from None
+            raise ValueError(str(error).replace("spec.faults[0]", "fault")) from None
         injector = fault.variant.injector
         if not is_timed and (isinstance(injector, OnHost) or injector in ("ray head", "preempt")):
             raise ValueError(f"{fault.action} cannot be removed early: pass `seconds`")
@@ -95,8 +94,8 @@ class ScriptedRunner(Runner):
             return "", [], "the run has been stopped"
         fault = replace(fault, place=f"block {len(self.occurrences) + 1}")
         self._experiment = replace(self._experiment, faults=(*self._experiment.faults, fault))
-        is_confined = all(each.is_confined for each in self._experiment.faults)
-        self._workload_checks.judge_only(self._experiment.namespaces if is_confined else None)
+        judged = self._experiment.namespaces if self._experiment.is_confined else None
+        self._workload_checks.judge_only(judged)
         try:
             alone = replace(self._experiment, faults=(fault,))
             await self._prepare_volumes(alone)

@@ -243,10 +243,13 @@ class Experiment:
         return bool(self.checks or self.workloads or of_own_pods or self.acts_outside_cluster)
 
     @property
+    def is_confined(self) -> bool:
+        return all(fault.is_confined for fault in self.faults)
+
+    @property
     def component_recovery_s(self) -> float:
         """The time limit for the components. One that no fault hit may miss a health probe."""
-        is_confined = all(fault.is_confined for fault in self.faults)
-        return max(self.recovery_s, BYSTANDER_RECOVERY_S) if is_confined else self.recovery_s
+        return max(self.recovery_s, BYSTANDER_RECOVERY_S) if self.is_confined else self.recovery_s
 
     @property
     def acts_outside_cluster(self) -> bool:
@@ -300,8 +303,7 @@ def read(given: Object, directory: str | None = None) -> Experiment:
             raise ValueError(f"spec.checks[{number}].latency: {text}")
         if any(not name or "=" in name for name in check.env):
             raise ValueError(f"spec.checks[{number}].env: a name must not be empty or contain =")
-    is_confined = all(fault.is_confined for fault in experiment.faults)
-    if (experiment.faults or experiment.workloads) and is_confined:
+    if (experiment.faults or experiment.workloads) and experiment.is_confined:
         # Faults in some pods cannot be blamed for what happens in other users' namespaces.
         return replace(experiment, judged_namespaces=frozenset(experiment.namespaces))
     return experiment
