@@ -92,7 +92,7 @@ class ScriptedRunner(Runner):
             raise ValueError(f"{fault.action} cannot be removed early: pass `seconds`")
         if self.phase != "running" or self._run.end_file.exists():
             return "", [], "the run has been stopped"
-        fault = replace(fault, place=f"block {len(self.occurrences) + 1}")
+        fault = replace(fault, place=f"block {len(self._experiment.faults) + 1}")
         self._experiment = replace(self._experiment, faults=(*self._experiment.faults, fault))
         judged = self._experiment.namespaces if self._experiment.is_confined else None
         self._workload_checks.judge_only(judged)

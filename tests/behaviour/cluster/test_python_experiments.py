@@ -159,3 +159,16 @@ def test_the_faults_of_components_and_pods_work_as_blocks(kube: raykube.Cluster)
             if action != "KillRaylet":
                 kube.patch("namespace", NAMESPACE, {"metadata": {"labels": {"last": action}}})
         assert fault.evidence, action
+
+
+@pytest.mark.more
+def test_a_later_block_does_not_hide_a_refused_fault(kube: raykube.Cluster) -> None:
+    def run_blocks() -> None:
+        refused = kube.fault("IO", TARGET, io={"volumePath": "/typo", "delay": "1s"})
+        with pytest.raises(raykube.ExperimentUndecided, match="cannot be injected"), refused:
+            pytest.fail("the block ran without its fault")
+        with kube.fault("FailPod", TARGET):
+            eventually(lambda: not is_running(kube))
+
+    with pytest.raises(raykube.ExperimentUndecided, match="block 1"), kube.observe():
+        run_blocks()
