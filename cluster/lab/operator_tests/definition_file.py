@@ -24,6 +24,8 @@ from cluster.machinery.patch import merge_patch
 WAIT, SET, DELETE = "wait", "set", "delete"
 PATCH, COPY, RESTART = "patch", "copy", "restart"
 EXAMPLE_ROLE, COPY_ROLE, CHILD_ROLE = "example", "copy", "child"
+INPUT_ROLE = "input"
+"""The role of an installed object, such as a Secret that the example names."""
 NOT_INPUTS = ("apiVersion", "kind", "metadata", "status")
 """The parts of the example that no step changes."""
 
@@ -45,7 +47,7 @@ class Step:
 
     @property
     def is_disturbance(self) -> bool:
-        """Whether the step should have no lasting effect on the example's objects."""
+        """Whether the step leaves the example itself as it is."""
         return self.verb == RESTART or self.role != EXAMPLE_ROLE
 
     @property

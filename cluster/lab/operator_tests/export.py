@@ -16,6 +16,7 @@ from cluster.lab.operator_tests.comparison import Difference
 from cluster.lab.operator_tests.definition_file import (
     COPY,
     DELETE,
+    INPUT_ROLE,
     RESTART,
     SET,
     WAIT,
@@ -101,7 +102,11 @@ class _Script:
     def comparison(self, steps: Sequence[Step], plan: Plan | None) -> Iterator[str]:
         """Yield commands that set `found` and `expected`."""
         if steps[-1].deletes_example or steps[-1].is_disturbance:
-            undisturbed = max(n for n, step in enumerate(steps, 1) if not step.is_disturbance)
+            undisturbed = max(
+                n
+                for n, step in enumerate(steps, 1)
+                if step.role == INPUT_ROLE or not step.is_disturbance
+            )
             before = 0 if steps[-1].deletes_example else undisturbed
             yield from (*self.perform(steps[:before]), "expected=$(observe)")
             yield from (*self.perform(steps[before:]), "found=$(observe)")

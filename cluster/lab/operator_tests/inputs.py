@@ -18,6 +18,7 @@ from cluster.lab.operator_tests.definition_file import (
     COPY,
     COPY_ROLE,
     DELETE,
+    INPUT_ROLE,
     PATCH,
     SET,
     OperatorTest,
@@ -89,6 +90,8 @@ def _with_example(test: OperatorTest, objects: Sequence[Object]) -> OperatorTest
             raise ValueError(f"the step `{step.told}` addresses another object than the example")
         elif is_own_kind and step.verb == PATCH:
             raise ValueError(f"the step `{step.told}` addresses the example; use set")
+        elif (step.kind, step.namespace or "default", step.name) in map(_identity, test.manifests):
+            steps.append(replace(step, role=INPUT_ROLE))
         else:
             steps.append(replace(step, role=CHILD_ROLE) if step.kind and not is_own_kind else step)
         unknown = kind.unknown_fields(merge_patch.apply(example, step.merge))

@@ -27,6 +27,12 @@ _BOOKKEEPING = re.compile(
     re.IGNORECASE,
 )
 """Matches the labels and annotations in which controllers record an object's history."""
+_HISTORY = re.compile(
+    r"last|previous|initial|original|first|history|revision|generation|hash|message|reason|kopf|"
+    r"\.create",
+    re.IGNORECASE,
+)
+"""Matches the fields of a status that may describe the past."""
 _ANY_TIME = re.compile(r"\b\d\d:\d\d:\d\d|\dT\d\d:\d\d|^[12]\d{9}(\d{3}|\.\d+)?$")
 """Matches a time of day, and a Unix time."""
 _ASSIGNED = ("spec.nodeName", "spec.volumeName")
@@ -144,6 +150,20 @@ def exact(objects: Sequence[Object], ignore: Sequence[IgnoreRule]) -> State:
                 p: v for p, v in fields.items() if not comparison.is_ignored(ignore, name, p)
             }
     return state
+
+
+def status(obj: Object) -> comparison.Fields:
+    """Flatten the part of a status that describes the present. Conditions are keyed by type."""
+    if not isinstance(fields := obj.get("status"), dict):
+        return {}
+    if isinstance(conditions := fields.get("conditions"), list):
+        states = {c.get("type"): c.get("status") for c in conditions if isinstance(c, dict)}
+        fields = fields | {"conditions": states}
+    return {
+        path: value
+        for path, value in leaves(_canonical(fields), "status")
+        if value != {} and not (_HISTORY.search(path) or _ANY_TIME.search(str(value)))
+    }
 
 
 def leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:

@@ -93,6 +93,8 @@ class Campaign:
             self._basic.append(self._drift_cases(EXAMPLE))
         self._try_all(first)
         self._usual_symptoms = [*self._usual_symptoms, *self._results.symptoms_of(RECREATION)]
+        if not generator.is_selective:
+            self._basic.appendleft(everyday.inputs(self._test))
         self._basic.append(self._fault_cases("create", [EXAMPLE]))
         if not self._results.symptoms_of(RECREATION):
             self._faults.append(self._fault_cases(RECREATION, recreation.steps))
@@ -132,8 +134,13 @@ class Campaign:
     # ---- choosing cases
 
     def _mixed(self, changes: Iterator[Change]) -> Iterator[Case]:
+        has_deleted_unready = False
         for number, change in enumerate(changes, 1):
             yield cases.of_change(change, self._test.example)
+            if change.action == UNSCHEDULABLE and not has_deleted_unready:
+                has_deleted_unready = True
+                steps = [Step(SET, merge=change.patch), cases.deletion(self._test.example)]
+                yield Case("delete an object that never became ready", steps)
             if self._basic or number % CHANGES_PER_FAULT == 0:
                 yield from islice(self._next_faults(), 1)
 

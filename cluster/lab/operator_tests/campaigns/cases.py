@@ -60,7 +60,8 @@ def of_change(change: Change, example: Object) -> Case:
     changed = Step(SET, merge=change.patch)
     if change.action == UNSCHEDULABLE:
         return Case(change.name, [EXAMPLE, changed, EXAMPLE], change=change)
-    return Case(change.name, [changed, EXAMPLE, changed, deletion(example)], change=change)
+    update = [Step(SET, merge=change.neighbour), changed] if change.neighbour else []
+    return Case(change.name, [changed, *update, EXAMPLE, changed, deletion(example)], change=change)
 
 
 def combinations(

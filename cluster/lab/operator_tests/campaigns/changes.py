@@ -34,6 +34,11 @@ class Change:
     action: str
     patch: Object
     """The merge patch for the example."""
+    neighbour: Object
+    """If the patch also adds or enables a feature, a patch that differs only in this field.
+
+    Without it, the feature's objects would be created and deleted, but never updated.
+    """
 
     @property
     def name(self) -> str:
@@ -93,10 +98,18 @@ class Generator:
                 if (result := json.dumps(stored, sort_keys=True)) not in seen:
                     seen.add(result)
                     is_shown = action == "set" and not isinstance(value, dict | list)
-                    yield Change(
-                        field.path, f"set to {shown(value)}" if is_shown else action, patch
-                    )
+                    title = f"set to {shown(value)}" if is_shown else action
+                    yield Change(field.path, title, patch, self._neighbour(field, stored))
                 break
+
+    def _neighbour(self, field: _Field, changed: Object) -> Object:
+        if field.name in _SWITCHES:
+            return {}
+        for value in (field.value, *values.alternatives(field.name, field.schema)):
+            patch = patch_between(self._example, field.put(value))
+            if (stored := self.stored(patch)) not in (None, changed):
+                return {} if stored == self._defaulted else patch
+        return {}
 
     def _ranked_actions(self) -> list[tuple[_Field, str, Iterable[Any]]]:
         """Sort by distance, and postpone what was already done to a field of the same name."""

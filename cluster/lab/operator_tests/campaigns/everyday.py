@@ -1,4 +1,4 @@
-"""The cases that need no change of the spec: restarts, a second object, and drift of children.
+"""The cases that need no change of the spec: restarts, second objects, inputs and drift.
 
 This module does no I/O.
 """
@@ -6,6 +6,7 @@ This module does no I/O.
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Collection, Iterator
 from typing import Any
 
@@ -13,12 +14,13 @@ from cluster.lab.operator_tests import snapshots
 from cluster.lab.operator_tests.campaigns import values
 from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case, deletion
 from cluster.lab.operator_tests.campaigns.changes import patch_between
-from cluster.lab.operator_tests.campaigns.oracles import Noise
+from cluster.lab.operator_tests.campaigns.oracles import LONG_NAME, Noise
 from cluster.lab.operator_tests.definition_file import (
     CHILD_ROLE,
     COPY,
     COPY_ROLE,
     DELETE,
+    INPUT_ROLE,
     NOT_INPUTS,
     PATCH,
     RESTART,
@@ -47,6 +49,7 @@ def second_objects(test: OperatorTest, fresh: Snapshot) -> Iterator[Case]:
     places = {"second object": (f"{name}-b", namespace)}
     if namespace:
         places["second object in another namespace"] = name, f"{namespace}-b"
+    places["second object with a long name"] = f"{name[:40]}-".ljust(LONG_NAME, "b"), namespace
     for title, place in places.items():
         create = Step(COPY, "", *place, merge=patch, role=COPY_ROLE)
         yield Case(title, [EXAMPLE, create, Step(DELETE, resource, *place, role=COPY_ROLE)])
@@ -64,6 +67,36 @@ def _renamed(
     is_name = key.lower().endswith(("name", "prefix"))
     is_part = is_name and any(f"-{value}-" in f"-{child}-" for child in children)
     return f"{value}-b" if is_part or value in children else value
+
+
+def inputs(test: OperatorTest) -> Iterator[Case]:
+    """Yield cases that edit or delete the installed ConfigMaps and Secrets that the spec names."""
+    named = [value for _, value in snapshots.leaves(test.example.get("spec"))]
+    for obj in test.manifests:
+        if obj["kind"] not in ("ConfigMap", "Secret") or meta.name(obj) not in named:
+            continue
+        address = obj["kind"], meta.name(obj), meta.namespace(obj)
+        title = f"{obj['kind']} {meta.key(obj)}"
+        if patch := _input_edit(obj):
+            edit = Step(PATCH, *address, merge=patch, role=INPUT_ROLE)
+            yield Case(f"input: edit {title}", [EXAMPLE, edit, RESTART_STEP])
+        # The deletion of a namespace or a release removes objects in any order.
+        steps = [EXAMPLE, Step(DELETE, *address, role=INPUT_ROLE), deletion(test.example)]
+        yield Case(f"input: delete {title}, and then the example", steps)
+
+
+def _input_edit(obj: Object) -> Object:
+    """Return a patch that keeps the format of each text: a word grows, and a file gains a line."""
+    is_secret, texts = obj["kind"] == "Secret", dict(obj.get("data") or {})
+    if is_secret:
+        decoded = {key: base64.b64decode(value) for key, value in texts.items()}
+        texts = {key: value.decode() for key, value in decoded.items() if value.isascii()}
+    edited = {
+        key: text + ("0" if re.fullmatch(r"[\w-]+", text) else "\n")
+        for key, text in (texts | (obj.get("stringData") or {})).items()
+        if text and text not in ("true", "false")
+    }
+    return {"stringData" if is_secret else "data": edited} if edited else {}
 
 
 def drift(

@@ -6,13 +6,14 @@ import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from cluster.lab.operator_tests.campaigns import oracles
+from cluster.lab.operator_tests.campaigns import oracles, settings
 from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
 from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE
 from cluster.lab.operator_tests.definition_file import (
     CHILD_ROLE,
     COPY_ROLE,
     DELETE,
+    INPUT_ROLE,
     RESTART,
     Step,
 )
@@ -123,7 +124,9 @@ class Examiner:
                 continue
             reference = self.fresh(EXAMPLE)
             if number == 1:
-                if symptom := oracles.unhealthy(found, step):
+                symptom = oracles.unhealthy(found, step)
+                symptom = symptom or settings.ignored(step, found, reference, self.noise)
+                if symptom:
                     yield number, symptom
                 continue
             if step.is_disturbance:
@@ -137,6 +140,8 @@ class Examiner:
                 symptom = oracles.after_change(found, reference, self.fresh(EXAMPLE), self.noise)
                 ignore, before = self._request.test.ignore, run.snapshots[number - 2]
                 symptom = symptom or oracles.erased_status(ignore, found, reference, before)
+                if not symptom and oracles.is_workable(reference, self.fresh(EXAMPLE)):
+                    symptom = oracles.stale_status(ignore, found, reference, before, self.noise)
             if symptom:
                 yield number, oracles.with_caveat(symptom, found, reference)
                 return
@@ -148,6 +153,10 @@ class Examiner:
         index = len(taken) - 1
         step, previous, found = steps[index], steps[index - 1], taken[index]
         before = taken[max(n for n in range(index) if not steps[n].is_disturbance)]
+        if step.role == INPUT_ROLE:
+            return None
+        if step.verb == RESTART and previous.role == INPUT_ROLE:
+            return oracles.after_input_edit(found, taken[-2], self.noise)
         if step.role == COPY_ROLE:
             return oracles.after_copy(step, found, before, self.noise)
         if step.verb == RESTART and previous.role == CHILD_ROLE:

@@ -28,6 +28,8 @@ UNHEALTHY, DRIFT, RESTARTED, COLLISION = "unhealthy", "drift", "restart", "colli
 _DENIED = re.compile(r'is forbidden: [Uu]ser "')
 """Matches RBAC's denials. Admission and quotas use the same status code."""
 _AREAS_MAX = 2
+LONG_NAME = 63
+"""The longest name that fits into a label, and to which Helm charts truncate names."""
 
 
 class Noise:
@@ -36,10 +38,13 @@ class Noise:
     def __init__(self) -> None:
         self.fields: set[tuple[str, str]] = set()
         self.randomly_named_kinds: set[str] = set()
+        self.status: set[str] = set()
 
     def learn(self, one: Snapshot, other: Snapshot) -> None:
         differences = comparison.differences(one.objects, other.objects)
         self.fields |= {(each.object, each.field) for each in differences if each.field != WHOLE}
+        first, second = snapshots.status(one.example), snapshots.status(other.example)
+        self.status |= {path for path in first | second if first.get(path) != second.get(path)}
         extra, missing = _extra(differences), _missing(differences)
         self.randomly_named_kinds |= {*map(kind_of, extra)} & {*map(kind_of, missing)}
 
@@ -172,6 +177,40 @@ def erased_status(
     return Symptom(ROUTE, "the operator erases a part of the status", (), differences, found.log)
 
 
+def stale_status(
+    ignore: Sequence[IgnoreRule],
+    found: Snapshot,
+    reference: Snapshot,
+    before: Snapshot,
+    noise: Noise,
+) -> Symptom | None:
+    """Report the values of the status that belong to the previous spec."""
+    if any(each.unready or each.problems or not each.example for each in (found, reference)):
+        return None
+    name = snapshots.place(found.example)
+    actual, expected, old = (snapshots.status(each.example) for each in (found, reference, before))
+    differences = [
+        Difference(name, path, expected.get(path), value)
+        for path, value in actual.items()
+        if old.get(path) == value != expected.get(path)
+        # A zero is as good as no value, and conditions are not usually removed.
+        and (path in expected or (value and not path.startswith("status.conditions.")))
+        and path not in noise.status
+        and not comparison.is_ignored(ignore, name, path)
+    ]
+    if not differences or found.claims != reference.claims or noise.compare(reference, found):
+        return None
+    return Symptom(ROUTE, "the status describes an earlier spec", (), differences, found.log)
+
+
+def after_input_edit(found: Snapshot, before: Snapshot, noise: Noise) -> Symptom | None:
+    """Compare the objects before and after the restart that follows an edit of an input."""
+    if not (differences := noise.compare(before, found)):
+        return None
+    title = "an edit of a referenced object takes effect only after a restart"
+    return Symptom(RESTARTED, title, (), differences, found.log)
+
+
 def after_restart(
     found: Snapshot, before: Snapshot, ignore: Sequence[IgnoreRule]
 ) -> Symptom | None:
@@ -222,6 +261,10 @@ def after_copy(step: Step, found: Snapshot, before: Snapshot, noise: Noise) -> S
         return Symptom(COLLISION, title, (), taken, found.log)
     if step.namespace != meta.namespace(first):  # The second object may lack its dependencies.
         return None
+    if len(step.name) >= LONG_NAME and (problems := _new_problems(found, before)):
+        refusals = [text for text in problems if " is invalid: " in text]
+        title = "the operator derives invalid objects from a long name"
+        return Symptom(UNHEALTHY, title, refusals, log=found.log) if refusals else None
     own, other = _children(found, meta.name(first)), _children(found, step.name)
     if other and (lacking := {obj["kind"] for obj in own} - {obj["kind"] for obj in other}):
         return Symptom(COLLISION, f"a second object gets no {_kinds(lacking)}", log=found.log)

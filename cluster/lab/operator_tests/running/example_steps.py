@@ -8,6 +8,7 @@ from cluster.lab.operator_tests.definition_file import (
     CHILD_ROLE,
     COPY,
     DELETE,
+    INPUT_ROLE,
     PATCH,
     RESTART,
     SET,
@@ -78,8 +79,14 @@ class ExampleSteps:
         # A check cannot hold for a spec that does not work, or before a repair.
         is_broken = snapshot.crash or (step.merge and (snapshot.unready or snapshot.problems))
         is_unrepaired = step.role == CHILD_ROLE and number < len(self._test.steps)
+        has_other_input = any(each.role == INPUT_ROLE for each in self._test.steps[:number])
         if snapshot.example and not (
-            rejection or is_broken or is_hidden or is_unrepaired or step.deletes_example
+            rejection
+            or is_broken
+            or has_other_input
+            or is_hidden
+            or is_unrepaired
+            or step.deletes_example
         ):
             failures = [*checks.failures(session, at_end=False)]
             if failures and session.settle(CLUSTER_TIMERS_S, request.patience_s):

@@ -55,6 +55,8 @@ spec:
               tags: {type: array, items: {type: string}}
               nodeSelector: {type: object, additionalProperties: {type: string}}
               cache: {type: object, properties: {enabled: {type: boolean}, port: {type: integer}}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: x}, data: {password: YQ==}}
 """
 TEST = """
 apiVersion: testing.raykube.dev/v1alpha1
@@ -86,7 +88,9 @@ class ModelRunner:
         taken, password, steps = [Snapshot()], secrets.token_urlsafe(), request.test.steps
         for number, step in enumerate(steps, 1):
             is_waited_for = request.quiet_s > 5 or (request.is_patient and number == len(steps))
-            if step.is_disturbance:
+            if self.bug == "reads once" and step.verb == "restart" and steps[1].name == "x":
+                taken.append(Snapshot(taken[-1].objects | {"Secret /copy": {}}))
+            elif step.is_disturbance:
                 taken.append(taken[-1])
             elif step.verb == "delete":
                 left = {"ConfigMap /a": {}} if self.bug == "orphans" else {}
@@ -120,6 +124,8 @@ class ModelRunner:
         )
         if self.bug == "leak":
             objects = before.objects | objects
+        if self.bug == "creates only" and "Service /a" in objects.keys() & before.objects:
+            objects["Service /a"] = before.objects["Service /a"]
         if self.bug == "merges":
             objects["ConfigMap /a"] = (
                 before.objects.get("ConfigMap /a", {}) | objects["ConfigMap /a"]
@@ -169,7 +175,7 @@ def test_a_correct_operator_passes_with_a_hint(model: ModelRunner, trait: str) -
     [
         ("crash", "crash", 1), ("leak", "leak", 2), ("merges", "route dependence", 2),
         ("stuck", "no recovery", 2), ("orphans", "incomplete deletion", 2),
-        ("needs events", "unobserved state", 3),
+        ("needs events", "unobserved state", 3), ("reads once", "restart", 3),
     ],
 )  # fmt: skip
 def test_a_bug_gives_one_minimal_finding_whose_file_passes_after_the_fix(
@@ -182,6 +188,11 @@ def test_a_bug_gives_one_minimal_finding_whose_file_passes_after_the_fix(
     assert [each["name"] for each in run(file=finding["file"])["findings"]] == [finding["name"]]
     model.bug = ""
     assert run(file=finding["file"])["verdict"] == "Passed"
+
+
+def test_the_objects_of_an_optional_feature_are_also_updated(model: ModelRunner) -> None:
+    model.bug = "creates only"
+    assert run("--field=spec.cache.port", "--limit=2")["verdict"] == "Found"
 
 
 def test_a_symptom_that_does_not_recur_is_undecided(model: ModelRunner) -> None:

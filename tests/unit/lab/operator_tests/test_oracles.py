@@ -1,0 +1,72 @@
+"""The oracles for statuses, pod settings and long names, each with its harmless look-alikes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from cluster.lab.operator_tests.campaigns import oracles, settings
+from cluster.lab.operator_tests.definition_file import Step
+from cluster.lab.operator_tests.snapshots import Snapshot
+from cluster.lab.results.health import Aspect, Problem
+
+SHOP = {"kind": "Shop", "metadata": {"name": "a"}}
+PRIORITY = {"priorityClassName": "high"}
+
+
+def with_status(status: dict[str, Any]) -> Snapshot:
+    return Snapshot(example=SHOP | {"status": status})
+
+
+@pytest.mark.parametrize(
+    ("kept", "fresh", "is_bug"),
+    [
+        ({"replicas": 1}, {"replicas": 2}, True),
+        ({"url": "x"}, {}, True),
+        ({"failures": 0}, {}, False),
+        ({"initialSize": 1}, {"initialSize": 2}, False),
+        ({"id": "c"}, {"id": "d"}, False),
+        ({"conditions": [{"type": "Scaled", "status": "True"}]}, {}, False),
+    ],
+)
+def test_a_status_follows_the_spec_unless_it_is_history_or_random(
+    kept: dict[str, Any], fresh: dict[str, Any], is_bug: bool
+) -> None:
+    noise, found = oracles.Noise(), with_status(kept)
+    noise.learn(with_status({"id": "a"}), with_status({"id": "b"}))
+    assert bool(oracles.stale_status((), found, with_status(fresh), found, noise)) == is_bug
+
+
+@pytest.mark.parametrize(
+    ("patch", "is_bug"),
+    [
+        (PRIORITY, True),
+        ({"web": PRIORITY}, True),
+        ({"backup": PRIORITY}, False),
+        ({"logLevel": "debug"}, False),
+        ({"nodeSelector": {"os": "linux"}}, False),
+        ({"podLabels": {"overridden": "x"}}, False),
+    ],
+)
+def test_a_pod_setting_must_change_a_component_that_has_pods(
+    patch: dict[str, Any], is_bug: bool
+) -> None:
+    spec = {"web": {"image": "web:1", "podLabels": {"a": "b"}}, "backup": {"image": "backup:1"}}
+    pod = {"spec.containers.web.image": "web:1", "spec.nodeSelector.os": "linux"}
+    same, step = (
+        Snapshot({"Pod /a": pod}, example={"spec": spec}),
+        Step("set", merge={"spec": patch}),
+    )
+    assert bool(settings.ignored(step, same, same, oracles.Noise())) == is_bug
+
+
+@pytest.mark.parametrize(
+    ("error", "is_bug"), [('Service "b" is invalid: too long', True), ("exceeded quota", False)]
+)
+def test_a_long_name_must_not_make_a_child_invalid(error: str, is_bug: bool) -> None:
+    found, step = (
+        Snapshot(problems=[Problem(Aspect.REFUSALS, "", error)]),
+        Step("copy", "", "b" * 63),
+    )
+    assert bool(oracles.after_copy(step, found, with_status({}), oracles.Noise())) == is_bug
