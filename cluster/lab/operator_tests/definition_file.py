@@ -22,12 +22,13 @@ from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 
 WAIT, SET, DELETE = "wait", "set", "delete"
-PATCH, COPY, RESTART = "patch", "copy", "restart"
+PATCH, COPY, RESTART, APPLY = "patch", "copy", "restart", "apply"
 EXAMPLE_ROLE, COPY_ROLE, CHILD_ROLE = "example", "copy", "child"
 INPUT_ROLE = "input"
 """The role of an installed object, such as a Secret that the example names."""
 NOT_INPUTS = ("apiVersion", "kind", "metadata", "status")
-"""The parts of the example that no step changes."""
+"""The parts of the example that no step changes, except for `TAGS`."""
+TAGS = ("labels", "annotations")
 
 
 @dataclass(frozen=True)
@@ -66,7 +67,7 @@ class Step:
 
     @property
     def told(self) -> str:
-        if self.verb == "apply":
+        if self.verb == APPLY:
             return f"apply {'manifests' if self.inline else self.source}"
         if self.verb == SET:
             change = json.dumps(self.merge, sort_keys=True, ensure_ascii=False)
@@ -204,13 +205,21 @@ def _validate_verbs(steps: Sequence[Step], *, has_example: bool) -> None:
         path = f"spec.steps[{number}]"
         if step.verb in (SET, COPY, RESTART) and not has_example:
             raise FieldError(path, f"{path}: {step.verb} needs spec.example")
-        if step.verb == SET and step.merge.keys() & NOT_INPUTS:
-            raise FieldError(path, f"{path}: set cannot change {', '.join(NOT_INPUTS)}")
-        if has_example and step.verb not in (
-            (SET, DELETE, PATCH, COPY, RESTART) if number else (SET,)
-        ):
-            text = "with spec.example, the first step must be set, and none apply, scale or wait"
+        if step.verb == SET and not _changes_only_inputs(step.merge):
+            text = f"set cannot change {', '.join(NOT_INPUTS)}, except labels and annotations"
             raise FieldError(path, f"{path}: {text}")
+        if has_example and step.verb not in (
+            (SET, DELETE, PATCH, COPY, RESTART, APPLY) if number else (SET,)
+        ):
+            text = "with spec.example, the first step must be set, and none scale or wait"
+            raise FieldError(path, f"{path}: {text}")
+
+
+def _changes_only_inputs(patch: Mapping[str, Any]) -> bool:
+    metadata = patch.get("metadata", {})
+    if not isinstance(metadata, dict) or (patch.keys() - {"metadata"}).intersection(NOT_INPUTS):
+        return False
+    return all(key in TAGS and isinstance(value, dict) for key, value in metadata.items())
 
 
 def _own(deployment: Object | None) -> list[IgnoreRule]:
@@ -232,7 +241,7 @@ def _documents() -> Documents:
 
 def _step(number: int, found: Object) -> Step:
     [(verb, what)] = found.items()
-    if verb == "apply":
+    if verb == APPLY:
         return Step(verb, source=what)
     if verb == SET:
         return Step(verb, merge=what)

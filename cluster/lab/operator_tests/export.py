@@ -14,6 +14,7 @@ from cluster.lab.operator_tests import snapshots
 from cluster.lab.operator_tests.campaigns.changes import patch_between
 from cluster.lab.operator_tests.comparison import Difference
 from cluster.lab.operator_tests.definition_file import (
+    APPLY,
     COPY,
     DELETE,
     INPUT_ROLE,
@@ -101,7 +102,7 @@ class _Script:
 
     def comparison(self, steps: Sequence[Step], plan: Plan | None) -> Iterator[str]:
         """Yield commands that set `found` and `expected`."""
-        if steps[-1].deletes_example or steps[-1].is_disturbance:
+        if steps[-1].deletes_example or (steps[-1].is_disturbance and steps[-1].verb != APPLY):
             undisturbed = max(
                 n
                 for n, step in enumerate(steps, 1)
@@ -115,7 +116,8 @@ class _Script:
         if plan:
             yield "ask 'Remove the fault.'"
         yield "\n# For comparison, start again with the final spec."
-        yield from (*self.perform(steps[-1:]), "expected=$(observe)")
+        specs = [step for step in steps if step.verb == SET] or steps
+        yield from (*self.perform(specs[-1:]), "expected=$(observe)")
 
     def cleanup(self) -> str:
         created, self._created, self._current = self._created, [], {}

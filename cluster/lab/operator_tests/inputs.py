@@ -14,6 +14,7 @@ from cluster.handle.commands import CommandFailed
 from cluster.handle.manifests import read_objects
 from cluster.lab.operator_tests import definition_file, installation
 from cluster.lab.operator_tests.definition_file import (
+    APPLY,
     CHILD_ROLE,
     COPY,
     COPY_ROLE,
@@ -90,6 +91,11 @@ def _with_example(test: OperatorTest, objects: Sequence[Object]) -> OperatorTest
             raise ValueError(f"the step `{step.told}` addresses another object than the example")
         elif is_own_kind and step.verb == PATCH:
             raise ValueError(f"the step `{step.told}` addresses the example; use set")
+        elif step.verb == APPLY:
+            objects = _read(step.source if step.inline else Path(test.directory, step.source))
+            if any(obj not in test.manifests for obj in objects):
+                raise ValueError(f"the step `{step.told}` can only restore objects of install")
+            steps.append(replace(step, role=INPUT_ROLE))
         elif (step.kind, step.namespace or "default", step.name) in map(_identity, test.manifests):
             steps.append(replace(step, role=INPUT_ROLE))
         else:

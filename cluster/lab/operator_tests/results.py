@@ -15,7 +15,7 @@ from typing import cast
 from actors import state_files
 from cluster.lab.operator_tests import export, inputs, plans
 from cluster.lab.operator_tests.comparison import Difference
-from cluster.lab.operator_tests.definition_file import SET, OperatorTest, Step
+from cluster.lab.operator_tests.definition_file import APPLY, SET, OperatorTest, Step
 from cluster.lab.operator_tests.plans import Plan
 from cluster.lab.operator_tests.result_types import (
     DifferenceRecord,
@@ -242,6 +242,8 @@ class Results:
 def _step_document(step: Step) -> Object:
     if step.verb == SET:
         return {SET: dict(step.merge)}
+    if step.verb == APPLY:
+        return {APPLY: step.source}
     fields = {"kind": step.kind, "name": step.name, "namespace": step.namespace}
     return {step.verb: {k: v for k, v in (fields | {"merge": dict(step.merge)}).items() if v}}
 

@@ -88,7 +88,8 @@ class Campaign:
             raise Impossible("no changes were tried, because the operator fails with the example")
         first = [recreation]
         if not generator.is_selective:
-            first += everyday.IDLE_RESTART, *everyday.second_objects(self._test, fresh)
+            first += everyday.IDLE_RESTART, everyday.TAGGING
+            first += everyday.second_objects(self._test, fresh)
             self._tries_drift = True
             self._basic.append(self._drift_cases(EXAMPLE))
         self._try_all(first)

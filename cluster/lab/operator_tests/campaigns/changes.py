@@ -23,7 +23,7 @@ from cluster.machinery.patch import merge_patch
 
 UNSCHEDULABLE = "make unschedulable"
 _SWITCHES = ("enabled", "enable")
-_PENALTIES = {"empty": 1, UNSCHEDULABLE: -1}
+_PENALTIES = {"empty": 1, "make malformed": 1, UNSCHEDULABLE: -1}
 _ENTRIES_MAX = 3
 """How many entries of each list or map in the example are changed."""
 
@@ -155,6 +155,8 @@ def _actions(field: _Field) -> Iterator[tuple[str, Iterable[Any]]]:
         yield "set", values.alternatives(name, schema, effective)
         if effective and kind != "string":
             yield "set", [effective - 1]
+        if kind == "string" and values.has_syntax(name, effective or ""):
+            yield "make malformed", [values.TEXT]
         yield "empty", [""] * bool(effective) if kind == "string" else [0]
 
 

@@ -6,6 +6,7 @@ This module does no I/O.
 from __future__ import annotations
 
 import base64
+import json
 import re
 from collections.abc import Collection, Iterator
 from typing import Any
@@ -16,6 +17,7 @@ from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case, deletion
 from cluster.lab.operator_tests.campaigns.changes import patch_between
 from cluster.lab.operator_tests.campaigns.oracles import LONG_NAME, Noise
 from cluster.lab.operator_tests.definition_file import (
+    APPLY,
     CHILD_ROLE,
     COPY,
     COPY_ROLE,
@@ -24,6 +26,8 @@ from cluster.lab.operator_tests.definition_file import (
     NOT_INPUTS,
     PATCH,
     RESTART,
+    SET,
+    TAGS,
     OperatorTest,
     Step,
 )
@@ -33,6 +37,8 @@ from cluster.machinery.meta import Object
 
 RESTART_STEP = Step(RESTART)
 IDLE_RESTART = Case("restart the idle operator", [EXAMPLE, RESTART_STEP])
+_TAGS = {field: {values.KEY: values.TEXT} for field in TAGS}
+TAGGING = Case("label and annotate the example", [EXAMPLE, Step(SET, merge={"metadata": _TAGS})])
 _NOT_RECREATED = ("Job", CLAIM, "PersistentVolume", "Namespace", "ControllerRevision")
 _RARELY_WATCHED = ("Secret", "ServiceAccount", "Role", "RoleBinding")
 """Watching these kinds needs broad permissions, so a repair may wait for the next reconcile."""
@@ -70,7 +76,7 @@ def _renamed(
 
 
 def inputs(test: OperatorTest) -> Iterator[Case]:
-    """Yield cases that edit or delete the installed ConfigMaps and Secrets that the spec names."""
+    """Yield cases that edit, delete or delay the ConfigMaps and Secrets that the spec names."""
     named = [value for _, value in snapshots.leaves(test.example.get("spec"))]
     for obj in test.manifests:
         if obj["kind"] not in ("ConfigMap", "Secret") or meta.name(obj) not in named:
@@ -81,8 +87,12 @@ def inputs(test: OperatorTest) -> Iterator[Case]:
             edit = Step(PATCH, *address, merge=patch, role=INPUT_ROLE)
             yield Case(f"input: edit {title}", [EXAMPLE, edit, RESTART_STEP])
         # The deletion of a namespace or a release removes objects in any order.
-        steps = [EXAMPLE, Step(DELETE, *address, role=INPUT_ROLE), deletion(test.example)]
+        delete = Step(DELETE, *address, role=INPUT_ROLE)
+        steps = [EXAMPLE, delete, deletion(test.example)]
         yield Case(f"input: delete {title}, and then the example", steps)
+        restore = Step(APPLY, source=json.dumps(obj), role=INPUT_ROLE)
+        steps = [EXAMPLE, deletion(test.example), delete, EXAMPLE, restore]
+        yield Case(f"input: create {title} after the example", steps)
 
 
 def _input_edit(obj: Object) -> Object:

@@ -10,11 +10,13 @@ from cluster.lab.operator_tests.campaigns import oracles, settings
 from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
 from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE
 from cluster.lab.operator_tests.definition_file import (
+    APPLY,
     CHILD_ROLE,
     COPY_ROLE,
     DELETE,
     INPUT_ROLE,
     RESTART,
+    SET,
     Step,
 )
 from cluster.lab.operator_tests.good_runs import Outcome
@@ -125,11 +127,18 @@ class Examiner:
             reference = self.fresh(EXAMPLE)
             if number == 1:
                 symptom = oracles.unhealthy(found, step)
+                symptom = symptom or oracles.false_readiness(self._request.test.ignore, found)
                 symptom = symptom or settings.ignored(step, found, reference, self.noise)
                 if symptom:
                     yield number, symptom
                 continue
-            if step.is_disturbance:
+            inputs = [each.verb for each in case.steps[:number] if each.role == INPUT_ROLE]
+            if step.verb == SET and inputs and inputs[-1] != APPLY:
+                continue  # No new cluster has these inputs.
+            if step.verb == APPLY:
+                spec = [each for each in case.steps[:number] if each.verb == SET][-1]
+                symptom = oracles.after_late_input(found, self.fresh(spec), self.noise)
+            elif step.is_disturbance:
                 symptom = self._after_disturbance(case.steps, run.snapshots[:number])
             elif step.verb == DELETE:
                 symptom = oracles.after_deletion(found, reference)

@@ -27,6 +27,10 @@ RECOVERY, DELETION, CHECK = "no recovery", "incomplete deletion", "failed check"
 UNHEALTHY, DRIFT, RESTARTED, COLLISION = "unhealthy", "drift", "restart", "collision"
 _DENIED = re.compile(r'is forbidden: [Uu]ser "')
 """Matches RBAC's denials. Admission and quotas use the same status code."""
+_READY = re.compile(
+    r"status\.((conditions\.)?(ready|available)=true|(phase|state)=(ready|available|healthy))",
+    re.IGNORECASE,
+)
 _AREAS_MAX = 2
 LONG_NAME = 63
 """The longest name that fits into a label, and to which Helm charts truncate names."""
@@ -137,6 +141,26 @@ def unhealthy(found: Snapshot, change: Step) -> Symptom | None:
     return None
 
 
+def false_readiness(ignore: Sequence[IgnoreRule], found: Snapshot) -> Symptom | None:
+    """Report a new object that claims to be ready, although none of its pods has ever been."""
+    claims = [
+        f"{path} is {value}"
+        for path, value in snapshots.status(found.example).items()
+        if _READY.fullmatch(f"{path}={value}")
+        and not comparison.is_ignored(ignore, snapshots.place(found.example), path)
+    ]
+    if not (claims and found.unready) or any(map(_has_ready_pods, found.manifests)):
+        return None
+    details = [*claims, *(f"{name} is not ready" for name in sorted(found.unready))]
+    return Symptom(UNHEALTHY, "the status is ready although no pod is", details, log=found.log)
+
+
+def _has_ready_pods(obj: Object) -> bool:
+    status = snapshots.status(obj)
+    counts = status.get("status.readyReplicas"), status.get("status.numberReady")
+    return any(counts) or status.get("status.conditions.Ready") == "True"
+
+
 def with_caveat(symptom: Symptom, found: Snapshot, reference: Snapshot | None = None) -> Symptom:
     """Mark a symptom that may depend on a response which no pod of a test gives.
 
@@ -209,6 +233,12 @@ def after_input_edit(found: Snapshot, before: Snapshot, noise: Noise) -> Symptom
         return None
     title = "an edit of a referenced object takes effect only after a restart"
     return Symptom(RESTARTED, title, (), differences, found.log)
+
+
+def after_late_input(found: Snapshot, reference: Snapshot, noise: Noise) -> Symptom | None:
+    symptom = after_change(found, reference, reference, noise) if found.exists else None
+    title = "the operator does not continue when a referenced object appears"
+    return symptom and replace(symptom, oracle=RECOVERY, title=title)
 
 
 def after_restart(

@@ -136,6 +136,11 @@ def alternatives(name: str, schema: Object, current: Any = None) -> Iterator[Any
             yield from _strings(name, schema, current or "")
 
 
+def has_syntax(name: str, current: str) -> bool:
+    """Return whether an operator is likely to parse a string, such as a version or a quantity."""
+    return bool(next(_strings(name, {}, current)) not in (TEXT, f"{current}-b"))
+
+
 def _strings(name: str, schema: Object, current: str) -> Iterator[Any]:
     if amount := _AMOUNT.fullmatch(current):
         yield f"{int(amount[1]) * 2 or 1}{amount[2] or ''}"

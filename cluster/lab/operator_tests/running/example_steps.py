@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 from cluster.lab.operator_tests.definition_file import (
+    APPLY,
     CHILD_ROLE,
     COPY,
     DELETE,
@@ -12,6 +14,7 @@ from cluster.lab.operator_tests.definition_file import (
     PATCH,
     RESTART,
     SET,
+    TAGS,
     Step,
 )
 from cluster.lab.operator_tests.good_runs import Outcome
@@ -20,11 +23,12 @@ from cluster.lab.operator_tests.request import Impossible
 from cluster.lab.operator_tests.running import checks
 from cluster.lab.operator_tests.running.local_operator import ensure
 from cluster.lab.operator_tests.running.observer import Observer
-from cluster.lab.operator_tests.running.session import Session
+from cluster.lab.operator_tests.running.session import RETRY_S, Session
 from cluster.lab.operator_tests.snapshots import Snapshot
 from cluster.lab.results import health
 from cluster.lab.results.health import Aspect
 from cluster.machinery import meta
+from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 from cluster.machinery.status import ApiError
 
@@ -38,6 +42,7 @@ class ExampleSteps:
     def __init__(self, session: Session, observer: Observer) -> None:
         self._session, self._kube, self._test = session, session.kube, session.request.test
         self._observer, self._deleted_uid = observer, ""
+        self._metadata = Object()
 
     def play(self) -> Outcome:
         session, taken, doubt = self._session, list[Snapshot](), ""
@@ -111,6 +116,8 @@ class ExampleSteps:
             before = writes.total()
             session.until(lambda: writes.total() > before and health.is_ready(observer.example()))
             snapshot = self._settle(request.quiet_s)
+        if is_patient and step.verb == APPLY:  # The operator may poll for a missing input.
+            session.until(lambda: health.is_ready(observer.example()), RETRY_S)
         if is_patient and not snapshot.churning:
             snapshot = self._settle(max(request.quiet_s, request.patience_s))
             if name := session.activity.spinning():
@@ -139,7 +146,9 @@ class ExampleSteps:
     def _request(self, step: Step) -> None:
         kube, example = self._kube, merge_patch.apply(self._test.example, step.merge)
         if step.verb == SET:
-            kube.replace(example)
+            self._set(example)
+        elif step.verb == APPLY:
+            kube.apply(step.source if step.inline else Path(self._test.directory, step.source))
         elif step.verb == RESTART:
             self._session.kill()
             self._session.start()
@@ -153,6 +162,16 @@ class ExampleSteps:
         elif obj := self._observer.example():
             kube.delete(meta.name(self._test.definition), meta.name(obj), meta.namespace(obj))
             self._deleted_uid = obj["metadata"]["uid"]
+
+    def _set(self, example: Object) -> None:
+        """Replace the example, including the labels and annotations of the previous step."""
+        metadata = dict(example["metadata"])
+        for field in TAGS:
+            removed = self._metadata.get(field, {}).keys() - metadata.get(field, {})
+            if removed and self._observer.example():
+                metadata[field] = metadata.get(field, {}) | dict.fromkeys(removed)
+        self._kube.replace(example | {"metadata": metadata})
+        self._metadata = example["metadata"]
 
     def _settle(self, quiet_s: float) -> Snapshot:
         session, limit_s = self._session, 3 * self._session.request.patience_s

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from cluster.lab.operator_tests import comparison
-from cluster.lab.operator_tests.definition_file import WAIT, Step, condition
+from cluster.lab.operator_tests.definition_file import APPLY, WAIT, Step, condition
 from cluster.lab.operator_tests.good_runs import Outcome
 from cluster.lab.operator_tests.request import Request
 from cluster.lab.operator_tests.running import checks, environments
@@ -75,7 +75,7 @@ def _perform(session: Session, number: int, step: Step) -> str:
         return f"did not come true: {step.told}"
     disturbance.before(number)
     try:
-        if step.verb == "apply":
+        if step.verb == APPLY:
             directory = session.request.test.directory
             kube.apply(step.source if step.inline else Path(directory, step.source))
         elif step.verb == "delete":

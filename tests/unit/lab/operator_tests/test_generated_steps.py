@@ -90,6 +90,13 @@ class ModelRunner:
             is_waited_for = request.quiet_s > 5 or (request.is_patient and number == len(steps))
             if self.bug == "reads once" and step.verb == "restart" and steps[1].name == "x":
                 taken.append(Snapshot(taken[-1].objects | {"Secret /copy": {}}))
+            elif (
+                self.bug == "gives up"
+                and step.verb == "set"
+                and steps[number - 2].name == "x"
+                and number > 1
+            ):
+                taken.append(Snapshot())
             elif step.is_disturbance:
                 taken.append(taken[-1])
             elif step.verb == "delete":
@@ -176,6 +183,7 @@ def test_a_correct_operator_passes_with_a_hint(model: ModelRunner, trait: str) -
         ("crash", "crash", 1), ("leak", "leak", 2), ("merges", "route dependence", 2),
         ("stuck", "no recovery", 2), ("orphans", "incomplete deletion", 2),
         ("needs events", "unobserved state", 3), ("reads once", "restart", 3),
+        ("gives up", "no recovery", 4),
     ],
 )  # fmt: skip
 def test_a_bug_gives_one_minimal_finding_whose_file_passes_after_the_fix(
@@ -304,6 +312,8 @@ def test_reports_keep_the_operators_text_as_text(model: ModelRunner) -> None:
         (TEST.replace("Shop", "Ship"), "-j1", "no CustomResourceDefinition"),
         (TEST + "  steps: [{set: {spec: {tgas: []}}}]", "-j1", 'unknown field "spec.tgas"'),
         (TEST + "  steps: [{set: {}}, {delete: {kind: shop, name: b}}]", "-j1", "another object"),
+        (TEST + "  steps: [{set: {metadata: {name: b}}}]", "-j1", "except labels"),
+        (TEST + "  steps: [{set: {}}, {apply: test.yaml}]", "-j1", "can only restore"),
     ],
     ids=lambda value: value[-20:],
 )

@@ -70,3 +70,23 @@ def test_a_long_name_must_not_make_a_child_invalid(error: str, is_bug: bool) -> 
         Step("copy", "", "b" * 63),
     )
     assert bool(oracles.after_copy(step, found, with_status({}), oracles.Noise())) == is_bug
+
+
+@pytest.mark.parametrize(
+    ("status", "ready_pods", "is_bug"),
+    [
+        ({"conditions": [{"type": "Available", "status": "True"}]}, 0, True),
+        ({"conditions": [{"type": "Reconciled", "status": "True"}]}, 0, False),
+        ({"phase": "Ready"}, 0, True),
+        ({"phase": "Ready"}, 1, False),
+    ],
+)
+def test_a_ready_status_needs_a_ready_pod(
+    status: dict[str, Any], ready_pods: int, is_bug: bool
+) -> None:
+    found = Snapshot(
+        unready=frozenset(["Deployment /a"]),
+        manifests=[{"status": {"readyReplicas": ready_pods}}],
+        example=SHOP | {"status": status},
+    )
+    assert bool(oracles.false_readiness((), found)) == is_bug
