@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import io
+from collections.abc import Callable
+from functools import lru_cache
 from typing import Any
 
 import yaml
@@ -18,6 +20,8 @@ MAX_EXPANSION, FREE_NODES = 100, 1000
 MAX_TAG_DIRECTIVES = 1000
 """libyaml compares each %TAG directive with all earlier ones in a single call."""
 _OPENERS = (b"[", b"{", b"-", b":", b"?")
+_MAPPING_START = yaml.MappingStartEvent(None, None, True, flow_style=False)
+_MAPPING_END = yaml.MappingEndEvent()
 
 
 def decode(body: bytes) -> dict[str, Any]:
@@ -161,28 +165,35 @@ def encode(obj: Any, *, sort_keys: bool = True) -> bytes:
     """
     text = io.StringIO()
     dumper = Dumper(text)
+
+    @lru_cache(maxsize=4096, typed=True)  # The items of a list repeat most keys and many values.
+    def scalar(value: Any) -> yaml.ScalarEvent:
+        node = dumper.represent_data(value)
+        plain = node.tag == dumper.resolve(yaml.ScalarNode, node.value, (True, False))
+        implicit = plain, node.tag == dumper.DEFAULT_SCALAR_TAG
+        return yaml.ScalarEvent(None, node.tag, implicit, node.value, style=node.style)
+
     dumper.open()
     dumper.emit(yaml.DocumentStartEvent())
-    _emit(dumper, obj, sort_keys)
+    _emit(dumper, obj, scalar, sort_keys)
     dumper.emit(yaml.DocumentEndEvent())
     dumper.close()
     return text.getvalue().encode()
 
 
-def _emit(dumper: Dumper, value: Any, sort_keys: bool) -> None:
+def _emit(
+    dumper: Dumper, value: Any, scalar: Callable[[Any], yaml.ScalarEvent], sort_keys: bool
+) -> None:
     if isinstance(value, dict):
-        dumper.emit(yaml.MappingStartEvent(None, None, True, flow_style=False))
+        dumper.emit(_MAPPING_START)
         for key in sorted(value, key=str) if sort_keys else value:
-            _emit(dumper, key, sort_keys)
-            _emit(dumper, value[key], sort_keys)
-        dumper.emit(yaml.MappingEndEvent())
+            dumper.emit(scalar(key))
+            _emit(dumper, value[key], scalar, sort_keys)
+        dumper.emit(_MAPPING_END)
     elif isinstance(value, list | tuple):
         dumper.emit(yaml.SequenceStartEvent(None, None, True, flow_style=False))
         for item in value:
-            _emit(dumper, item, sort_keys)
+            _emit(dumper, item, scalar, sort_keys)
         dumper.emit(yaml.SequenceEndEvent())
     else:
-        node = dumper.represent_data(value)
-        plain = node.tag == dumper.resolve(yaml.ScalarNode, node.value, (True, False))
-        implicit = plain, node.tag == dumper.DEFAULT_SCALAR_TAG
-        dumper.emit(yaml.ScalarEvent(None, node.tag, implicit, node.value, style=node.style))
+        dumper.emit(scalar(value))
