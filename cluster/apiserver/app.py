@@ -449,8 +449,9 @@ def _shortened(texts: Sequence[str]) -> Iterator[str]:
 
 
 def _quoted(text: str) -> str:
-    printable = "".join(c if c.isprintable() else " " for c in text)
-    return printable.replace("\\", "\\\\").replace('"', '\\"')
+    if not text.isprintable():
+        text = "".join(c if c.isprintable() else " " for c in text)
+    return text.replace("\\", "\\\\").replace('"', '\\"')
 
 
 def _fenced(served: ServedResource, request: Request) -> ServedResource:

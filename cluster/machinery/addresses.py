@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import socket
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -17,8 +18,10 @@ _ZEROS = re.compile(r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])")
 def parse(text: str) -> Address | None:
     """Parse an IP address. Returns None if the text is not a valid address."""
     try:
-        return None if "%" in text else ipaddress.ip_address(text)
-    except ValueError:
+        if ":" not in text:  # The C library is as strict, and several times as fast.
+            return ipaddress.IPv4Address(socket.inet_pton(socket.AF_INET, text))
+        return None if "%" in text else ipaddress.IPv6Address(text)
+    except (OSError, ValueError):
         return None
 
 

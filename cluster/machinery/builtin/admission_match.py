@@ -5,6 +5,7 @@ from __future__ import annotations
 from cluster.machinery.defaulting.values import default_unset, items
 from cluster.machinery.validators import formats, selectors
 from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 
 def default_selectors(obj: Object) -> None:
@@ -110,9 +111,9 @@ def _resources(found: list[str], path: str, errors: ErrorList) -> None:
 
 
 def _names(names: list[str], path: str, errors: ErrorList) -> None:
-    for at, name in enumerate(names):
+    for at, name, is_repeat in with_repeats(names):
         errors.all_invalid(f"{path}[{at}]", name, formats.path_segment(name))
-        if name in names[:at]:
+        if is_repeat:
             errors.duplicate(f"{path}[{at}]", name)
 
 

@@ -16,6 +16,7 @@ from cluster.machinery.status import Cause
 from cluster.machinery.strategy import Strategy, keep
 from cluster.machinery.validators import formats
 from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 # --- rules ---
 
@@ -41,10 +42,10 @@ def validate(obj: Object, errors: ErrorList) -> None:
     usages = spec.get("usages") or []
     if not usages:
         errors.required("spec.usages")
-    for at, usage in enumerate(usages):
+    for at, usage, is_repeat in with_repeats(usages):
         if usage not in _USAGES:
             errors.not_supported(f"spec.usages[{at}]", usage, sorted(_USAGES))
-        if usage in usages[:at]:
+        if is_repeat:
             errors.duplicate(f"spec.usages[{at}]", usage)
     _signer(spec.get("signerName") or "", errors)
     seconds = spec.get("expirationSeconds")
@@ -124,14 +125,13 @@ def _certificate(text: str, errors: ErrorList) -> None:
 
 
 def _conditions(conditions: list[Object], errors: ErrorList) -> None:
-    types: list[str] = []
-    for at, condition in enumerate(conditions):
-        path, type_ = f"status.conditions[{at}]", condition.get("type") or ""
+    types = [condition.get("type") or "" for condition in conditions]
+    for at, type_, is_repeat in with_repeats(types):
+        path, condition = f"status.conditions[{at}]", conditions[at]
         if not type_:
             errors.required(f"{path}.type")
-        if type_ in types:
+        if is_repeat:
             errors.duplicate(f"{path}.type", type_)
-        types.append(type_)
         status = condition.get("status")
         if not status:
             errors.required(f"{path}.status")

@@ -9,6 +9,7 @@ from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ReturnedWhenDeleted, versioned
 from cluster.machinery.validators import formats
 from cluster.machinery.validators.field import IMMUTABLE, ErrorList, Object, spec_of
+from cluster.machinery.validators.lists import with_repeats
 from cluster.machinery.validators.volume_sources import driver_name
 
 MAX_NODE_ID = 256
@@ -38,10 +39,10 @@ def _node_id(value: str, path: str, errors: ErrorList) -> None:
 
 def _topology(keys: list[str], path: str, errors: ErrorList) -> None:
     """Validate the topology keys. Like upstream's, the error paths have no index."""
-    for at, key in enumerate(keys):
+    for _, key, is_repeat in with_repeats(keys):
         if not key:
             errors.required(path)
-        if key in keys[:at]:
+        if is_repeat:
             errors.duplicate(path, key)
         errors.all_invalid(path, key, formats.qualified_name(key))
 

@@ -14,6 +14,7 @@ from cluster.machinery.strategy import WholeObject
 from cluster.machinery.validators import domains, formats, metadata
 from cluster.machinery.validators.containers import PROTOCOLS
 from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 # --- defaults ---
 
@@ -88,9 +89,9 @@ def _hints(hints: Object, path: str, errors: ErrorList) -> None:
         if len(found) > MAX_HINTS:
             errors.too_many(f"{path}.{name}", len(found), MAX_HINTS)
             return
-        for at, value in enumerate(found):
+        for at, value, is_repeat in with_repeats(found):
             place = f"{path}.{name}[{at}].name"
-            if value in found[:at]:
+            if is_repeat:
                 errors.duplicate(place, value)
             errors.all_invalid(place, value, check(value))
 

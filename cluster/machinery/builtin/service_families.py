@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from cluster.machinery import ip_families
 from cluster.machinery.validators import formats
 from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 HEADLESS = "None"
 SINGLE, PREFER, REQUIRE = "SingleStack", "PreferDualStack", "RequireDualStack"
@@ -33,10 +34,10 @@ def is_headless(spec: Object) -> bool:
 
 def check(spec: Object, errors: ErrorList) -> None:
     families, policy = spec.get("ipFamilies") or [], spec.get("ipFamilyPolicy")
-    for at, family in enumerate(families):
+    for at, family, is_repeat in with_repeats(families):
         if family not in ip_families.BOTH:
             errors.not_supported(f"{_FAMILIES}[{at}]", family, ip_families.BOTH)
-        if family in families[:at]:
+        if is_repeat:
             errors.duplicate(f"{_FAMILIES}[{at}]", family)
     if policy is not None and policy not in _POLICIES:
         errors.not_supported(_POLICY, policy, _POLICIES)

@@ -9,6 +9,7 @@ from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ReturnedWhenDeleted
 from cluster.machinery.validators import class_parameters, formats, metadata
 from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 
 def apply_defaults(obj: Object) -> None:
@@ -53,8 +54,8 @@ def _expression(entry: Object, path: str, errors: ErrorList) -> None:
     key, values = entry.get("key") or "", entry.get("values") or []
     if not values:
         errors.required(f"{path}.values")
-    for at, value in enumerate(values):
-        if value in values[:at]:
+    for at, value, is_repeat in with_repeats(values):
+        if is_repeat:
             errors.duplicate(f"{path}.values[{at}]", value)
     errors.all_invalid(f"{path}.key", key, formats.qualified_name(key))
 

@@ -13,6 +13,7 @@ from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly, versioned
 from cluster.machinery.validators import formats, selectors
 from cluster.machinery.validators.field import ErrorList, Object, spec_of
+from cluster.machinery.validators.lists import with_repeats
 
 
 def apply_defaults(obj: Object) -> None:
@@ -31,10 +32,10 @@ def validate(obj: Object, errors: ErrorList) -> None:
     actions = spec.get("validationActions") or []
     if not actions:
         errors.required("spec.validationActions", "at least one validation action is required")
-    for at, action in enumerate(actions):
+    for at, action, is_repeat in with_repeats(actions):
         if action not in _ACTIONS:
             errors.not_supported(f"spec.validationActions[{at}]", action, _ACTIONS)
-        if action in actions[:at]:
+        if is_repeat:
             errors.duplicate(f"spec.validationActions[{at}]", action)
     if {"Deny", "Warn"} <= set(actions):
         text = (

@@ -21,6 +21,7 @@ from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import WholeObject, versioned
 from cluster.machinery.validators import domains, formats, webhook_clients
 from cluster.machinery.validators.field import ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 # --- defaults ---
 
@@ -74,8 +75,8 @@ def _reviews(versions: list[str], path: str, errors: ErrorList) -> None:
         errors.required(path, f"must specify one of {known}")
     elif not set(versions) & set(_REVIEWS):
         errors.invalid(path, versions, f"must include at least one of {known}")
-    for at, version in enumerate(versions):
-        if version in versions[:at]:
+    for at, version, is_repeat in with_repeats(versions):
+        if is_repeat:
             errors.invalid(f"{path}[{at}]", version, "duplicate version")
         else:
             errors.all_invalid(f"{path}[{at}]", version, formats.label_1035(version))

@@ -12,6 +12,7 @@ from cluster.machinery.structural import default_values as defaults
 from cluster.machinery.structural import parse, rule_schemas, rules
 from cluster.machinery.validators import formats, webhook_clients
 from cluster.machinery.validators.field import IMMUTABLE, ErrorList
+from cluster.machinery.validators.lists import with_repeats
 
 SCOPES = ("Cluster", "Namespaced")
 COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
@@ -340,13 +341,12 @@ def validate_stored(crd: Object, errors: ErrorList) -> None:
     if not stored:
         errors.invalid("status.storedVersions", stored, "must have at least one stored version")
         return
-    for at, version in enumerate(versions):
-        is_stored = version.get("name") in stored and version.get("name") not in known[:at]
-        if version.get("storage") and not is_stored:
-            text = f"must have the storage version {version.get('name')}"
-            errors.invalid("status.storedVersions", stored, text)
+    common = set(known) & set(stored)
+    for at, name, is_repeat in with_repeats(known):
+        if versions[at].get("storage") and (is_repeat or name not in common):
+            errors.invalid("status.storedVersions", stored, f"must have the storage version {name}")
     for at, name in enumerate(stored):
-        if name not in known:
+        if name not in common:
             text = (
                 f"missing from spec.versions; {name} was previously a storage version, and must "
                 "remain in spec.versions until a storage migration ensures no data remains "

@@ -11,7 +11,7 @@ from cluster.machinery import device_expressions
 from cluster.machinery.cel.estimate import estimate
 from cluster.machinery.validators import formats
 from cluster.machinery.validators.field import ErrorList, Object
-from cluster.machinery.validators.lists import within
+from cluster.machinery.validators.lists import with_repeats, within
 from cluster.machinery.validators.volume_sources import driver_name
 
 EFFECTS = ("NoExecute", "NoSchedule", "None")
@@ -145,11 +145,12 @@ def binding_conditions(device: Object, path: str, errors: ErrorList) -> None:
     for name, found in (("bindingConditions", good), ("bindingFailureConditions", bad)):
         for own, condition in within(found, _MAX_CONDITIONS, f"{path}.{name}", errors):
             errors.all_invalid(own, condition, formats.qualified_name(condition))
-        for at, condition in enumerate(found):
-            if condition in found[:at]:
+        for at, condition, is_repeat in with_repeats(found):
+            if is_repeat:
                 errors.duplicate(f"{path}.{name}[{at}]", condition)
+    overlap = set(good) & set(bad)
     for at, condition in enumerate(bad):
-        if condition in good:
+        if condition in overlap:
             text = "bindingFailureConditions must not overlap with bindingConditions"
             errors.invalid(f"{path}.bindingFailureConditions[{at}]", condition, text)
     if bool(good) != bool(bad):

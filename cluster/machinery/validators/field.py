@@ -67,7 +67,8 @@ class ErrorList(list[Cause]):
 
     def invalid(self, path: str, value: Any, detail: str) -> None:
         """Report an invalid value."""
-        self._add("FieldValueInvalid", f"Invalid value: {shown(value)}", path, detail)
+        # The value can be a whole list, with one error for each of its items.
+        self.append_invalid(path, shown(value) if len(self) < MAX_RECORDED else "", detail)
 
     def append_invalid(self, path: str, shown_value: str, detail: str) -> None:
         """Report an invalid value that is already formatted as text."""

@@ -223,7 +223,7 @@ def ip_address(value: str) -> list[str]:
 
 def endpoint_ip(value: str) -> list[str]:
     """Check an endpoint's address. Loopback is allowed, because raykube's pods can use it."""
-    parsed = addresses.parse(addresses.without_zeros(value))
+    parsed = addresses.parse(value) or addresses.parse(addresses.without_zeros(value))
     if parsed is None:
         return ["must be a valid IP address"]
     if parsed.is_unspecified:

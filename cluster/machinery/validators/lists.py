@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from cluster.machinery.validators.field import ErrorList
@@ -39,6 +39,14 @@ def distinct(
         if key(item) in seen:
             errors.duplicate(own, (shown or key)(item))
         seen.add(key(item))
+
+
+def with_repeats(values: Iterable[Item]) -> Iterator[tuple[int, Item, bool]]:
+    """Yield each value's index, the value, and whether an earlier value equals it."""
+    seen: set[Item] = set()
+    for at, value in enumerate(values):
+        yield at, value, value in seen
+        seen.add(value)
 
 
 def name_of(item: dict[str, Any]) -> str:

@@ -11,6 +11,7 @@ from cluster.machinery import json_errors, quantity
 from cluster.machinery.extended_resources import is_extended
 from cluster.machinery.validators import formats
 from cluster.machinery.validators.field import NOT_NEGATIVE, ErrorList, Object
+from cluster.machinery.validators.lists import with_repeats
 
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
@@ -149,6 +150,6 @@ def _features(features: list[str], path: str, errors: ErrorList) -> None:
 
 def validate_addresses(addresses: list[Object], errors: ErrorList) -> None:
     """Reject duplicate addresses."""
-    for at, address in enumerate(addresses):
-        if address in addresses[:at]:
-            errors.duplicate(f"status.addresses[{at}]", address)
+    for at, _, is_repeat in with_repeats(frozenset(address.items()) for address in addresses):
+        if is_repeat:
+            errors.duplicate(f"status.addresses[{at}]", addresses[at])

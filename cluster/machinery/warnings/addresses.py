@@ -9,11 +9,13 @@ from cluster.machinery.warnings.found import WarningList
 
 def address(value: str, path: str, found: WarningList) -> None:
     """Warn about an IPv6 address that is not in canonical form."""
+    if ":" not in value:
+        return
     try:
-        parsed = ipaddress.ip_address(value)
+        parsed = ipaddress.IPv6Address(value)
     except ValueError:  # some fields are not validated as addresses
         return
-    if isinstance(parsed, ipaddress.IPv6Address) and str(parsed) != value:
+    if str(parsed) != value:
         text = f'IPv6 address "{value}" should be in RFC 5952 canonical format ("{parsed}")'
         found.add(path, text)
 

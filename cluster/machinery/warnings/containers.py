@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+
 from cluster.machinery.validators.field import containers_of, shown
 from cluster.machinery.warnings.found import Object, WarningList
 
@@ -33,18 +35,37 @@ def _hidden(variables: list[Object], path: str, found: WarningList) -> None:
         seen.add(name)
 
 
+class _Definitions:
+    """The definitions of one container port, by their number in the pod."""
+
+    def __init__(self) -> None:
+        self._by_host_port: dict[int, dict[str, list[int]]] = {}
+
+    def add(self, number: int, port: Object) -> list[int]:
+        """Add a definition, and return the earlier ones that conflict with it, in order."""
+        host_port, ip = port.get("hostPort") or 0, port.get("hostIP") or ""
+        by_ip = self._by_host_port.setdefault(host_port, {})
+        if host_port:
+            groups = [*self._by_host_port.get(0, {}).values()]
+            groups += [by_ip.get(ip, []), by_ip.get("", [])] if ip else by_ip.values()
+        else:
+            groups = [group for each in self._by_host_port.values() for group in each.values()]
+        conflicts = sorted(other for group in groups for other in group)
+        by_ip.setdefault(ip, []).append(number)
+        return conflicts
+
+
 def _ports(ports: list[tuple[str, Object]], found: WarningList) -> None:
-    taken: dict[tuple[int, str], list[tuple[str, Object]]] = {}
+    taken: dict[tuple[int, str], _Definitions] = defaultdict(_Definitions)
     names: dict[str, str] = {}
-    for path, port in ports:
+    for number, (path, port) in enumerate(ports):
+        if found.is_full:
+            return
         if port.get("hostIP") and not port.get("hostPort"):
             found.add(path, f"hostIP set without hostPort: {_as_go(port)}")
-        others = taken.setdefault((port["containerPort"], port.get("protocol") or "TCP"), [])
-        for other, its in others:
-            clash = _clash(port, its)
-            if clash:
-                found.add(path, f"{clash} port definition with {other}")
-        others.append((path, port))
+        for other in taken[port["containerPort"], port.get("protocol") or "TCP"].add(number, port):
+            other_path, other_port = ports[other]
+            found.add(path, f"{_clash(port, other_port)} port definition with {other_path}")
     for path, port in ports:
         name = port.get("name")
         if name and names.setdefault(name, path) != path:
@@ -68,4 +89,4 @@ def _clash(port: Object, other: Object) -> str:
         return "duplicate"
     if not number or not its_number:
         return "overlapping"
-    return "dangerously ambiguous" if number == its_number and not (ip and its_ip) else ""
+    return "dangerously ambiguous"

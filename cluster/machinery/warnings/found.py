@@ -15,9 +15,13 @@ MAX_WARNINGS = 256
 class WarningList(list[str]):
     """A bounded list of warning messages."""
 
+    @property
+    def is_full(self) -> bool:
+        return len(self) >= MAX_WARNINGS
+
     def add(self, path: str, text: str) -> None:
         """Add a warning about one field."""
-        if len(self) < MAX_WARNINGS:
+        if not self.is_full:
             self.append(f"{path}: {text}")
 
     def fraction(self, amounts: Object | None, name: str, path: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 
 from cluster.machinery import token_volume
@@ -38,7 +39,9 @@ def validate(volumes: list[Object], path: str, found: WarningList) -> None:
                 found.append(f'volume "{name}" (Projected) has no sources provided')
         for kind, files in _files(volume):
             for text in _overlaps(files):
-                found.append(f'volume "{name}" ({kind}): overlapping paths: {text}')
+                if found.is_full:
+                    return
+                found.add(f'volume "{name}" ({kind})', f"overlapping paths: {text}")
 
 
 def of_source(source: Object, path: str, found: WarningList) -> None:
@@ -84,20 +87,22 @@ def _projected(source: Object) -> Iterator[_File]:
 
 def _overlaps(files: list[_File]) -> Iterator[str]:
     """Yield a warning for each path that equals or contains another."""
-    if len({path.partition("/")[0] for path, _ in files}) == len(files):
-        return
-    before: list[_File] = []
-    for path, source in files:
-        own = path.rstrip("/")
-        for other, its in before:
-            if (
-                own
-                and other
-                and (f"{own}/".startswith(f"{other}/") or f"{other}/".startswith(f"{own}/"))
-            ):
-                yield f"{_shown(own, source)} with {_shown(other, its)}"
-        before.append((own, source))
+    # The paths form a tree with numbered nodes, which list the files at and below them.
+    nodes: dict[tuple[int, str], int] = {}
+    files_at, files_below = defaultdict[int, list[int]](list), defaultdict[int, list[int]](list)
+    for number, (path, _) in enumerate(files):
+        if not path.rstrip("/"):
+            continue
+        node, overlapping = 0, list[int]()
+        for name in path.rstrip("/").split("/"):
+            files_below[node].append(number)
+            node = nodes.setdefault((node, name), len(nodes) + 1)
+            overlapping += files_at.get(node, ())
+        for other in sorted([*overlapping, *files_below.get(node, ())]):
+            yield f"{_shown(*files[number])} with {_shown(*files[other])}"
+        files_at[node].append(number)
 
 
 def _shown(path: str, source: str) -> str:
+    path = path.rstrip("/")
     return f'"{path}" ({source})' if source else f'"{path}"'

@@ -13,6 +13,9 @@ from cluster.machinery.validators.field import ErrorList
     ("check", "value", "told"),
     [
         (formats.ip_address, "10.9.8.7", ""),
+        (formats.ip_address, "10.9.8", "must be a valid IP address"),
+        (formats.ip_address, "0xa.9.8.7", "must be a valid IP address"),
+        (formats.ip_address, "10.9.8.7\0", "must be a valid IP address"),
         (formats.ip_address, "FD00::0ABC", ""),
         (formats.ip_address, "10.9.8.07", "must not have leading 0s"),
         (formats.ip_address, "::ffff:10.9.8.7", "must not be an IPv4-mapped IPv6 address"),

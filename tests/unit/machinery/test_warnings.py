@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.machinery import defaulting, warnings
+from cluster.machinery.warnings.found import MAX_WARNINGS
 
 Object = dict[str, Any]
 TEMPLATE: Object = {"spec": {"containers": [{"name": "c", "image": "i"}]}}
@@ -93,3 +94,31 @@ def test_a_workload_update_warns_only_if_its_generation_changes() -> None:
     labelled = old | {"metadata": old["metadata"] | {"labels": {"a": "b"}}}
     assert warnings.of(labelled, old) == []
     assert warnings.of(old | {"metadata": old["metadata"] | {"generation": 2}}, old)
+
+
+def with_files(paths: list[str]) -> Object:
+    items = [{"key": "k", "path": path} for path in paths]
+    return pod(volumes=[{"name": "v", "configMap": {"name": "m", "items": items}}])
+
+
+def test_overlapping_paths_give_a_bounded_number_of_warnings() -> None:
+    assert len(warnings.of(with_files(["same"] * 1000), None)) == MAX_WARNINGS
+
+
+def test_a_path_overlaps_its_ancestors_and_descendants_but_not_its_siblings() -> None:
+    siblings = [f"a/b{number}" for number in range(20_000)]
+    texts = warnings.of(with_files([*siblings, "a/b/c/d", "a/b/", "a/b/c"]), None)
+    assert [text.partition("paths: ")[2] for text in texts] == [
+        '"a/b" with "a/b/c/d"',
+        '"a/b/c" with "a/b/c/d"',
+        '"a/b/c" with "a/b"',
+    ]
+
+
+def test_a_port_conflicts_only_with_definitions_for_the_same_host_address() -> None:
+    ports = [PORT_80 | {"hostPort": n + 1, "hostIP": "192.0.2.1"} for n in range(20_000)]
+    ports += [PORT_80 | {"hostPort": 2, "hostIP": "192.0.2.2"}, PORT_80 | {"hostPort": 3}]
+    assert warnings.of(pod({"ports": ports}), None) == [
+        "spec.containers[0].ports[20001]: dangerously ambiguous port definition with "
+        "spec.containers[0].ports[2]"
+    ]
