@@ -34,6 +34,8 @@ _MOUNTS_MAX = 64
 
 
 def _unescape(text: str) -> str:
+    if "\\" not in text:
+        return text
     return text.encode().decode("unicode_escape").encode("latin-1").decode()
 
 

@@ -442,6 +442,7 @@ class ProcessRuntime:
         sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
         record: dict[str, Any] = {
             "executor": executor.command,
+            "shares_host_kernel": executor.shares_host_kernel,
             "copies_root": self._copies_roots or (image is not None and not image.is_mountable),
             "grace_s": sandbox.grace_s,
             "is_pause": spec.name == HOLDER,

@@ -146,8 +146,10 @@ class _Shim:
     def _send_signals(self) -> None:
         while self._signals and self._status is None:
             number = self._signals.pop(0)
-            is_sent = self._record["executor"] and external.send_signal(self._container, number)
-            if not is_sent:
+            # Starting the runtime is expensive. For SIGKILL, it also thaws a frozen container.
+            is_direct = self._record.get("shares_host_kernel") and number != signal.SIGKILL
+            uses_runtime = self._record["executor"] and not is_direct
+            if not (uses_runtime and external.send_signal(self._container, number)):
                 os.kill(self._init, number)
 
     def _take_streams(self, ends: dict[str, int]) -> None:
