@@ -5,15 +5,18 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import http.client
 import json
 import os
 import re
+import ssl
 import statistics
 import subprocess
 import time
 import urllib.parse
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +28,7 @@ from whole import Whole, cpu_s, host_cpu_s
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 
-CONNECTIONS = 64
+CONNECTIONS, HANDSHAKES = 64, 8
 LONGEST_LIST_S = 60
 QUIET_S = 0.5
 WARM_UP_S = 1
@@ -156,6 +159,44 @@ class Side:
             self.figures[f"CPU of {name}", "ms each"].append(used * 1e3)
         return answered
 
+    def connect(self, name: str, seconds: float, *, with_certificate: bool) -> None:
+        """Record the rate of requests with a full TLS handshake each, as kubectl sends them.
+
+        wrk would resume its sessions, and has no client certificates.
+        """
+        context = ssl.create_default_context(cadata=_pem(self.config.ca))
+        # Go clients ignore the host's OpenSSL settings, which may prefer a much slower curve.
+        context.set_ecdh_curve("prime256v1")
+        headers = {"Authorization": f"Bearer {self._token}"}
+        if with_certificate:
+            context.load_cert_chain(*self._certificate_files().values())
+            headers = {}
+
+        def send_until(deadline_s: float) -> int:
+            count = 0
+            while time.monotonic() < deadline_s:
+                connection = http.client.HTTPSConnection(":".join(self.place), context=context)
+                with contextlib.closing(connection):
+                    connection.request("GET", "/version", headers=headers)
+                    response = connection.getresponse()
+                    body = response.read()
+                assert response.status == 200, body
+                count += 1
+            return count
+
+        _await_idle_host()
+        began_s, used_s = time.monotonic(), self._cpu_s()
+        with ThreadPoolExecutor(HANDSHAKES) as threads:
+            total = sum(threads.map(send_until, [began_s + seconds] * HANDSHAKES))
+        self.figures[name, "per s"].append(total / (time.monotonic() - began_s))
+        self.figures[f"CPU of {name}", "ms each"].append((self._cpu_s() - used_s) / total * 1e3)
+
+    def _certificate_files(self) -> dict[str, str]:
+        files = {"cert": f"{self.folder}/bench.crt", "key": f"{self.folder}/bench.key"}
+        Path(files["cert"]).write_text(_pem(self.config.cert))
+        Path(files["key"]).write_text(_pem(self.config.key))
+        return files
+
     async def watch(
         self,
         name: str,
@@ -166,9 +207,7 @@ class Side:
         accept: str = JSON,
     ) -> None:
         """Record the rate of events that reach the watchers of some objects during `change`."""
-        user = {"cert": f"{self.folder}/bench.crt", "key": f"{self.folder}/bench.key"}
-        Path(user["cert"]).write_text(_pem(self.config.cert))
-        Path(user["key"]).write_text(_pem(self.config.key))
+        user = self._certificate_files()
         async with watching(self.folder, *self.place, user, target, watchers, accept) as reader:
             await reader.wait(watchers * objects)
             loop = asyncio.get_running_loop()

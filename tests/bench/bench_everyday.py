@@ -61,7 +61,8 @@ def steps(namespace: Namespace, scale: float) -> Iterator[str]:
     )
     kubectl("create", "namespace", namespace.name)
     kubectl("wait", "--for=create", "serviceaccount/default", TIMEOUT)
-    namespace.run_to_completion("read", f"seq {read}")
+    # containerd can drop the end of the output if the container exits at once.
+    namespace.run_to_completion("read", f"seq {read}; sleep 3")
     yield ""
     namespace.create("v1", "Pod", "one", pod_spec(IDLE))
     kubectl("wait", "--for=condition=Ready", "pod/one", TIMEOUT)

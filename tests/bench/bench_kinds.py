@@ -106,12 +106,18 @@ async def measure(
         for side, client in zip(servers, clients, strict=True):
             stack.push_async_callback(client.close)
             await side.prepare(namespace)
-        generated = [(kind, await generate(kind, clients, namespace)) for kind in selected]
-    for kind, objects in generated:
+        generated = []
+        for kind in selected:
+            # An older peer lacks the newest kinds.
+            listed = await clients[-1].raw("GET", f"{kind.collection(namespace)}?limit=1")
+            count = 1 if listed.status == 404 else len(servers)
+            objects = await generate(kind, clients[:count], namespace)
+            generated.append((kind, objects, servers[:count]))
+    for kind, objects, serving in generated:
         for size, obj in objects.items():
             body = json.dumps(obj).encode()
             name = f"{size} {kind.api_version} {kind.name}, {len(body)} bytes"
-            for side in servers * rounds:
+            for side in serving * rounds:
                 side.load(name, seconds, "POST", kind.collection(namespace) + QUERY, body)
 
 

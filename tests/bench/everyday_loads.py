@@ -262,6 +262,23 @@ async def _kubectl(side: Side, seconds: float) -> Turns:
     await _fill(side)
     yield 0
     side.load(f"Tables of {OBJECTS} pods", seconds, "GET", f"pods?limit={OBJECTS}", accept=TABLE)
+    yield 0
+    side.load("YAML lists of 20 pods", seconds, "GET", "pods?limit=20", accept="application/yaml")
+    yield 0
+    side.load("lists that select nothing", seconds, "GET", "pods?labelSelector=app+in+(a,b)")
+    yield 0
+    endpoints = [
+        {"addresses": [f"10.1.0.{n + 1}"], "conditions": {"ready": True}, "nodeName": f"node-{n}"}
+        for n in range(100)
+    ]
+    slice_ = named("discovery.k8s.io/v1", "EndpointSlice", "slice-@")
+    slice_ |= {"addressType": "IPv4", "endpoints": endpoints, "ports": [{"port": 80}]}
+    path = f"/apis/discovery.k8s.io/v1/namespaces/{side.namespace}/endpointslices?dryRun=All"
+    side.load("dry runs with 100 endpoints", seconds, "POST", path, slice_)
+    yield 0
+    side.connect("new connections with a token", seconds, with_certificate=False)
+    yield 0
+    side.connect("new connections with a certificate", seconds, with_certificate=True)
 
 
 async def _protobuf(side: Side, seconds: float) -> Turns:

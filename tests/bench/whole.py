@@ -50,11 +50,14 @@ def cpu_s(pid: int) -> float:
 
 
 def host_cpu_s() -> float:
-    """Return the busy time of all CPUs of this host."""
-    user, nice, system, _, _, irq, soft_irq, *_ = map(
-        int, Path("/proc/stat").read_text().split("\n")[0].split()[1:]
-    )
-    return (user + nice + system + irq + soft_irq) / TICKS_PER_S
+    """Return the busy time of all CPUs on which this process may run."""
+    cpus = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    ticks = 0
+    for name, *counters in map(str.split, Path("/proc/stat").read_text().splitlines()):
+        if name in cpus:
+            user, nice, system, _, _, irq, soft_irq, *_ = map(int, counters)
+            ticks += user + nice + system + irq + soft_irq
+    return ticks / TICKS_PER_S
 
 
 def used_mb() -> int:

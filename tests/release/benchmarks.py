@@ -14,6 +14,8 @@ class Benchmark(NamedTuple):
     command: str
     method: str
     peer: str = ""
+    option: str = "peer"
+    """The input of the release check that replaces KUBECONFIG."""
 
 
 class Results(NamedTuple):
@@ -23,6 +25,21 @@ class Results(NamedTuple):
     """The lines of `figures.tell`, by the title of their benchmark."""
 
 
+EVERYDAY = Benchmark(
+    "Everyday tasks",
+    "scripts/bench everyday --peer KUBECONFIG",
+    "times kubectl commands on both clusters in turn. Each has three store members and one node "
+    "with runc, on which the image is present. The peer has containerd and its default rate "
+    "limits. Results are medians of three rounds. CPU time is that of the whole host.",
+    "Kubernetes",
+    "node_peer",
+)
+UNLIMITED = EVERYDAY._replace(
+    title="Everyday tasks without rate limits",
+    method="is repeated with 5,000 requests per second allowed for the peer's controller manager, "
+    "scheduler and kubelet.",
+    option="unlimited_peer",
+)
 STARTUP = Benchmark(
     "Default cluster",
     "scripts/bench startup",
@@ -67,7 +84,14 @@ API = Benchmark(
     "core, while kube-apiserver can use all cores.",
     "kube-apiserver",
 )
-BENCHMARKS = (STARTUP, CAPACITY, PROFILES, STORE, SCHEDULER, API)
+KINDS = Benchmark(
+    "Every kind",
+    "scripts/bench kinds --peer KUBECONFIG --seconds 1",
+    "sends dry-run creates of a small and a large generated object of each built-in kind, to both "
+    "servers in turn. Each load runs once.",
+    "kube-apiserver",
+)
+BENCHMARKS = (EVERYDAY, UNLIMITED, STARTUP, CAPACITY, PROFILES, STORE, SCHEDULER, KINDS, API)
 """`API` is last, because it leaves thousands of pods in the peer."""
 
 

@@ -9,10 +9,13 @@ from release.benchmarks import (
     API,
     BENCHMARKS,
     CAPACITY,
+    EVERYDAY,
+    KINDS,
     PROFILES,
     SCHEDULER,
     STARTUP,
     STORE,
+    UNLIMITED,
     Benchmark,
     Results,
     Row,
@@ -22,9 +25,10 @@ from release.benchmarks import (
 from release.runner import FAILED, NOT_RUN, PASSED
 
 PAGE = "docs/reference/measurements.md"
+CHART = "docs/pictures/everyday.svg"
 BEGIN, END = "<!-- measurements -->", "<!-- /measurements -->"
 LOADS_SHOWN = 8
-_UPSTREAM = (API, SCHEDULER, STORE)
+_UPSTREAM = (EVERYDAY, UNLIMITED, API, KINDS, SCHEDULER, STORE)
 CONFORMANCE = {
     PASSED: "All 446 conformance tests of Kubernetes 1.36 pass on a two-node cluster, as root.",
     FAILED: "Kubernetes' conformance tests do not all pass in this release.",
@@ -50,7 +54,7 @@ def page(results: Results, conformance: str) -> str:
     ]
     for benchmark in BENCHMARKS:
         paragraphs += [f"## {benchmark.title}", f"`{benchmark.command}` {benchmark.method}"]
-        paragraphs.append(_results(benchmark, results.rows[benchmark.title]))
+        paragraphs.append(section(benchmark, results.rows[benchmark.title]))
     return "\n\n".join(paragraphs) + "\n"
 
 
@@ -82,9 +86,11 @@ def readme(text: str, results: Results, conformance: str) -> str:
     return "\n\n".join([before + BEGIN, *paragraphs, END + after])
 
 
-def _results(benchmark: Benchmark, rows: Sequence[Row]) -> str:
+def section(benchmark: Benchmark, rows: Sequence[Row]) -> str:
     if benchmark is CAPACITY:
         return _capacity(rows)
+    if benchmark in (EVERYDAY, UNLIMITED):
+        return _tasks(benchmark, rows)
     if not benchmark.peer:
         return _table(["measurement", "result"], ([_name(row), _value(row)] for row in rows))
     loads = _slowest_first(rows)
@@ -96,6 +102,18 @@ def _results(benchmark: Benchmark, rows: Sequence[Row]) -> str:
         f"Over {len(loads)} loads, the median speed is "
         f"{_times(statistics.median(map(speed, loads)))} and the highest is "
         f"{_times(speed(loads[-1]))}. raykube does worst on these:\n\n{table}"
+    )
+
+
+def _tasks(benchmark: Benchmark, rows: Sequence[Row]) -> str:
+    by_name = {row["figure"]: row for row in rows}
+    cells = []
+    for row in filter(is_compared, rows):
+        cpu = by_name[f"CPU time: {row['figure']}"]
+        times = [_value(row), _value(row, "peer"), _times(speed(row))]
+        cells.append([_name(row), *times, _value(cpu), _value(cpu, "peer")])
+    return _table(
+        ["task", "raykube", benchmark.peer, "speed", "CPU time", "peer's CPU time"], cells
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from release import benchmarks, measurements
+from release import benchmarks, chart, measurements
 from release.runner import PASSED, Runner, Stage
 
 RESULTS = "measurements.json"
@@ -30,6 +30,7 @@ def publish(runner: Runner, stage: Stage, conformance_stage: Stage, note: str = 
         readme: measurements.readme(readme.read_text(), results, conformance),
         page: measurements.page(results, f"{conformance} {note}".strip()),
         page.with_name(RESULTS): path.read_text(),
+        runner.root / measurements.CHART: chart.everyday(results),
     }
     for target, text in texts.items():
         target.write_text(text)

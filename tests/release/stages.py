@@ -44,12 +44,15 @@ class Inputs:
     api_peer: str | None = None
     node_tests: str | None = None
     registries: str | None = None
+    node_peer: str | None = None
+    unlimited_peer: str | None = None
 
 
 def stages(inputs: Inputs, commit: str) -> list[Stage]:
     needs_root = "" if capabilities.has("network-namespaces") else "needs root"
-    needs_peer = "" if inputs.peer else "needs --peer"
-    peer = quote(inputs.peer or "")
+    peers = {each.option: getattr(inputs, each.option) or "" for each in BENCHMARKS}
+    missing = [f"--{option.replace('_', '-')}" for option, path in peers.items() if not path]
+    needs_peer = f"needs {', '.join(missing)}" if missing else ""
     planted = (
         "simulate planted --workers $(nproc)",
         "simulate controllers-planted --workers $(nproc)",
@@ -78,7 +81,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         ),
         Stage(
             "benchmarks",
-            [_benchmark(each.command, peer) for each in BENCHMARKS],
+            [_benchmark(each.command, quote(peers[each.option])) for each in BENCHMARKS],
             needs_root or needs_peer,
         ),
         *_upstream(inputs, needs_root),

@@ -32,6 +32,7 @@ WORDS_MAX = 45_000
 GENERATED = {
     ROOT / "docs/reference/component-settings.md",  # tests/unit/test_settings.py
     ROOT / "docs/reference/fields.md",  # this file
+    ROOT / "docs/reference/measurements.md",  # tests/unit/test_release_measurements.py
     ROOT / "tests/behaviour/nodes/ROWS.md",  # tests/behaviour/nodes/test_rows.py
 }
 """The pages of generated tables, each with the test that compares it with its generator."""

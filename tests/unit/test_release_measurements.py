@@ -7,11 +7,12 @@ import re
 import shlex
 from pathlib import Path
 from typing import Any
+from xml.etree import ElementTree
 
 import pytest
 
 from release import benchmarks, measurements, publishing
-from release.benchmarks import API, BENCHMARKS, CAPACITY
+from release.benchmarks import API, BENCHMARKS, CAPACITY, EVERYDAY, UNLIMITED
 from release.runner import Runner, Stage, Step
 from release.stages import ROOT
 
@@ -25,6 +26,8 @@ def row(name: str, unit: str, own: float, peer: float | None, **facts: Any) -> d
 
 def outputs(*api_rows: dict[str, Any]) -> list[str]:
     rows = {each: [row("puts", "per_s", 2004, 1000)] for each in BENCHMARKS}
+    for each, peer_s in ((EVERYDAY, 8), (UNLIMITED, 4)):
+        rows[each] = [row("<a> Job", "s", 2, peer_s), row("CPU time: <a> Job", "s", 3, 5)]
     rows[API] += api_rows
     rows[CAPACITY] = [
         row("p99", "s", 0.5, None, limit=1, nodes=5, pods=10, verdict="Passed"),
@@ -50,6 +53,7 @@ def publish(runner: Runner, stage: Stage, note: str = "") -> tuple[str, str]:
 @pytest.fixture
 def runner(tmp_path: Path) -> Runner:
     (tmp_path / measurements.PAGE).parent.mkdir(parents=True)
+    (tmp_path / measurements.CHART).parent.mkdir()
     (tmp_path / "README.md").write_text((ROOT / "README.md").read_text())
     return Runner(tmp_path, tmp_path / "results", "abc", print)
 
@@ -69,6 +73,23 @@ def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner)
     readme, page = publish(runner, run_benchmarks(runner), "The images were rebuilt.")
     assert "in this release. The images were rebuilt." in page
     assert "commit" not in readme
+
+
+def test_everyday_tasks_have_cpu_times_and_bars_to_scale(runner: Runner) -> None:
+    _, page = publish(runner, run_benchmarks(runner))
+    assert "Job | 2 s | 8 s | 4x | 3 s | 5 s |" in page
+    chart = ElementTree.parse(runner.root / measurements.CHART)
+    widths = [float(bar.attrib["width"]) for bar in chart.iterfind("{*}g/{*}rect")]
+    assert [width / widths[0] for width in widths] == [1, 4, 2]
+    assert "<a> Job" in chart.getroot().itertext()
+
+
+def test_the_published_tables_are_generated_from_the_raw_results() -> None:
+    page = ROOT / measurements.PAGE
+    rows = json.loads(page.with_name(publishing.RESULTS).read_bytes())["rows"]
+    sections = [measurements.section(b, rows[b.title]) for b in BENCHMARKS if b.title in rows]
+    table_row = re.compile(r"^\|.*", re.MULTILINE)
+    assert table_row.findall(page.read_text()) == table_row.findall("\n".join(sections))
 
 
 def test_a_failed_stress_test_is_published(runner: Runner) -> None:
