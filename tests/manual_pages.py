@@ -11,7 +11,9 @@ DOCS = Path(__file__).parents[1] / "docs"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 ON_THE_SHOP = ("faults", "pod-faults", "network-faults", "chaos-mesh", "stress")
 ON_DATABASES = {"find-data-loss": "redis", "consistency": "etcd", "disk-faults": "postgres"}
-EXECUTED = (
+ON_TWO_HOSTS = ("ray-cluster", "ray-hosts")
+ON_ONE_HOST = (
+    "without-root",
     "your-own-image",
     "first-experiment",
     *ON_THE_SHOP,
@@ -23,6 +25,7 @@ EXECUTED = (
     "ray-resources",
     "python-api",
 )
+EXECUTED = (*ON_ONE_HOST, *ON_TWO_HOSTS)
 """The pages whose examples `test_manual.py` runs."""
 
 

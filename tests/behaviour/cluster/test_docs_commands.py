@@ -41,8 +41,6 @@ PRINTS = {
 ELSEWHERE = {
     "tests/behaviour/hosts/test_replaced_hosts.py": [
         "raykube up --ray-address auto --nodes auto --resume --min-hosts 3",
-        "ray drain-node --node-id ID --reason DRAIN_NODE_REASON_PREEMPTION --reason-message test "
-        "--deadline-remaining-seconds 60",
     ],
     "tests/behaviour/hosts/test_ray_jobs.py": [
         "ray job submit -- raykube up --ray-address auto --nodes auto",
@@ -123,9 +121,6 @@ ELSEWHERE = {
     ],
     "tests/behaviour/lifecycle/test_recover.py": ["raykube store recover"],
     "tests/behaviour/hosts/test_hosts.py": [
-        "ray start --head",
-        "ray start --address=A:6379",
-        "raykube up --ray-address auto --nodes auto",
         "raykube kubeconfig --ray-address auto > ~/.kube/config",
     ],
     "tests/behaviour/containers/test_image_sources.py": [

@@ -20,6 +20,23 @@ def shell(hosts: Hosts, commands: str) -> str:
     return login(hosts).run("bash", "-ec", script, usual_s=900)
 
 
+def follow(hosts: Hosts, page: str) -> None:
+    steps = [*manual_pages.steps(manual_pages.example(page))]
+    assert any(shown for _, shown in steps)
+    for commands, shown in steps:
+        output = shell(hosts, commands.strip() + (" || [ $? = 1 ]" if "Failed" in shown else ""))
+        print(commands, output, sep="")
+        assert manual_pages.missing_lines(shown, output) == []
+
+
+@pytest.mark.needs("host-profiles", "busybox")
+def test_the_guides_for_several_hosts_work_one_after_the_other() -> None:
+    with profile_hosts("user", 2, registry=False) as running:
+        shell(running, "raykube examples")
+        for page in manual_pages.ON_TWO_HOSTS:
+            follow(running, page)
+
+
 @pytest.fixture(scope="module")
 @fixture_needs(
     "host-profiles",
@@ -44,7 +61,7 @@ def images(hosts: Hosts) -> None:
         login(hosts).raykube("images", "load", str(layout))
 
 
-@pytest.mark.parametrize("page", manual_pages.EXECUTED)
+@pytest.mark.parametrize("page", manual_pages.ON_ONE_HOST)
 def test_the_commands_print_what_the_page_shows(
     hosts: Hosts, page: str, request: pytest.FixtureRequest
 ) -> None:
@@ -61,9 +78,4 @@ def test_the_commands_print_what_the_page_shows(
         shell(hosts, "raykube down; ray get-auth-token --generate")
         shell(hosts, f"{start} >ray.log 2>&1 || {{ cat ray.log; false; }}")
         shell(hosts, "raykube up --ray-address auto --nodes auto --wait 10m")
-    steps = [*manual_pages.steps(manual_pages.example(page))]
-    assert any(shown for _, shown in steps)
-    for commands, shown in steps:
-        output = shell(hosts, commands.strip() + (" || [ $? = 1 ]" if "Failed" in shown else ""))
-        print(commands, output, sep="")
-        assert manual_pages.missing_lines(shown, output) == []
+    follow(hosts, page)
