@@ -63,6 +63,8 @@ class Snapshot:
     log: str = ""
     manifests: Sequence[Object] = ()
     """The `objects` as they are stored."""
+    pods: Sequence[Object] = ()
+    """The pods that are neither ignored nor being deleted, whichever controller created them."""
     example: Object = field(default_factory=dict)
     problems: Sequence[Problem] = ()
     failed_checks: Sequence[str] = ()

@@ -39,6 +39,11 @@ RESTART_STEP = Step(RESTART)
 IDLE_RESTART = Case("restart the idle operator", [EXAMPLE, RESTART_STEP])
 _TAGS = {field: {values.KEY: values.TEXT} for field in TAGS}
 TAGGING = Case("label and annotate the example", [EXAMPLE, Step(SET, merge={"metadata": _TAGS})])
+_STRATEGIES = {
+    "Deployment": ("strategy", "Recreate"),
+    "StatefulSet": ("updateStrategy", "OnDelete"),
+    "DaemonSet": ("updateStrategy", "OnDelete"),
+}
 _NOT_RECREATED = ("Job", CLAIM, "PersistentVolume", "Namespace", "ControllerRevision")
 _RARELY_WATCHED = ("Secret", "ServiceAccount", "Role", "RoleBinding")
 """Watching these kinds needs broad permissions, so a repair may wait for the next reconcile."""
@@ -125,6 +130,12 @@ def drift(
     for field, patch in _edits(child, example):
         edit = Step(PATCH, *address, merge=patch, role=CHILD_ROLE)
         yield Case(f"drift: edit the {field} of {place}", [first, edit, *after])
+    if kind in _STRATEGIES and is_prompt:
+        # The operator may keep or undo this edit, but must neither crash nor loop.
+        field, strategy = _STRATEGIES[kind]
+        spec = {field: {"type": strategy, "rollingUpdate": None}, "template": {"metadata": _TAGS}}
+        edit = Step(PATCH, *address, merge={"metadata": _TAGS, "spec": spec}, role=CHILD_ROLE)
+        yield Case(f"customize {place}", [first, edit, deletion(example)])
     if not is_prompt:  # A finalizer must cope with a child that is already gone.
         yield Case(f"delete {place}, and then the example", [first, delete, deletion(example)])
 

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from cluster.lab.operator_tests.campaigns import oracles, settings
+from cluster.lab.operator_tests.campaigns import oracles, outdated, settings
 from cluster.lab.operator_tests.campaigns.cases import EXAMPLE, Case
 from cluster.lab.operator_tests.campaigns.changes import UNSCHEDULABLE
 from cluster.lab.operator_tests.definition_file import (
@@ -108,6 +108,10 @@ class Examiner:
             )
             if is_comparable and (symptom := oracles.after_fault(case.plan, run, good, self.noise)):
                 yield last, oracles.with_caveat(symptom, run.snapshots[-1], good.snapshots[-1])
+            elif is_comparable and (
+                symptom := outdated.after_fault(case.plan, run.snapshots, good.snapshots)
+            ):
+                yield last, oracles.with_caveat(symptom, run.snapshots[-1])
         failures = [
             (n, text) for n, each in enumerate(run.snapshots, 1) for text in each.failed_checks
         ]
@@ -146,14 +150,23 @@ class Examiner:
                 continue
             else:
                 reference = self.fresh(step, is_patient=is_patient)
-                symptom = oracles.after_change(found, reference, self.fresh(EXAMPLE), self.noise)
-                ignore, before = self._request.test.ignore, run.snapshots[number - 2]
-                symptom = symptom or oracles.erased_status(ignore, found, reference, before)
-                if not symptom and oracles.is_workable(reference, self.fresh(EXAMPLE)):
-                    symptom = oracles.stale_status(ignore, found, reference, before, self.noise)
+                symptom = self._after_change(step, found, reference, run.snapshots[number - 2])
             if symptom:
                 yield number, oracles.with_caveat(symptom, found, reference)
                 return
+
+    def _after_change(
+        self, step: Step, found: Snapshot, reference: Snapshot, before: Snapshot
+    ) -> Symptom | None:
+        ignore, example = self._request.test.ignore, self.fresh(EXAMPLE)
+        symptom = oracles.after_change(found, reference, example, self.noise)
+        if step.merge.keys() == {"metadata"} and not (found.problems or found.unready):
+            return None  # Labels may be copied only to new children, as `kopf.adopt` does.
+        symptom = symptom or oracles.erased_status(ignore, found, reference, before)
+        if symptom or not oracles.is_workable(reference, example):
+            return symptom
+        symptom = oracles.stale_status(ignore, found, reference, before, self.noise)
+        return symptom or outdated.after_change(found, before)
 
     def _after_disturbance(
         self, steps: Sequence[Step], taken: Sequence[Snapshot]

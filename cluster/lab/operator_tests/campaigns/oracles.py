@@ -25,6 +25,7 @@ from cluster.machinery.meta import Object
 CRASH, CHURN, LEAK, ROUTE = "crash", "never settles", "leak", "route dependence"
 RECOVERY, DELETION, CHECK = "no recovery", "incomplete deletion", "failed check"
 UNHEALTHY, DRIFT, RESTARTED, COLLISION = "unhealthy", "drift", "restart", "collision"
+OUTDATED = "outdated pod"
 _DENIED = re.compile(r'is forbidden: [Uu]ser "')
 """Matches RBAC's denials. Admission and quotas use the same status code."""
 _READY = re.compile(
@@ -165,9 +166,11 @@ def with_caveat(symptom: Symptom, found: Snapshot, reference: Snapshot | None = 
     """Mark a symptom that may depend on a response which no pod of a test gives.
 
     If the `reference` got no response either, the operator can build its objects without one. It
-    may still need one to remove objects.
+    may still need one to remove objects or pods.
     """
-    is_unneeded = reference and reference.unanswered and symptom.oracle not in (LEAK, DELETION)
+    is_unneeded = (
+        reference and reference.unanswered and symptom.oracle not in (LEAK, DELETION, OUTDATED)
+    )
     if not found.unanswered or is_unneeded:
         return symptom
     title = f"{symptom.title} while the operator waits for a response"

@@ -16,7 +16,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.structural import values as validation
 from cluster.machinery.validators.field import ErrorList
 
-TEXT, IMAGE, KEY = "example", "example.com/app:2.0", "example.com/key"
+TEXT, IMAGE, KEY = "example", "example.com:5000/app:2.0", "example.com/key"
 _AMOUNT = re.compile(r"(\d{1,9})([KMGT]i?B?|k|ms?|[shd%])?")
 _VERSION = re.compile(r"((?:.*:)?v?\d+(?:\.\d+)*\.)(\d{1,9})(.*)")
 _FORMATS = {"date-time": "2030-01-01T00:00:00Z", "byte": "ZXhhbXBsZQ==", "ipv4": "192.0.2.1"}
@@ -72,6 +72,10 @@ _TYPES = (
     KnownType("postStart preStop", {"preStop": {"exec": {"command": ["true"]}}}),
     KnownType("name value valueFrom", {"name": "EXAMPLE", "value": TEXT}),
     KnownType("configMapRef secretRef prefix", {"configMapRef": {"name": TEXT, "optional": True}}),
+    # The API server adds a default to this source, which an operator may take for a difference.
+    KnownType(
+        "name emptyDir configMap", {"name": TEXT, "configMap": {"name": TEXT, "optional": True}}
+    ),
     KnownType("name emptyDir hostPath secret", {"name": TEXT, "emptyDir": {}}),
     KnownType("name image volumeMounts stdin", {"name": TEXT, "image": IMAGE}),
     KnownType("containerPort hostPort", {"name": TEXT, "containerPort": 8123}),

@@ -54,6 +54,12 @@ class Observer:
             errors=operator_log.errors(output),
             log=operator_log.tail(output),
             manifests=objects,
+            pods=[
+                pod
+                for pod in self._list("pods")
+                if "deletionTimestamp" not in pod["metadata"]
+                and not comparison.is_ignored(ignore, snapshots.place(pod), comparison.WHOLE)
+            ],
             example=example,
             problems=[*self.own_problems(), *self._example_problems(example)],
             unanswered=self._missing_response(objects, output) if self._test.command else "",

@@ -97,7 +97,7 @@ class ModelRunner:
                 and number > 1
             ):
                 taken.append(Snapshot())
-            elif step.is_disturbance:
+            elif step.is_disturbance or ("metadata" in step.merge and number > 1):
                 taken.append(taken[-1])
             elif step.verb == "delete":
                 left = {"ConfigMap /a": {}} if self.bug == "orphans" else {}
@@ -106,6 +106,7 @@ class ModelRunner:
                 taken.append(taken[-1])
             else:
                 spec = merge_patch.apply(request.test.example, step.merge)["spec"]
+                spec = spec | step.merge.get("metadata", {})  # Only new objects inherit labels.
                 taken.append(self._reconcile(spec | {"unused": password}, taken[-1]))
             if taken[-1].crash:
                 break

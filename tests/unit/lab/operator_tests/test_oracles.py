@@ -1,4 +1,4 @@
-"""The oracles for statuses, pod settings and long names, each with its harmless look-alikes."""
+"""The oracles for statuses, pods and long names, each with its harmless look-alikes."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from cluster.lab.operator_tests.campaigns import oracles, settings
+from cluster.lab.operator_tests.campaigns import oracles, outdated, settings
 from cluster.lab.operator_tests.definition_file import Step
+from cluster.lab.operator_tests.plans import Stop
 from cluster.lab.operator_tests.snapshots import Snapshot
 from cluster.lab.results.health import Aspect, Problem
 
@@ -90,3 +91,37 @@ def test_a_ready_status_needs_a_ready_pod(
         example=SHOP | {"status": status},
     )
     assert bool(oracles.false_readiness((), found)) == is_bug
+
+
+def configured(container: dict[str, Any], uid: str, text: str) -> Snapshot:
+    spec = {"containers": [container], "volumes": [{"name": "v", "configMap": {"name": "a"}}]}
+    pod = {"kind": "Pod", "metadata": {"name": "a", "uid": uid}, "status": {"phase": "Running"}}
+    return Snapshot(
+        {"ConfigMap /a": {"data.text": text, "data.same": "x"}}, pods=[pod | {"spec": spec}]
+    )
+
+
+@pytest.mark.parametrize(
+    ("container", "is_bug"),
+    [
+        ({"envFrom": [{"configMapRef": {"name": "a"}}]}, True),
+        ({"env": [{"valueFrom": {"configMapKeyRef": {"name": "a", "key": "same"}}}]}, False),
+        ({"volumeMounts": [{"name": "v", "subPath": "text"}]}, True),
+        ({"volumeMounts": [{"name": "v"}]}, False),
+    ],
+)
+def test_a_pod_that_cannot_reload_a_change_must_be_replaced(
+    container: dict[str, Any], is_bug: bool
+) -> None:
+    before = configured(container, "1", "old")
+    assert bool(outdated.after_change(configured(container, "1", "new"), before)) == is_bug
+    assert outdated.after_change(configured(container, "2", "new"), before) is None
+
+
+def test_a_fault_must_not_prevent_the_usual_replacement_of_a_pod() -> None:
+    container, plan = {"volumeMounts": [{"name": "v"}]}, Stop("update", "configmaps", 1)
+    kept, replaced = (
+        [configured(container, "1", "old"), configured(container, uid, "new")] for uid in "12"
+    )
+    assert outdated.after_fault(plan, kept, replaced)
+    assert outdated.after_fault(plan, kept, kept) is None
