@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import ssl
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from actors import syscalls
 from actors.tls import server_context
 from cluster.apiserver.settings import ApiServerSettings
 
@@ -62,10 +65,29 @@ class ServingTls:
         self._trusted = trusted
 
     def _context(self, pair: Mapping[str, Any]) -> ssl.SSLContext:
-        context = server_context({**pair, "ca": self._ca_files[0]}, require_client=False)
+        with open(syscalls.memfd_create("chain"), "wb", buffering=0) as chain:
+            chain.write(_with_root(pair["cert"], self._ca_files[0]))
+            files = {**pair, "cert": f"/proc/self/fd/{chain.fileno()}", "ca": self._ca_files[0]}
+            context = server_context(files, require_client=False)
         for path in self._ca_files[1:]:
             context.load_verify_locations(path)
         return context
+
+
+def _with_root(path: str, ca_path: str) -> bytes:
+    """Return a certificate file, followed by the root CA if that has issued its only certificate.
+
+    Without a chain, OpenSSL builds and verifies the same chain again in every handshake.
+    """
+    pem = Path(path).read_bytes()
+    leaf, *chain = x509.load_pem_x509_certificates(pem)
+    roots = x509.load_pem_x509_certificates(Path(ca_path).read_bytes())
+    if not chain and leaf not in roots:
+        for root in (each for each in roots if each.subject == each.issuer):
+            with contextlib.suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+                leaf.verify_directly_issued_by(root)
+                return pem + b"\n" + root.public_bytes(Encoding.PEM)
+    return pem
 
 
 def _public_keys(path: str) -> Iterable[bytes]:

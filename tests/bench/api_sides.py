@@ -9,7 +9,6 @@ import http.client
 import json
 import os
 import re
-import ssl
 import statistics
 import subprocess
 import time
@@ -26,6 +25,7 @@ from watchers import watching
 from whole import Whole, cpu_s, host_cpu_s
 
 from actors.seams import system_seams
+from actors.tls import unverified_context
 from cluster.client import Client, ClientConfig
 
 CONNECTIONS, HANDSHAKES = 64, 8
@@ -164,7 +164,7 @@ class Side:
 
         wrk would resume its sessions, and has no client certificates.
         """
-        context = ssl.create_default_context(cadata=_pem(self.config.ca))
+        context = unverified_context()  # With a CA, OpenSSL would send that too, unlike kubectl.
         # Go clients ignore the host's OpenSSL settings, which may prefer a much slower curve.
         context.set_ecdh_curve("prime256v1")
         headers = {"Authorization": f"Bearer {self._token}"}
