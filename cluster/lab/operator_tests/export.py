@@ -143,6 +143,13 @@ class _Script:
             yield from self._create(step.copy_of(example))
         elif step.verb == RESTART:
             yield "restart"
+        elif step.verb == DELETE and step.name.endswith("*"):
+            kind, prefix = (
+                _address(step.kind, "", step.namespace),
+                shlex.quote(f"/{step.name[:-1]}"),
+            )
+            yield f"name=$(k get {kind} -o name | grep -F -m1 {prefix}) || exit 2"
+            yield f'k delete {kind} "${{name#*/}}" --wait=false'
         elif step.verb == DELETE:
             self._current = {} if step.deletes_example else self._current
             yield f"k delete {address} --wait=false"

@@ -97,8 +97,7 @@ class Campaign:
         if not generator.is_selective:
             self._basic.appendleft(everyday.inputs(self._test))
         self._basic.append(self._fault_cases("create", [EXAMPLE]))
-        if not self._results.symptoms_of(RECREATION):
-            self._faults.append(self._fault_cases(RECREATION, recreation.steps))
+        self._faults.append(self._fault_cases(RECREATION, recreation.steps))
         if self._try_all(self._mixed(generator.changes())) and self._try_all(self._next_faults()):
             changes = sorted(self._combinable, key=lambda change: change.name)
             self._try_all(cases.combinations(changes, generator, example, limit or len(changes)))
@@ -155,6 +154,8 @@ class Campaign:
     def _fault_cases(self, name: str, steps: Sequence[Step]) -> Iterator[Case]:
         """Yield a scenario's plans. Only the scenario of one step has plans for the first step."""
         reference = self._examiner.reference
+        if reference(steps).doubt or oracles.malfunction(reference(steps).snapshots[-1]):
+            return
         covered = plans.plans(reference([EXAMPLE]).record, [EXAMPLE]) if len(steps) > 1 else []
         for plan in plans.plans(reference(steps).record, steps):
             if plan not in covered:

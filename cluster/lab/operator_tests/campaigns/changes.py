@@ -134,6 +134,8 @@ def _actions(field: _Field) -> Iterator[tuple[str, Iterable[Any]]]:
         yield "remove", [None]
     if known := values.known_type(name, schema, value):
         yield "set", [known.value]
+        if known.value.keys() == {"limits", "requests"}:
+            yield from ((f"set only {key}", [{key: part}]) for key, part in known.value.items())
         yield UNSCHEDULABLE, filter(None, [known.unschedulable])
     if "enum" in schema or kind == "boolean":
         yield from (("set", [each]) for each in schema.get("enum", (True, False)))

@@ -120,6 +120,10 @@ def drift(
     """Yield cases that delete or edit a child. `is_watching` is whether any child is watched."""
     kind, place = child["kind"], snapshots.place(child)
     is_generated = kind == "Secret" and any(name == place for name, _ in noise.fields)
+    if kind == "Pod" and is_watching and (prefix := child["metadata"].get("generateName")):
+        delete = Step(DELETE, kind, f"{prefix}*", meta.namespace(child), role=CHILD_ROLE)
+        if place.endswith(f"/{delete.name}"):  # Otherwise the prefix is random too.
+            yield Case(f"drift: delete {place}", [first, delete])
     if kind in (*_NOT_RECREATED, *noise.randomly_named_kinds) or "*" in place or is_generated:
         return
     is_prompt = is_watching and meta.namespace(child) and kind not in _RARELY_WATCHED

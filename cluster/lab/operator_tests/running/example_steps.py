@@ -158,10 +158,17 @@ class ExampleSteps:
         elif step.verb == PATCH:
             kube.patch(step.kind, step.name, dict(step.merge), step.namespace)
         elif step.is_disturbance:
-            kube.delete(step.kind, step.name, step.namespace)
+            kube.delete(step.kind, self._resolve_name(step), step.namespace)
         elif obj := self._observer.example():
             kube.delete(meta.name(self._test.definition), meta.name(obj), meta.namespace(obj))
             self._deleted_uid = obj["metadata"]["uid"]
+
+    def _resolve_name(self, step: Step) -> str:
+        """Return the step's name, or for `PREFIX*` the first name with that prefix."""
+        if not step.name.endswith("*"):
+            return step.name
+        names = map(meta.name, self._kube.list(step.kind, step.namespace))
+        return min((name for name in names if name.startswith(step.name[:-1])), default=step.name)
 
     def _set(self, example: Object) -> None:
         """Replace the example, including the labels and annotations of the previous step."""

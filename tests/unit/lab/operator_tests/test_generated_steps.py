@@ -16,7 +16,7 @@ from click.testing import CliRunner
 
 from cluster.cli.main import cli
 from cluster.lab.operator_tests import inputs, snapshots
-from cluster.lab.operator_tests.campaigns import oracles
+from cluster.lab.operator_tests.campaigns import everyday, oracles
 from cluster.lab.operator_tests.campaigns.changes import Generator
 from cluster.lab.operator_tests.definition_file import Step
 from cluster.lab.operator_tests.good_runs import Outcome
@@ -202,6 +202,18 @@ def test_a_bug_gives_one_minimal_finding_whose_file_passes_after_the_fix(
 def test_the_objects_of_an_optional_feature_are_also_updated(model: ModelRunner) -> None:
     model.bug = "creates only"
     assert run("--field=spec.cache.port", "--limit=2")["verdict"] == "Found"
+
+
+def test_objects_that_outlive_a_deletion_do_not_prevent_its_faults(model: ModelRunner) -> None:
+    model.bug = "orphans"
+    names = [trial["name"] for trial in run("--field=spec.text")["trials"]]
+    assert "delete and recreate, with miss:2-3" in names
+
+
+def test_a_pod_with_a_generated_name_is_deleted_by_its_prefix() -> None:
+    pod = {"kind": "Pod", "metadata": {"name": "head-x7k2p", "generateName": "head-"}}
+    [case] = everyday.drift({}, Step("set"), pod, oracles.Noise(), is_watching=True)
+    assert case.steps[1].told == "delete Pod/head-*"
 
 
 def test_a_symptom_that_does_not_recur_is_undecided(model: ModelRunner) -> None:
