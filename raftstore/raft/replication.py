@@ -46,6 +46,8 @@ class FlowControl(PreVote):
         self._linked: set[str] = set()
         self._sent_index = 0
         self._responds_to_clients = False
+        self._has_deferred = False
+        """Whether the previous tick also put its responses ahead of its messages."""
         self._acknowledged: tuple[int, int] | None = None
         """The term and the match index of this follower's latest acknowledgement."""
         self._is_commit_notice = False
@@ -80,13 +82,16 @@ class FlowControl(PreVote):
 
     def before_apply(self) -> None:
         """Send new entries before applying committed ones, so that followers write in parallel."""
+        self._has_deferred = self._responds_to_clients
         self._responds_to_clients = self.commit_index > self.applied_index
         if self._responds_to_clients and self.is_leader:
             self.replicate()
 
     def replicate(self) -> None:
         # A commit index or a heartbeat would delay responses to clients. The next tick sends it.
-        if self._responds_to_clients and self._wal.last_index == self._sent_index:
+        # A backlog takes many ticks to apply, and followers would start an election meanwhile.
+        may_defer = self._responds_to_clients and not self._has_deferred
+        if may_defer and self._wal.last_index == self._sent_index:
             return
         self._sent_index = self._wal.last_index
         beat = self.is_heartbeat_due

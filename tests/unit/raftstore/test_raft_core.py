@@ -370,3 +370,16 @@ def test_large_entries_are_applied_over_several_ticks(cluster: MakeCluster) -> N
         counts.append(len(a.applied))
     assert counts[-1] == counts[0] + 8
     assert max(after - before for before, after in pairwise(counts)) <= 4
+
+
+def test_a_leader_sends_heartbeats_while_it_applies_a_backlog(
+    cluster: MakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftstore.raft.engine.MAX_APPLIED_PER_TICK", 1)
+    net = cluster("ABC")
+    a = net.elect("A")
+    term = a.raft.term
+    outcomes = [a.propose(b"entry") for _ in range(60)]
+    net.run(rounds=40, step_s=1.0)
+    assert a.raft.term == term
+    assert {outcome for [(outcome, _)] in outcomes} == {Outcome.APPLIED}
