@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import fcntl
 import os
+import signal
 import threading
+import time
 from typing import Protocol
 
 LARGE_FILE_BYTES = 8 << 20
+FREE_STEP_BYTES, FREE_PAUSE_S = 4 << 20, 0.04
+FREE_WAIT_S = 20.0
+"""A removed file that has waited this long for earlier files is freed at once."""
+_freeing = threading.Lock()
 
 
 class File(Protocol):
@@ -93,6 +100,27 @@ class SystemFile:
         os.close(self._fd)
 
 
+def _free(path_descriptor: int) -> None:
+    """Close a removed file, after shrinking it in steps unless it still has a name or a reader.
+
+    All syncs on a file system can wait while blocks are freed, so only one file shrinks at a time.
+    """
+    with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+        stack.callback(os.close, path_descriptor)
+        if os.fstat(path_descriptor).st_nlink or not _freeing.acquire(timeout=FREE_WAIT_S):
+            return
+        stack.callback(_freeing.release)
+        descriptor = os.open(f"/proc/self/fd/{path_descriptor}", os.O_WRONLY | os.O_CLOEXEC)
+        stack.callback(os.close, descriptor)
+        # A write lease is refused if the file is open elsewhere. Its default signal would be fatal.
+        fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+        for size_bytes in reversed(range(0, os.fstat(descriptor).st_size, FREE_STEP_BYTES)):
+            os.ftruncate(descriptor, size_bytes)
+            time.sleep(FREE_PAUSE_S)
+
+
 class SystemDisk:
     """The real file system."""
 
@@ -130,7 +158,10 @@ class SystemDisk:
             stack.callback(os.close, descriptor)
             os.unlink(path)
             if os.fstat(descriptor).st_size >= LARGE_FILE_BYTES:
-                threading.Thread(target=stack.pop_all().close, name="free-file").start()
+                threading.Thread(
+                    target=_free, args=[descriptor], name="free-file", daemon=True
+                ).start()
+                stack.pop_all()
 
     def sync_folder(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -1,11 +1,12 @@
 """Removing files from the real file system."""
 
+import contextlib
 import os
 import threading
 
 import pytest
 
-from actors.seams.disk import LARGE_FILE_BYTES, SystemDisk
+from actors.seams.disk import FREE_STEP_BYTES, LARGE_FILE_BYTES, SystemDisk
 
 
 def test_removing_a_large_file_does_not_wait_until_its_blocks_are_freed(tmp_path, monkeypatch):
@@ -38,3 +39,23 @@ def test_removing_a_link_keeps_its_target(tmp_path):
     assert os.listdir(tmp_path) == ["target"]
     with pytest.raises(FileNotFoundError):
         SystemDisk().remove(str(link))
+
+
+@pytest.mark.parametrize("user", ["reader", "hard link", None])
+def test_a_removed_file_shrinks_in_steps_unless_it_is_in_use(tmp_path, monkeypatch, user):
+    file, sizes = tmp_path / "snapshot", []
+    file.write_bytes(bytes(LARGE_FILE_BYTES))
+    _wait_until_freed()
+    monkeypatch.setattr(os, "ftruncate", lambda descriptor, size: sizes.append(size))
+    if user == "hard link":
+        os.link(file, tmp_path / "copy")
+    with file.open("rb") if user == "reader" else contextlib.nullcontext():
+        SystemDisk().remove(str(file))
+        _wait_until_freed()
+    assert sizes == ([] if user else [FREE_STEP_BYTES, 0])
+
+
+def _wait_until_freed():
+    for thread in threading.enumerate():
+        if thread.name == "free-file":
+            thread.join(60)
