@@ -364,5 +364,6 @@ class Connection(FrameProtocol):
 
 def _check_numbers(*values: Any) -> None:
     """Raise InvalidRequest unless all values are integers."""
-    if not all(isinstance(value, int) for value in values):
-        raise InvalidRequest("malformed request: a number is expected")
+    for value in values:
+        if not isinstance(value, int):
+            raise InvalidRequest("malformed request: a number is expected")

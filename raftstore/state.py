@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice
+from itertools import chain
 from typing import Any
 
 from raftstore import wire
@@ -12,6 +12,8 @@ from raftstore.mvcc.state_machine import Machine
 from raftstore.watch import WatchHub
 
 CHUNK_BYTES = 256 << 10
+CHUNK_RECORDS = 2000
+"""This many records of any size fill a chunk."""
 CHECKPOINT = wire.pack([])
 """The command at which members hash their state: an empty batch, which every release can apply."""
 
@@ -44,11 +46,13 @@ class ReplicatedState:
 
 def chunks(cut: Iterator[Records]) -> Iterator[list[Records]]:
     """Group the records of whole revisions into chunks of a few hundred kilobytes."""
-    for first in cut:
-        chunk, size_bytes = [first], sum(map(record_size_bytes, first))
-        for records in islice(cut, 10_000):
-            chunk.append(records)
-            size_bytes += sum(map(record_size_bytes, records))
-            if size_bytes >= CHUNK_BYTES:
-                break
+    chunk: list[Records] = []
+    size_bytes = 0
+    for records in cut:
+        chunk.append(records)
+        size_bytes += sum(map(record_size_bytes, records[:CHUNK_RECORDS]))
+        if size_bytes >= CHUNK_BYTES:
+            yield chunk
+            chunk, size_bytes = [], 0
+    if chunk:
         yield chunk

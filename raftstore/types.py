@@ -19,6 +19,9 @@ PermissionKind = Literal["read", "write", "readwrite"]
 ALL_FROM = b"\0"
 """As a `range_end`, this selects every key from `key` on."""
 
+from_fields = tuple.__new__
+"""Builds a named tuple from all of its fields, unchecked and twice as fast as its constructor."""
+
 
 class KeyValue(NamedTuple):
     """One version of a key. `version` counts puts since creation; 0 marks a deletion."""

@@ -7,7 +7,6 @@ tags, because the decoder knows the request.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from enum import IntEnum
 from typing import Any
 
 import msgpack
@@ -32,14 +31,17 @@ from raftstore.types import (
     Txn,
     TxnResult,
     WatchBatch,
+    from_fields,
 )
 
 
-class Kind(IntEnum):
+class Kind:
     """The operation type, which is the first field of every operation.
 
     The numbers are stored in logs on disk and must never change. Values of 20 and above are
     queries, which are served from the state and never logged.
+
+    This is not an enum, whose members are slow to look up and to pack.
     """
 
     RANGE = 0
@@ -110,8 +112,8 @@ def decode_op(wire: Sequence[Any]) -> Op:
 def _decode_op(wire: Sequence[Any]) -> Any:
     kind, fields = wire[0], wire[1:]
     if kind == Kind.PUT:
-        put = Put(*fields)
-        if tuple(map(type, put)) != _PUT_FIELDS:  # A fast path, because most operations are puts.
+        put = from_fields(Put, fields) if len(fields) == len(_PUT_FIELDS) else Put(*fields)
+        if [*map(type, put)] != _PUT_FIELDS:  # A fast path, because most operations are puts.
             raise TypeError("put with a field of the wrong type")
         return put
     if kind == Kind.RANGE:
@@ -124,7 +126,7 @@ def _decode_op(wire: Sequence[Any]) -> Any:
     return Txn(compares, [*map(_decode_op, fields[1])], [*map(_decode_op, fields[2])])
 
 
-_PUT_FIELDS = (bytes, bytes, int, bool, bool, bool)
+_PUT_FIELDS = [bytes, bytes, int, bool, bool, bool]
 _RANGE_FIELDS = (bytes, bytes, int, int, bool, bool, str, str, int, int, int, int)
 
 
@@ -147,7 +149,7 @@ def key_value(wire: Sequence[Any] | None) -> KeyValue | None:
 
 
 def key_values(wires: Sequence[Sequence[Any]]) -> list[KeyValue]:
-    return [KeyValue(*wire) for wire in wires]
+    return [from_fields(KeyValue, wire) for wire in wires]
 
 
 def decode_result(op: Op, wire: Sequence[Any]) -> Result:

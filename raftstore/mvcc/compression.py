@@ -10,10 +10,10 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from itertools import accumulate
-from typing import Any, cast
+from typing import Any
 
 from actors.zstandard import zstd
-from raftstore.types import KeyValue
+from raftstore.types import KeyValue, from_fields
 
 MIN_VALUE_BYTES = 384
 """Smaller values would save less than the reference to a block costs."""
@@ -21,8 +21,14 @@ BLOCK_BYTES = 32 << 10
 """Reading one value decompresses its whole block."""
 RECENT_BYTES = 4 << 20
 """The most recently superseded values stay as they are, for watchers that lag slightly."""
+COMPRESSIBLE_RECORDS = 256
+"""Replacing a record copies its revision, so the records of larger revisions are not compressed."""
 BLOCKS_PER_REVISION = 4
 """Spreads the work of a large delete over the following revisions."""
+BACKLOG_BYTES_PER_REVISION = 1024
+"""A revision compresses as much as it supersedes, and this much more. One log entry can have a
+thousand revisions, so a larger share would pause the member after a large delete.
+"""
 
 
 class CompressedValue:
@@ -51,7 +57,12 @@ def _decompressed(block: bytes) -> bytes:
 
 def expanded(record: KeyValue) -> KeyValue:
     value: Any = record.value
-    return record._replace(value=value.read()) if type(value) is CompressedValue else record
+    return _with_value(record, value.read()) if type(value) is CompressedValue else record
+
+
+def _with_value(record: KeyValue, value: Any) -> KeyValue:
+    key, _, created, modified, version, lease = record
+    return from_fields(KeyValue, (key, value, created, modified, version, lease))
 
 
 class Compressor:
@@ -61,38 +72,43 @@ class Compressor:
         self._queue: deque[tuple[int, KeyValue]] = deque()
         """Each record with the revision that superseded it."""
         self._size_bytes = 0
+        self._budget_bytes = 0
 
     def add(self, record: KeyValue, superseded_at: int) -> None:
         self._queue.append((superseded_at, record))
         self._size_bytes += len(record.value)
+        self._budget_bytes += len(record.value)
 
     def forget_until(self, revision: int) -> None:
         """Drop the records that a compaction to this revision has discarded."""
         while self._queue and self._queue[0][0] <= revision:
             self._take()
 
-    @property
-    def is_due(self) -> bool:
-        return self._size_bytes >= RECENT_BYTES + BLOCK_BYTES
+    def end_revision(self) -> bool:
+        """Add a revision's share to the budget, and return whether `compress` has work to do."""
+        self._budget_bytes += BACKLOG_BYTES_PER_REVISION
+        return self._is_due()
+
+    def _is_due(self) -> bool:
+        return self._size_bytes >= RECENT_BYTES + BLOCK_BYTES and self._budget_bytes >= BLOCK_BYTES
 
     def compress(self) -> Iterator[KeyValue]:
         """Compress the oldest queued records, and yield their compressed replacements.
 
         Incompressible records are skipped.
         """
-        for _ in range(BLOCKS_PER_REVISION):
-            if not self.is_due:
-                return
+        self._budget_bytes = min(self._budget_bytes, BLOCKS_PER_REVISION * BLOCK_BYTES)
+        while self._is_due():
+            self._budget_bytes -= BLOCK_BYTES
             records, left_bytes = [], self._size_bytes - BLOCK_BYTES
             while self._size_bytes > left_bytes:
                 records.append(self._take())
-            offsets = (0, *accumulate(len(record.value) for record in records))
-            block = zstd.compress(b"".join(record.value for record in records), level=1)
+            values = [record.value for record in records]
+            offsets = (0, *accumulate(map(len, values)))
+            block = zstd.compress(b"".join(values), level=1)
             if len(block) * 4 <= offsets[-1] * 3:
                 for number, record in enumerate(records):
-                    yield record._replace(
-                        value=cast(bytes, CompressedValue(block, offsets, number))
-                    )
+                    yield _with_value(record, CompressedValue(block, offsets, number))
 
     def _take(self) -> KeyValue:
         _, record = self._queue.popleft()

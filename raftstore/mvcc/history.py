@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from raftstore.mvcc.compression import expanded
+from raftstore.mvcc.compression import COMPRESSIBLE_RECORDS, expanded
 from raftstore.types import KeyValue
 
 Records = tuple[KeyValue, ...]
@@ -32,8 +32,12 @@ class History:
     def replace(self, record: KeyValue) -> None:
         """Replace a stored record with an equivalent record, such as its compressed form."""
         key, version, revision = record.key, record.version, record.mod_revision
+        records = self._by_revision[revision]
+        if len(records) == 1:
+            self._by_revision[revision] = (record,)
+            return
         self._by_revision[revision] = tuple(
-            [record if r.key == key and r.version == version else r for r in self.at(revision)]
+            [record if r.key == key and r.version == version else r for r in records]
         )
 
     def forget(self, records: Sequence[KeyValue]) -> None:
@@ -49,7 +53,10 @@ class History:
 
     def cut(self) -> Iterator[Records]:
         """Return all current records in order. Later changes do not affect the iterator."""
-        return (tuple(map(expanded, records)) for records in self.stored())
+        return (
+            records if len(records) > COMPRESSIBLE_RECORDS else tuple(map(expanded, records))
+            for records in self.stored()
+        )
 
     def stored(self) -> list[Records]:
         """Return all current records in order, without decompressing their values."""

@@ -8,12 +8,13 @@ so a revision identifies a record. The value of a superseded record may be compr
 
 from __future__ import annotations
 
+import heapq
 from bisect import bisect_right
 from collections.abc import Iterator
 from itertools import islice
 from operator import attrgetter
 
-from sortedcontainers import SortedDict
+from sortedcontainers import SortedList
 
 from raftstore.types import ALL_FROM, KeyValue
 
@@ -33,33 +34,42 @@ class KeyIndex:
     """
 
     def __init__(self) -> None:
-        self._live = SortedDict()
-        self._histories = SortedDict()
+        self._live: dict[bytes, KeyValue] = {}
+        self._histories: dict[bytes, list[KeyValue]] = {}
+        """Most keys have only their current version, and no entry here."""
+        self._live_keys = SortedList()
+        self._deleted_keys = SortedList()
+        """The keys whose history has a deletion as its last record."""
 
     def get(self, key: bytes) -> KeyValue | None:
         """Return the current version of `key`, or None."""
-        found: KeyValue | None = self._live.get(key)
-        return found
+        return self._live.get(key)
 
     def live(self) -> list[KeyValue]:
         """Return the current version of every key, unsorted because that is much faster."""
-        return list(dict.values(self._live))
+        return list(self._live.values())
 
     def add(self, record: KeyValue) -> None:
         """Append a record, which must be newer than all others of its key."""
-        key, live = record.key, self._live
-        history = self._histories.get(key)
-        if history is None:
-            self._histories[key] = [record]
-        else:
+        key = record.key
+        previous, history = self._live.get(key), self._histories.get(key)
+        if history:
             history.append(record)
-        if not record.version:
-            live.pop(key, None)
-        elif key in live:
-            # The key order is unchanged, so this halves the cost.
-            dict.__setitem__(live, key, record)
-        else:
-            live[key] = record
+        elif previous:
+            self._histories[key] = [previous, record]
+        elif not record.version:  # A snapshot can have a deletion whose put was compacted.
+            self._histories[key] = [record]
+            self._deleted_keys.add(key)
+        if record.version:
+            self._live[key] = record
+            if not previous:
+                self._live_keys.add(key)
+                if history:
+                    self._deleted_keys.remove(key)
+        elif previous:
+            del self._live[key]
+            self._live_keys.remove(key)
+            self._deleted_keys.add(key)
 
     def replace(self, record: KeyValue) -> None:
         """Replace a superseded record with an equivalent record, such as its compressed form."""
@@ -70,20 +80,14 @@ class KeyIndex:
         """Count the keys that currently exist in a range, in O(log n)."""
         if not range_end:
             return int(key in self._live)
-        last = self._last(range_end)
-        end = len(self._live) if last is None else self._live.bisect_left(last)
-        number: int = max(0, end - self._live.bisect_left(key))
-        return number
+        return _count(self._live_keys, key, range_end)
 
     def current(self, key: bytes, range_end: bytes, limit: int = 0) -> list[KeyValue]:
         """Return the current versions in key order, at most `limit` (0 means all)."""
         if not range_end:
             found = self._live.get(key)
             return [found] if found else []
-        live, last = self._live, self._last(range_end)
-        if last is not None and last <= key:
-            return []
-        keys = live.irange(key, last, inclusive=(True, False))
+        live, keys = self._live, _between(self._live_keys, key, range_end)
         return [live[k] for k in (islice(keys, limit) if limit else keys)]
 
     def at(self, revision: int, key: bytes, range_end: bytes) -> Iterator[KeyValue]:
@@ -101,22 +105,20 @@ class KeyIndex:
         """Return whether more than `limit` keys in the range have a retained version, in O(log
         n).
         """
-        known = self._histories
-        if not range_end or len(known) <= limit:
+        if not range_end or len(self._live) + len(self._deleted_keys) <= limit:
             return False
-        end = len(known) if range_end == ALL_FROM else known.bisect_left(range_end)
-        return bool(end - known.bisect_left(key) > limit)
+        return self.count(key, range_end) + _count(self._deleted_keys, key, range_end) > limit
 
     def version_at(self, key: bytes, revision: int) -> KeyValue | None:
         """Return the version of `key` that was current at `revision`, if it is retained."""
         history = self._histories.get(key)
         if not history:
-            return None
+            only = self._live.get(key)
+            return only if only and only.mod_revision <= revision else None
         position = bisect_right(history, revision, key=_REVISION)
         if not position or not history[position - 1].version:
             return None
-        record: KeyValue = history[position - 1]
-        return record
+        return history[position - 1]
 
     def compact(self, key: bytes, revision: int) -> list[KeyValue]:
         """Remove and return the key's records that were superseded at `revision`.
@@ -130,21 +132,30 @@ class KeyIndex:
         keep_from = max(0, bisect_right(history, revision, key=_REVISION) - 1)
         first = history[keep_from]
         keep_from += not first.version and first.mod_revision < revision
-        dropped: list[KeyValue] = history[:keep_from]
+        dropped = history[:keep_from]
         del history[:keep_from]
         if not history:
+            self._deleted_keys.remove(key)
+        if not history or history[0] is self._live.get(key):
             del self._histories[key]
         return dropped
 
     def _known(self, key: bytes, range_end: bytes) -> Iterator[bytes]:
         if not range_end:
             return iter((key,))
-        last = self._last(range_end)
-        if last is not None and last <= key:
-            return iter(())
-        found: Iterator[bytes] = self._histories.irange(key, last, inclusive=(True, False))
-        return found
+        live = _between(self._live_keys, key, range_end)
+        return iter(heapq.merge(live, _between(self._deleted_keys, key, range_end)))
 
-    @staticmethod
-    def _last(range_end: bytes) -> bytes | None:
-        return None if range_end == ALL_FROM else range_end
+
+def _count(keys: SortedList, start: bytes, range_end: bytes) -> int:
+    end = len(keys) if range_end == ALL_FROM else keys.bisect_left(range_end)
+    count: int = max(0, end - keys.bisect_left(start))
+    return count
+
+
+def _between(keys: SortedList, start: bytes, range_end: bytes) -> Iterator[bytes]:
+    last = None if range_end == ALL_FROM else range_end
+    if last is not None and last <= start:
+        return iter(())
+    between: Iterator[bytes] = keys.irange(start, last, inclusive=(True, False))
+    return between

@@ -81,7 +81,7 @@ def _inner(operation: Sequence[Any]) -> Sequence[Any]:
 
 
 def _check_fields(operation: Sequence[Any]) -> Sequence[Any]:
-    kinds = {**_FIELDS, **_QUESTION_FIELDS}[operation[0]]
+    kinds = _ALL_FIELDS[operation[0]]
     fields = operation[1:]
     if len(fields) != len(kinds) or not all(map(isinstance, fields, kinds)):
         raise InvalidRequest("malformed operation")
@@ -102,3 +102,4 @@ _QUESTION_FIELDS: dict[int, tuple[type, ...]] = {
     Kind.ALARMS: (),
     Kind.AUTH_STATE: (str, str),
 }
+_ALL_FIELDS = _FIELDS | _QUESTION_FIELDS

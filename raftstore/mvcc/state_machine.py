@@ -22,7 +22,6 @@ from raftstore.mvcc.sessions import Sessions
 from raftstore.mvcc.store import MvccStore
 from raftstore.mvcc.txn import Plan, Transaction
 from raftstore.types import (
-    ALL_FROM,
     Delete,
     DeleteResult,
     Event,
@@ -136,7 +135,7 @@ class Machine:
             kind == Kind.AUTH_STATE and not self._asks_about_self(user, inner)
         ):
             self.auth.check_administrator(user, revision)
-        elif kind in (Kind.RANGE, Kind.PUT, Kind.DELETE, Kind.TXN):
+        elif self.auth.enabled and kind in (Kind.RANGE, Kind.PUT, Kind.DELETE, Kind.TXN):
             wanted = needs(wire.decode_op(inner), self.leases.keys)
             self.auth.check(user, revision, wanted)
         elif kind == Kind.LEASE_REVOKE:
@@ -155,7 +154,7 @@ class Machine:
 
     def _write(self, operation: Sequence[Any]) -> PutResult | DeleteResult:
         op = wire.decode_op(operation)
-        assert isinstance(op, Put | Delete)
+        assert isinstance(op, (Put, Delete))
         transaction = Transaction(self.store)
         result = transaction.run_one(op, self.leases)
         if transaction.events:
@@ -241,6 +240,13 @@ class Machine:
             return (self.store.scan if self.store.is_long(request) else self.store.range)(request)
         return self._questions[operation[0]](operation)
 
+    def get(self, user: str, auth_revision: int, key: bytes) -> tuple[int, KeyValue | None]:
+        """Return the revision and a key's current version, as `user`. Raises StoreError."""
+        if self.auth.enabled:
+            self.auth.check(user, auth_revision, [RequiredAccess("read", key)])
+        self.alarms.check((Kind.RANGE,))
+        return self.store.revision, self.store.keys.get(key)
+
     def _read_wire(self, operation: Sequence[Any]) -> Any:
         request = wire.decode_op(operation)
         assert isinstance(request, Range | Txn)
@@ -270,7 +276,7 @@ class Machine:
         """
         revision, compacted, leases, sessions, *later = head
         self.store = MvccStore.restore(revision, compacted, records)
-        live = self.store.keys.current(b"\0", ALL_FROM)
+        live = self.store.keys.live()
         self.leases.load(leases, ((kv.key, kv.lease) for kv in live if kv.lease))
         self.sessions.load(sessions)
         if later:

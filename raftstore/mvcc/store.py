@@ -7,7 +7,7 @@ from itertools import islice
 
 from raftstore.errors import Compacted, FutureRevision, NegativeRevision
 from raftstore.mvcc import selection
-from raftstore.mvcc.compression import MIN_VALUE_BYTES, Compressor, expanded
+from raftstore.mvcc.compression import COMPRESSIBLE_RECORDS, MIN_VALUE_BYTES, Compressor, expanded
 from raftstore.mvcc.history import History, Records
 from raftstore.mvcc.key_index import KeyIndex, in_range
 from raftstore.types import Event, EventType, KeyValue, Range, RangeResult
@@ -18,8 +18,6 @@ SCAN_KEYS = 5000
 """The keys that one step of `scan` reads: a few milliseconds of work."""
 SWEEP_REVISIONS = 2000
 """The revisions that one step of a compaction processes: about 10 ms of work."""
-COMPRESSIBLE_RECORDS = 256
-"""Replacing a record copies its revision, so the records of larger revisions are not compressed."""
 
 
 class MvccStore:
@@ -56,7 +54,7 @@ class MvccStore:
 
     def _append(self, revision: int, records: Records) -> None:
         self.history.append(revision, records)
-        if self._compressor.is_due:
+        if self._compressor.end_revision():
             for record in self._compressor.compress():
                 self.keys.replace(record)
                 self.history.replace(record)

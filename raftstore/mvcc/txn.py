@@ -30,6 +30,7 @@ from raftstore.types import (
     Delete,
     DeleteResult,
     Event,
+    EventType,
     KeyValue,
     Op,
     Put,
@@ -38,11 +39,13 @@ from raftstore.types import (
     Result,
     Txn,
     TxnResult,
+    from_fields,
 )
 
 MAX_OPERATIONS = 10_000
 MAX_DEPTH = 64
 
+_RECORD = operator.attrgetter("kv")
 _OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
     "=": operator.eq,
     "!=": operator.ne,
@@ -257,7 +260,7 @@ class Transaction:
 
     def _commit(self) -> None:
         if self.events:
-            self._store.commit(tuple(event.kv for event in self.events))
+            self._store.commit(tuple(map(_RECORD, self.events)))
 
     def _run(self, plan: Plan) -> TxnResult:
         responses = [self._execute(op) for op in plan.operations]
@@ -281,24 +284,24 @@ class Transaction:
         return self._run(op)
 
     def _put(self, op: Put) -> PutResult:
-        previous = self._store.keys.get(op.key)
-        created = previous.create_revision if previous else self._revision
-        version = previous.version + 1 if previous else 1
-        value, lease = op.value, op.lease
-        if previous and (op.ignore_value or op.ignore_lease):
-            value = previous.value if op.ignore_value else value
-            lease = previous.lease if op.ignore_lease else lease
-        key = previous.key if previous else op.key  # All versions share one copy of the key.
-        record = KeyValue(key, value, created, self._revision, version, lease)
-        self._record(Event("put", record, previous))
-        return PutResult(self._revision, previous if op.prev_kv else None)
+        key, value, lease, prev_kv, ignore_value, ignore_lease = op
+        previous = self._store.keys.get(key)
+        created, version = self._revision, 0
+        if previous:
+            # All versions share one copy of the key.
+            key, old_value, created, _, version, old_lease = previous
+            value = old_value if ignore_value else value
+            lease = old_lease if ignore_lease else lease
+        record = from_fields(KeyValue, (key, value, created, self._revision, version + 1, lease))
+        self._record("put", record, previous)
+        return from_fields(PutResult, (self._revision, previous if prev_kv else None))
 
     def _delete(self, op: Delete) -> DeleteResult:
         found = self._store.keys.current(op.key, op.range_end)
         for kv in found:
-            self._record(Event("delete", KeyValue(kv.key, b"", 0, self._revision, 0), kv))
+            self._record("delete", KeyValue(kv.key, b"", 0, self._revision, 0), kv)
         return DeleteResult(self._so_far, len(found), found if op.prev_kv else ())
 
-    def _record(self, event: Event) -> None:
-        self._store.add(event.kv, event.prev_kv)
-        self.events.append(event)
+    def _record(self, kind: EventType, record: KeyValue, previous: KeyValue | None) -> None:
+        self._store.add(record, previous)
+        self.events.append(from_fields(Event, (kind, record, previous)))

@@ -20,6 +20,7 @@ from raftstore.failures import Reason
 from raftstore.raft.consensus import Position
 
 CHUNK_BYTES = 512 << 10
+PART_ELEMENTS = 1000
 _HEADER = struct.Struct("<II")  # payload bytes, crc32
 _SUFFIX, _TEMPORARY, _INCOMING = ".snap", "new.tmp", "incoming.tmp"
 _FORMAT = 2
@@ -54,10 +55,20 @@ class SnapshotWriter:
         self._frames = 0
         self.add([_FORMAT, *position, head])
 
-    def add(self, chunk: Any) -> None:
-        frame = _frame(msgpack.packb(chunk))
-        self._file.write_at(self._offset, frame)
-        self._offset += len(frame)
+    def add(self, chunk: Sequence[Any]) -> None:
+        for _ in self.add_in_steps(chunk):
+            pass
+
+    def add_in_steps(self, chunk: Sequence[Any]) -> Iterator[None]:
+        """Write a frame, and yield after each of its parts. A chunk can have any size."""
+        start, crc = self._offset, 0
+        self._offset += _HEADER.size
+        for part in _packed_parts(chunk):
+            self._file.write_at(self._offset, part)
+            self._offset += len(part)
+            crc = zlib.crc32(part, crc)
+            yield
+        self._file.write_at(start, _HEADER.pack(self._offset - start - _HEADER.size, crc))
         self._frames += 1
 
     @property
@@ -168,8 +179,21 @@ def _frames(file: File, path: str) -> Iterator[Sequence[Any]]:
         offset += _HEADER.size + size
 
 
-def _frame(payload: bytes) -> bytes:
-    return _HEADER.pack(len(payload), zlib.crc32(payload)) + payload
+def _packed_parts(chunk: Sequence[Any]) -> Iterator[bytes]:
+    """Yield the bytes of `msgpack.packb(chunk)`, split within its long items."""
+    packer = msgpack.Packer(autoreset=False)
+    packer.pack_array_header(len(chunk))
+    for item in chunk:
+        if not isinstance(item, tuple) or len(item) <= PART_ELEMENTS:
+            packer.pack(item)
+            continue
+        packer.pack_array_header(len(item))
+        for count, element in enumerate(item, 1):
+            packer.pack(element)
+            if count % PART_ELEMENTS == 0:
+                yield packer.bytes()
+                packer.reset()
+    yield packer.bytes()
 
 
 def _name(index: int) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from itertools import accumulate
+from itertools import accumulate, chain
 from typing import Any
 
 from actors.seams import Seams
@@ -110,8 +110,7 @@ class Snapshotter:
         """
         clock, synced_bytes = self._seams.clock, 0
         begun_s = clock.now()
-        for chunk in chunks:
-            writer.add(chunk)
+        for _ in chain.from_iterable(map(writer.add_in_steps, chunks)):
             if writer.size_bytes - synced_bytes >= SYNC_BYTES:
                 writer.sync()
                 synced_bytes = writer.size_bytes

@@ -73,3 +73,20 @@ def test_old_versions_take_a_fraction_of_their_size(monkeypatch: pytest.MonkeyPa
     finally:
         tracemalloc.stop()
     assert used_bytes < store.size_bytes / 3
+
+
+def test_writes_after_a_large_delete_compress_its_values_gradually(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(compression, "RECENT_BYTES", 0)
+    store, counts = MvccStore(), []
+    for number in range(1024):
+        write(store, Put(b"%d" % number, bytes(1024)))
+    write(store, Delete(b"\0", ALL_FROM))
+    for writes in (100, 1000):
+        for _ in range(writes):
+            write(store, Put(b"small", b""))
+        values = (records[0].value for records in store.history.stored())
+        counts.append(sum(isinstance(value, compression.CompressedValue) for value in values))
+    assert counts[0] < 256
+    assert counts[1] == 1024

@@ -173,7 +173,8 @@ def test_compaction_forgets_only_what_was_superseded() -> None:
     _do(machine, Put(b"other", b""))
     _apply(machine, [Kind.COMPACT, 7])
     assert machine.store.events(6) == []
-    assert len(machine.store.keys._histories) == 2
+    assert machine.store.keys.known(b"\0", ALL_FROM, 10) == [b"k", b"other"]
+    assert not machine.store.keys._histories
 
 
 def test_revoking_a_lease_deletes_its_keys_in_one_revision() -> None:

@@ -143,3 +143,14 @@ def test_t15_a_snapshot_damaged_on_the_way_is_not_acknowledged(memory_disk: Any)
     assert receiver.received_bytes == 0
     assert snapshot.newest(memory_disk, "/follower") is None
     assert receiver.add(message) is not None
+
+
+@pytest.mark.parametrize("extra", [0, 1])
+def test_a_large_revision_is_written_in_steps_as_one_frame(memory_disk: Any, extra: int) -> None:
+    records = [[b"key", number] for number in range(3 * snapshot.PART_ELEMENTS + extra)]
+    memory_disk.make_folder("/steps")
+    writer = snapshot.SnapshotWriter(memory_disk, "/steps", Position(1, 7), "head")
+    assert len([*writer.add_in_steps([(1, 2), tuple(records)])]) == 4
+    writer.finish()
+    loaded = snapshot.load(memory_disk, snapshot.newest(memory_disk, "/steps"))
+    assert loaded.chunks == [[[1, 2], records]]
