@@ -29,6 +29,7 @@ from raftstore.errors import (
 )
 from raftstore.guard import StoreGuard
 from raftstore.mvcc import txn
+from raftstore.mvcc.state_machine import Request
 from raftstore.types import (
     AddedMember,
     EventType,
@@ -40,6 +41,7 @@ from raftstore.types import (
     Store,
     Txn,
     WatchBatch,
+    from_fields,
 )
 from raftstore.wire import Kind
 
@@ -71,8 +73,27 @@ class _Session:
         del self._open[sequence]
 
     @property
+    def is_full(self) -> bool:
+        return len(self._open) >= MAX_IN_FLIGHT
+
+    @property
     def floor(self) -> int:
         return next(iter(self._open), self._next + 1)
+
+
+class ReservedWrite:
+    """A write with a sequence number, which is executed at most once however often it is sent."""
+
+    __slots__ = ("request", "session")
+
+    def __init__(self, session: _Session, packed: bytes) -> None:
+        self.session = session
+        sequence = session.begin()
+        self.request = from_fields(Request, (session.client, sequence, session.floor, packed))
+
+    def release(self) -> None:
+        """Allow the store to forget the response. The write must not be sent again."""
+        self.session.end(self.request.sequence)
 
 
 class StoreClient(StoreCalls):
@@ -301,20 +322,35 @@ class StoreClient(StoreCalls):
             while True:
                 session = self._session or await self._open_session()
                 try:
-                    return await self._write_in(session, packed)
+                    return await self._write_in(session, session.begin(), packed)
                 except SessionExpired:
                     if self._session is session:
                         self._session = None
 
-    async def _write_in(self, session: _Session, packed: bytes) -> Any:
+    def reserve(self, operation: Sequence[Any]) -> ReservedWrite | None:
+        """Number a write that the caller passes to a member itself, and releases or resends.
+
+        Returns None if no session is open yet, or if too many writes are in flight.
+        """
+        if self._session is None or self._session.is_full:
+            return None
+        return ReservedWrite(self._session, wire.pack(operation))
+
+    async def resend(self, write: ReservedWrite) -> Any:
+        """Complete and release a write that may have been applied, like `command`."""
+        _, sequence, _, packed = write.request
+        return await self._write_in(write.session, sequence, packed, maybe_applied=True)
+
+    async def _write_in(
+        self, session: _Session, sequence: int, packed: bytes, maybe_applied: bool = False
+    ) -> Any:
         """Execute a write in a session.
 
         After SessionExpired, it is safe to retry in a new session.
         """
-        sequence = session.begin()
         try:
             return await self._until_answered(
-                "write", lambda: (session.client, sequence, session.floor, packed)
+                "write", lambda: (session.client, sequence, session.floor, packed), maybe_applied
             )
         finally:
             session.end(sequence)
@@ -328,14 +364,15 @@ class StoreClient(StoreCalls):
                 self._session = _Session(client)
             return self._session
 
-    async def _until_answered(self, method: str, arguments: Callable[[], Sequence[Any]]) -> Any:
+    async def _until_answered(
+        self, method: str, arguments: Callable[[], Sequence[Any]], maybe_applied: bool = False
+    ) -> Any:
         """Retry a request until it gets a response or times out.
 
         A timeout raises UnknownOutcome if any attempt may have been applied, and Unavailable
         otherwise.
         """
         deadline_s = self._seams.clock.now() + self._timeout_s
-        maybe_applied = False
         while True:
             try:
                 connection = await self._connection(deadline_s)

@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Any
+from weakref import WeakValueDictionary
 
 from actors import tls
 from actors.component import Config, Health
@@ -38,7 +39,7 @@ from raftstore.raft.transport import split_address
 from raftstore.service import Answer, Connection, Query
 from raftstore.settings import MemberSettings
 from raftstore.state import ReplicatedState
-from raftstore.types import Alarm, MemberStatus
+from raftstore.types import Alarm, KeyValue, MemberStatus
 from raftstore.watch import WatchHub
 from raftstore.wire import Kind
 
@@ -50,6 +51,8 @@ UNDER_WAY = 100
 """A follower that has caught up stays ready while it lags by at most this many entries. Some lag is
 normal, because it learns of each commit before it applies the entry.
 """
+IN_PROCESS: WeakValueDictionary[str, Member] = WeakValueDictionary()
+"""The members that run in this process, by client address, which a gateway can call directly."""
 
 
 class Member:
@@ -85,6 +88,11 @@ class Member:
         return self._failure is not None
 
     @property
+    def is_leader(self) -> bool:
+        """Whether this member believes that it is the leader, which `read_barrier` confirms."""
+        return self._node is not None and self._failure is None and self._node.raft.is_leader
+
+    @property
     def hub(self) -> WatchHub:
         return self._state.hub
 
@@ -115,6 +123,7 @@ class Member:
             host, port, lambda: Connection(self, self._connections, allowed), tls=server_tls
         )
         self._address = settings.client_address
+        IN_PROCESS[self._address] = self
         self._report_progress()
         self._policy = CompactionPolicy.of(settings.compaction)
         self._compactions = Compactions(self._policy)
@@ -150,6 +159,8 @@ class Member:
         )
 
     async def stop(self) -> None:
+        if self._address is not None and IN_PROCESS.get(self._address) is self:
+            del IN_PROCESS[self._address]
         for timer in (self._progress_timer, self._compact_timer, self._sweep_timer):
             if timer is not None:
                 timer.cancel()
@@ -227,9 +238,18 @@ class Member:
         if serializable:
             confirmed(True)
             return
-        self._raft()
+        self.read_barrier(confirmed)
+
+    def read_barrier(self, done: Callable[[bool], None]) -> None:
+        """Call `done(True)` once a read is linearizable, or `done(False)` on a follower."""
+        self.check_running()
         assert self._node is not None
-        self._node.read_barrier(confirmed)
+        self._node.read_barrier(done)
+
+    def get(self, user: str, auth_revision: int, key: bytes) -> tuple[int, KeyValue | None]:
+        """Read one key from this member's current state: see `Machine.get`."""
+        self.check_running()
+        return self._state.machine.get(user, auth_revision, key)
 
     def keep_alive(self, lease_id: int, answer: Answer) -> None:
         self._when_confirmed(lambda: wire.success(self._lessor.keep_alive(lease_id)), answer)
@@ -321,9 +341,7 @@ class Member:
             except StoreError as error:
                 answer(wire.failure(error))
 
-        self._raft()
-        assert self._node is not None
-        self._node.read_barrier(done)
+        self.read_barrier(done)
 
     def _check_quota(self, operation: Any, size_bytes: int) -> None:
         """Activate the NOSPACE alarm and raise NoSpace if the operation would exceed the quota."""

@@ -32,6 +32,10 @@ class TurnProtocol(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self.flush)
         self._unwritten += parts
 
+    def write_now(self, data: bytes) -> None:
+        self._unwritten.append(data)
+        self.flush()
+
     def flush(self) -> None:
         """Write the collected output now."""
         unwritten, self._unwritten = self._unwritten, []

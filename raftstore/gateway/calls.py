@@ -55,6 +55,11 @@ class EtcdMethod:
     def __call__(self, call: Call) -> Awaitable[None]:
         return self.serve(_ProtobufChannel(call))
 
+    def count(self, code: StatusCode) -> None:
+        """Count a call that was served without `serve`."""
+        self.started += 1
+        self.handled[code] += 1
+
     async def serve(self, channel: Channel) -> None:
         """Serve one call. Raises CallFailed with etcd's status code and message on an error."""
         self.started += 1
@@ -97,7 +102,7 @@ class Calls:
 
     def unary(self, request_type: Any, handler: Unary) -> EtcdMethod:
         async def serve(channel: Channel) -> None:
-            self._count(channel.http, "unary")
+            self.count(channel.http, "unary")
             request = await channel.request(request_type)
             if _requires_leader(channel.http):
                 await self._core.check_leader()
@@ -124,12 +129,12 @@ class Calls:
 
         return EtcdMethod("bidi_stream", serve)
 
-    def _count(self, request: Request, kind: str) -> None:
+    def count(self, request: Request, kind: str) -> None:
         version = request.headers.get(b"client-api-version", b"")
         self._core.requests[version if version in _API_VERSIONS else b"unknown", kind] += 1
 
     async def _send_all(self, channel: Channel, responses: Any) -> None:
-        self._count(channel.http, "stream")
+        self.count(channel.http, "stream")
         leader = self._core.requiring_leader() if _requires_leader(channel.http) else nullcontext()
         async with aclosing(responses), leader:
             async for response in responses:

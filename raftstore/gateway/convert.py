@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from raftstore.errors import InvalidRequest, InvalidSortOption, KeyNotFound, TooManyOperations
@@ -124,12 +125,22 @@ def key_value(kv: KeyValue) -> pb.KeyValue:
     )
 
 
+def add_key_value(kvs: Any, fields: Sequence[Any]) -> None:
+    """Append a record to a repeated field, in place because that avoids a copy."""
+    kv = kvs.add()
+    kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease = fields
+
+
 def range_response(result: RangeResult) -> pb.RangeResponse:
-    return pb.RangeResponse(kvs=map(key_value, result.kvs), more=result.more, count=result.count)
+    response = pb.RangeResponse(more=result.more, count=result.count)
+    kvs = response.kvs
+    for record in result.kvs:
+        add_key_value(kvs, record)
+    return response
 
 
 def put_response(result: PutResult) -> pb.PutResponse:
-    return pb.PutResponse(prev_kv=key_value(result.prev_kv) if result.prev_kv else None)
+    return pb.PutResponse(prev_kv=key_value(result.prev_kv)) if result.prev_kv else pb.PutResponse()
 
 
 def delete_response(result: DeleteResult) -> pb.DeleteRangeResponse:

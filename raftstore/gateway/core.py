@@ -63,6 +63,13 @@ class Asker(NamedTuple):
         return [Kind.AS_USER, self.user, self.revision, operation]
 
 
+_ANONYMOUS = Asker()
+
+
+def _token(call: Request) -> bytes:
+    return call.headers.get(b"token") or call.headers.get(b"authorization", b"")
+
+
 class AuthKey(NamedTuple):
     """The state that is needed to verify tokens."""
 
@@ -114,7 +121,7 @@ class Core:
             return LargeResponse(answer, head, self.header(head.revision))
         result = wire.decode_result(op, answer)
         response = encode(result)
-        response.header.CopyFrom(self.header(result.revision))
+        self.set_header(response, result.revision)
         return response
 
     def _send(self, asker: Asker, op: Op, serializable: bool) -> Awaitable[Any]:
@@ -219,6 +226,13 @@ class Core:
             raft_term=self._term,
         )
 
+    def set_header(self, response: Any, revision: int) -> None:
+        """Fill in a response's header, which is faster than copying the result of `header`."""
+        self._revision = max(self._revision, revision)
+        header = response.header
+        header.cluster_id, header.member_id = self._cluster_id, self._member_id
+        header.revision, header.raft_term = revision, self._term
+
     def header_without_revision(self) -> pb.ResponseHeader:
         """Return a response header without a revision, as etcd does for non-key-value requests."""
         return pb.ResponseHeader(
@@ -248,27 +262,26 @@ class Core:
         As with direct connections to the store, the certificate must contain an allowed
         organization.
         """
+        try:
+            return self.identify_now(call)
+        except InvalidAuthToken:
+            self._auth = AuthKey(*await self.from_leader_or_local(lambda each: each.query(_TOKEN)))
+            return self._owner(_token(call)) if self._auth.enabled else _ANONYMOUS
+
+    def identify_now(self, call: Request) -> Asker:
+        """Like `identify`, but raise InvalidAuthToken instead of fetching a newer signing key."""
         transport = call.connection.transport
         if transport is None or not is_allowed(transport, self._allowed):
             raise PermissionDenied("the client certificate does not allow access to the store")
-        token = call.headers.get(b"token") or call.headers.get(b"authorization")
-        if token:
-            return await self._owner(token.decode(errors="replace"))
+        if token := _token(call):
+            return self._owner(token)
         name = common_name(transport)
-        return Asker() if name is None else Asker(name, BY_CERTIFICATE)
+        return _ANONYMOUS if name is None else Asker(name, BY_CERTIFICATE)
 
-    async def _owner(self, text: str) -> Asker:
-        try:
-            token = self._verify(text)
-        except InvalidAuthToken:
-            self._auth = AuthKey(*await self.from_leader_or_local(lambda each: each.query(_TOKEN)))
-            if not self._auth.enabled:
-                return Asker()
-            token = self._verify(text)
+    def _owner(self, signed: bytes) -> Asker:
+        text = signed.decode(errors="replace")
+        token = tokens.verify(text, self._auth.secret, self.seams.clock.wall())
         return Asker(token.user, token.revision)
-
-    def _verify(self, text: str) -> Token:
-        return tokens.verify(text, self._auth.secret, self.seams.clock.wall())
 
     async def authenticate(self, name: str, password: str) -> str:
         """Check a password and return a token. Raises AuthFailed or AuthNotEnabled."""

@@ -52,16 +52,9 @@ class LargeResponse:
         """Yield one list of keys as serialized RangeResponses. Raises Unavailable."""
         async for kvs in self.sliced.slices(path):
             response = pb.RangeResponse()
-            add = response.kvs.add
-            for key, value, created, modified, version, lease in kvs:
-                add(
-                    key=key,
-                    value=value,
-                    create_revision=created,
-                    mod_revision=modified,
-                    version=version,
-                    lease=lease,
-                )
+            encoded = response.kvs
+            for fields in kvs:
+                convert.add_key_value(encoded, fields)
             yield response.SerializeToString()
 
     @staticmethod

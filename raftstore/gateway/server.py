@@ -20,6 +20,7 @@ from raftstore.gateway.calls import Calls, Service, methods_of
 from raftstore.gateway.cluster import Cluster
 from raftstore.gateway.coordination import Elections, Locks
 from raftstore.gateway.core import Core
+from raftstore.gateway.direct import DirectCalls
 from raftstore.gateway.json_gateway import JsonGateway
 from raftstore.gateway.keys import Keys
 from raftstore.gateway.leases import Leases
@@ -70,6 +71,7 @@ class Gateway:
             Monitoring(self._core, methods, allowed),
         )
         self._server = Server(seams, methods, self._serve_http)
+        self._direct = DirectCalls(self._core, self._server, methods, self._tasks)
         context = tls.server_context(settings.tls) if settings.tls else None
         await self._server.start(*split_address(settings.address), context)
         self._address = settings.address
@@ -89,6 +91,7 @@ class Gateway:
         """Poll the local member for the term and revision that go into response headers."""
         if self._asking is None or self._asking.done():
             self._asking = self._tasks.run("status", self._ask_status())
+        self._direct.expire()
         delay_s = STATUS_S if self._core.has_leader else SEARCH_S
         self._timer = self._seams.clock.call_later(delay_s, self._keep_status)
 
@@ -106,9 +109,9 @@ class Gateway:
     async def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        await self._tasks.stop()
         if self._server is not None:
             await self._server.stop(GRACE_S)
+            await self._tasks.stop()
             self._local.close()
             await self._store.stop()
 

@@ -29,6 +29,19 @@ _GZIP_OR_ZLIB = 47
 class Call(Stream):
     __slots__ = ()
 
+    def peek(self) -> bytes | None:
+        """Return the request if it is complete and has one uncompressed message, which stays."""
+        body = self.body
+        # The compression flag is the highest byte of this number.
+        if self.ended and int.from_bytes(body[:_PREFIX_BYTES]) == len(body) - _PREFIX_BYTES:
+            return bytes(body[_PREFIX_BYTES:])
+        return None
+
+    def succeed(self, message: bytes) -> None:
+        """Send the only response message and the status OK, without waiting for the client."""
+        if not self.gone:
+            self.connection.respond(self, _OPENED, framed(message), _OK)
+
     def timeout_s(self) -> float | None:
         """Return the client's `grpc-timeout`. Raises CallFailed if it is malformed."""
         text = self.headers.get(b"grpc-timeout")

@@ -7,9 +7,10 @@ import logging
 from collections.abc import Callable
 
 from raftstore.grpc_server import frames
+from raftstore.grpc_server.call import Call
 from raftstore.grpc_server.flow import Credit, Outflow
 from raftstore.grpc_server.frames import Violation
-from raftstore.grpc_server.headers import EMPTY_TABLE, MAX_BYTES, HeaderReader, Headers
+from raftstore.grpc_server.headers import EMPTY_TABLE, MAX_BYTES, HeaderReader
 from raftstore.grpc_server.limits import MAX_CONNECTION_BYTES, Budget, PingPolicy
 from raftstore.grpc_server.stream import Stream, StreamConnection
 
@@ -21,19 +22,21 @@ _logger = logging.getLogger(__name__)
 
 
 class Connection(StreamConnection):
-    """An HTTP/2 server connection, which calls `open_stream` for each request.
+    """An HTTP/2 server connection, which calls `serve` for each request.
 
+    The call follows all frames of a socket read, so a small request usually has its whole body.
     `now` returns the monotonic time in seconds.
     """
 
     def __init__(
         self,
-        open_stream: Callable[[Connection, int, Headers], Stream],
+        serve: Callable[[Stream], None],
         now: Callable[[], float],
         budget: Budget,
     ) -> None:
         super().__init__(budget)
-        self._open_stream, self._now = open_stream, now
+        self._serve, self._now = serve, now
+        self._unserved: list[Stream] = []
         self.outflow = Outflow(self.write)
         self.large_messages = asyncio.Semaphore(MAX_LARGE_MESSAGES)
         self._streams: dict[int, Stream] = {}
@@ -98,6 +101,21 @@ class Connection(StreamConnection):
         if not stream.ended:
             self.reset(stream.id, frames.NO_ERROR)
 
+    def respond(self, stream: Stream, head: bytes, data: bytes, trailers: bytes) -> None:
+        """Send the whole response to a complete request."""
+        if self._table_update or len(data) > self.outflow.allowance(stream):
+            stream.open(head)
+            stream.send(data)
+            stream.finish(trailers)
+            return
+        self.outflow.spend(stream, len(data))
+        self._forget(stream.id)
+        response = frames.response(stream.id, head, data, trailers)
+        if self._streams:
+            self.write(response)
+        else:  # No other response can share the system call.
+            self.write_now(response)
+
     def reset(self, number: int, code: int) -> None:
         self.write(frames.frame(frames.RESET, 0, number, code.to_bytes(4)))
         self._abort(number)
@@ -126,6 +144,10 @@ class Connection(StreamConnection):
             self.close()
             self.closed(None)
         self.budget.enforce()
+        unserved, self._unserved = self._unserved, []
+        for stream in unserved:
+            if not stream.gone:
+                self._serve(stream)
 
     def _read(self, buffer: bytes) -> int:
         """Process the complete frames at the start of `buffer`, and return their size."""
@@ -190,7 +212,9 @@ class Connection(StreamConnection):
         elif b":method" not in headers or b":path" not in headers:
             self.reset(number, frames.PROTOCOL_ERROR)
         else:
-            self._streams[number] = self._open_stream(self, number, headers)
+            is_call = headers.get(b"content-type", b"").startswith(b"application/grpc")
+            stream = self._streams[number] = (Call if is_call else Stream)(self, number, headers)
+            self._unserved.append(stream)
             if ended:
                 self._deliver(number, b"", 0, ended)
 
@@ -198,7 +222,7 @@ class Connection(StreamConnection):
         self._check_not_idle(number)
         if granted := self._credit.take(len(payload)):
             self.write(frames.widen(0, granted))
-        data = frames.content(flags & frames.PADDED, payload)
+        data = frames.content(frames.PADDED, payload) if flags & frames.PADDED else payload
         self._deliver(number, data, len(payload), bool(flags & frames.END_STREAM))
 
     def _deliver(self, number: int, data: bytes, window_bytes: int, ended: bool) -> None:

@@ -43,25 +43,33 @@ class Outflow:
     def _send(self, stream: Sending) -> None:
         unsent = stream.unsent
         while unsent:
-            size = min(len(unsent), stream.window, self._window, self._room, frames.MAX_FRAME_BYTES)
+            size = min(len(unsent), self.allowance(stream))
             if size <= 0:
                 self._waiting[stream] = None
                 return
-            stream.window -= size
-            self._window -= size
-            self._room -= size
-            self.has_responded = True
+            self.spend(stream, size)
             self.unsent_bytes -= size
             self._write(frames.frame(frames.DATA, 0, stream.id, bytes(unsent[:size])))
             del unsent[:size]
         stream.drained()
+
+    def allowance(self, stream: Sending) -> int:
+        """Return the size of the largest DATA frame that the stream may send now."""
+        return min(stream.window, self._window, self._room, frames.MAX_FRAME_BYTES)
+
+    def spend(self, stream: Sending, size_bytes: int) -> None:
+        stream.window -= size_bytes
+        self._window -= size_bytes
+        self._room -= size_bytes
+        self.has_responded = True
 
     def next_turn(self) -> None:
         """Renew the byte budget, and send more of the streams' data now that the socket has
         room.
         """
         self._room = TURN_BYTES
-        self._go_on()
+        if self._waiting:
+            self._go_on()
 
     def _go_on(self) -> None:
         """Serve the waiting streams in round-robin order."""

@@ -30,7 +30,7 @@ HEAD_BYTES = 9
 MAX_FRAME_BYTES = 1 << 14
 FIRST_WINDOW_BYTES = 65_535
 MAX_WINDOW_BYTES = (1 << 31) - 1
-_HEAD = struct.Struct(">BHBBI")
+_HEAD = struct.Struct(">IBI")  # 24 bits of size and 8 of type, flags, stream
 _SETTING = struct.Struct(">HI")
 _FIXED_SIZES = {PRIORITY: 5, RESET: 4, PING: 8, WINDOW: 4}
 _NOT_ON_STREAMS = frozenset((SETTINGS, PING, LEAVE))
@@ -51,14 +51,22 @@ class Violation(Exception):
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
-    size = len(payload)
-    return _HEAD.pack(size >> 16, size & 0xFFFF, kind, flags, stream) + payload
+    return _HEAD.pack(len(payload) << 8 | kind, flags, stream) + payload
+
+
+def response(stream: int, headers: bytes, data: bytes, trailers: bytes) -> bytes:
+    """Return the three frames of a small response."""
+    return (
+        frame(HEADERS, END_HEADERS, stream, headers)
+        + frame(DATA, 0, stream, data)
+        + frame(HEADERS, END_HEADERS | END_STREAM, stream, trailers)
+    )
 
 
 def head(buffer: bytes, offset: int) -> tuple[int, int, int, int]:
     """Parse a frame header into its payload size, type, flags and stream ID. Raises Violation."""
-    high, low, kind, flags, stream = _HEAD.unpack_from(buffer, offset)
-    size = high << 16 | low
+    size_and_kind, flags, stream = _HEAD.unpack_from(buffer, offset)
+    size, kind = size_and_kind >> 8, size_and_kind & 0xFF
     if size > MAX_FRAME_BYTES:
         raise Violation(FRAME_SIZE_ERROR, f"a frame of {size} bytes")
     stream &= MAX_WINDOW_BYTES

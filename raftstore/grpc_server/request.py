@@ -34,12 +34,13 @@ class Request:
         self.gone = False
         """The response is complete or the client has left. Further output is discarded."""
         self.task: asyncio.Task[Any] | None = None
-        self._news = asyncio.Event()
+        self._news: asyncio.Event | None = None
 
     # ---- for the handler
 
     async def read_more(self) -> None:
         """Allow the client to send more of the request body, and wait for more data or its end."""
+        self._news = self._news or asyncio.Event()
         await next_signal(self._news)
 
     def take(self, size_bytes: int) -> bytes:
@@ -77,7 +78,8 @@ class Request:
         self.body += data
         self.connection.hold(len(data))
         self.ended = ended
-        self._news.set()
+        if self._news is not None:
+            self._news.set()
 
     def release(self) -> None:
         """Free the buffers immediately, because the cyclic garbage collector rarely runs in this

@@ -30,6 +30,9 @@ class StreamConnection(ClientConnection, ABC):
     def end(self, stream: Stream, trailers: bytes) -> None: ...
 
     @abstractmethod
+    def respond(self, stream: Stream, head: bytes, data: bytes, trailers: bytes) -> None: ...
+
+    @abstractmethod
     def reset(self, number: int, code: int) -> None: ...
 
 
@@ -44,13 +47,13 @@ class Stream(Request):
         self.receive_window = WINDOW_BYTES
         self.unsent = bytearray()
         self._trailers: bytes | None = None
-        self._room = asyncio.Event()
+        self._room: asyncio.Event | None = None
 
     async def read_more(self, size_bytes: int = WINDOW_BYTES) -> None:
         if self.receive_window < size_bytes // 2 and not self.gone:
             self.connection.write(frames.widen(self.id, size_bytes - self.receive_window))
             self.receive_window = size_bytes
-        await next_signal(self._news)
+        await super().read_more()
 
     def start(self, status: HTTPStatus, headers: Mapping[str, str]) -> None:
         self.open(block({":status": str(status.value), **headers}))
@@ -58,6 +61,7 @@ class Stream(Request):
     async def write(self, data: bytes) -> None:
         self.send(data)
         while self.unsent:
+            self._room = self._room or asyncio.Event()
             await next_signal(self._room)
 
     def end(self) -> None:
@@ -83,6 +87,7 @@ class Stream(Request):
             self.drained()
 
     def drained(self) -> None:
-        self._room.set()
+        if self._room is not None:
+            self._room.set()
         if self._trailers is not None and not self.gone:
             self.connection.end(self, self._trailers)
