@@ -149,7 +149,8 @@ def key_value(wire: Sequence[Any] | None) -> KeyValue | None:
 
 
 def key_values(wires: Sequence[Sequence[Any]]) -> list[KeyValue]:
-    return [from_fields(KeyValue, wire) for wire in wires]
+    size = len(KeyValue._fields)
+    return [from_fields(KeyValue, wire) if len(wire) == size else KeyValue(*wire) for wire in wires]
 
 
 def decode_result(op: Op, wire: Sequence[Any]) -> Result:

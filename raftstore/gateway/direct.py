@@ -23,7 +23,7 @@ from raftstore.gateway.calls import Calls, EtcdMethod
 from raftstore.gateway.core import Asker, Core
 from raftstore.gateway.status import status_of
 from raftstore.grpc_server.call import Call
-from raftstore.grpc_server.server import Server
+from raftstore.grpc_server.server import INTERNAL_ERROR, Server
 from raftstore.grpc_server.status import CallFailed, StatusCode
 from raftstore.member import IN_PROCESS, Member
 from raftstore.mvcc import txn
@@ -45,7 +45,7 @@ class _WriteMethod(NamedTuple):
     encode: Callable[[Any], Any]
 
 
-_WRITES = {
+_WRITES: dict[str, tuple[Any, Callable[[Any], Op], Callable[[Any], Any]]] = {
     "Put": (pb.PutRequest, convert.put_of, convert.put_response),
     "DeleteRange": (pb.DeleteRangeRequest, convert.delete_of, convert.delete_response),
     "Txn": (pb.TxnRequest, convert.txn_of, convert.txn_response),
@@ -180,6 +180,10 @@ class DirectCalls:
             code, text = status_of(error)
             self._count(call, method.counters, code)
             self._server.fail(call, code, text)
+        except Exception as error:  # The other writes of the log entry must get their responses.
+            self._tasks.failed("gRPC call", error)
+            self._count(call, method.counters, StatusCode.UNKNOWN)
+            self._server.fail(call, StatusCode.UNKNOWN, INTERNAL_ERROR)
         else:
             self._count(call, method.counters, _OK)
             self._server.complete(call, response)

@@ -29,6 +29,7 @@ Shortcut = Callable[[Call, bytes], bool]
 
 After accepting a call, the shortcut must pass it to `Server.complete`, `fail` or `resume`.
 """
+INTERNAL_ERROR = "internal error; see the server's log"
 DEADLINE_SLACK_S = 0.05
 """Lets the client's own timer fire first, so that Go clients report their context's error."""
 
@@ -155,7 +156,7 @@ class Server:
             call.close(StatusCode.UNAVAILABLE, "the server is stopping")
             raise
         except Exception:
-            call.close(StatusCode.UNKNOWN, "internal error; see the server's log")
+            call.close(StatusCode.UNKNOWN, INTERNAL_ERROR)
             raise
         finally:
             self._finished(call)

@@ -25,7 +25,7 @@ COMPRESSIBLE_RECORDS = 256
 """Replacing a record copies its revision, so the records of larger revisions are not compressed."""
 BLOCKS_PER_REVISION = 4
 """Spreads the work of a large delete over the following revisions."""
-BACKLOG_BYTES_PER_REVISION = 1024
+BACKLOG_BYTES_PER_REVISION = 256
 """A revision compresses as much as it supersedes, and this much more. One log entry can have a
 thousand revisions, so a larger share would pause the member after a large delete.
 """

@@ -53,14 +53,19 @@ class History:
 
     def cut(self) -> Iterator[Records]:
         """Return all current records in order. Later changes do not affect the iterator."""
-        return (
-            records if len(records) > COMPRESSIBLE_RECORDS else tuple(map(expanded, records))
-            for records in self.stored()
-        )
+        return _drain(self.stored())
 
     def stored(self) -> list[Records]:
         """Return all current records in order, without decompressing their values."""
         return list(self._by_revision.values())
+
+
+def _drain(revisions: list[Records]) -> Iterator[Records]:
+    """Expand and release the revisions in order. Freeing all at the end would pause the member."""
+    revisions.reverse()
+    while revisions:
+        records = revisions.pop()
+        yield records if len(records) > COMPRESSIBLE_RECORDS else tuple(map(expanded, records))
 
 
 def record_size_bytes(record: KeyValue) -> int:

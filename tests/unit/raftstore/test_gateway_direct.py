@@ -141,6 +141,21 @@ def test_an_interrupted_write_is_applied_once(
     _run(tmp_path, scenario)
 
 
+def test_a_response_that_cannot_be_encoded_fails_only_its_call(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftstore.gateway.convert.key_value", lambda record: 1 / 0)
+
+    async def scenario(harness: Harness) -> None:
+        reported = []
+        monkeypatch.setattr(harness.gateway._tasks, "failed", lambda _, e: reported.append(e))
+        links = [harness.start("Put", put) for put in (pb.PutRequest(key=b"k", prev_kv=True), PUT)]
+        assert [(await _outcome(link))[0] for link in links] == [StatusCode.UNKNOWN, StatusCode.OK]
+        assert len(reported) == 1
+
+    _run(tmp_path, scenario)
+
+
 def test_a_deposed_leader_serves_no_stale_read(tmp_path: pathlib.Path) -> None:
     async def scenario(harness: Harness) -> None:
         node = harness.leader._node

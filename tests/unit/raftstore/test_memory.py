@@ -83,7 +83,7 @@ def test_writes_after_a_large_delete_compress_its_values_gradually(
     for number in range(1024):
         write(store, Put(b"%d" % number, bytes(1024)))
     write(store, Delete(b"\0", ALL_FROM))
-    for writes in (100, 1000):
+    for writes in (100, 4000):
         for _ in range(writes):
             write(store, Put(b"small", b""))
         values = (records[0].value for records in store.history.stored())

@@ -66,7 +66,10 @@ def _silent_watch(original: Any) -> Any:
 def _eating_compaction(original: Any) -> Any:
     def compact(self: Any, key: bytes, revision: int) -> Any:
         forgotten = original(self, key, revision)
-        self._live.pop(key, None)
+        if self._live.pop(key, None):
+            self._live_keys.remove(key)
+            if key in self._histories:
+                self._deleted_keys.add(key)
         return forgotten
 
     return compact
