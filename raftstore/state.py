@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any
@@ -14,6 +15,11 @@ from raftstore.watch import WatchHub
 CHUNK_BYTES = 256 << 10
 CHUNK_RECORDS = 2000
 """This many records of any size fill a chunk."""
+COLLECT_REQUESTS = 4000
+"""The writes between two garbage collections of young objects, which keeps each one short.
+
+Python's own trigger subtracts freed objects, so it comes far too late while records are replaced.
+"""
 CHECKPOINT = wire.pack([])
 """The command at which members hash their state: an empty batch, which every release can apply."""
 
@@ -25,11 +31,17 @@ class ReplicatedState:
         self.hub = WatchHub(lambda: self.machine.store)
         self.machine = Machine(self.hub.publish)
         self.on_checkpoint: Callable[[int], None] = lambda index: None
+        self._uncollected = 0
 
     def apply(self, index: int, command: bytes) -> list[bytes]:
         if command == CHECKPOINT:
             self.on_checkpoint(index)
-        return self.machine.apply(command)
+        responses = self.machine.apply(command)
+        self._uncollected += len(responses)
+        if self._uncollected >= COLLECT_REQUESTS:
+            self._uncollected = 0
+            gc.collect(1)
+        return responses
 
     @property
     def is_busy(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 import tracemalloc
 from collections.abc import Generator
@@ -9,13 +10,14 @@ from typing import Any
 
 import pytest
 
+from actors import collector
 from raftstore import wire
 from raftstore.mvcc import compression
 from raftstore.mvcc.hashing import hashing
 from raftstore.mvcc.store import MvccStore
 from raftstore.mvcc.txn import Transaction, plan
-from raftstore.state import chunks
-from raftstore.types import ALL_FROM, Delete, Op, Put, Range, Txn
+from raftstore.state import ReplicatedState, chunks
+from raftstore.types import ALL_FROM, Delete, KeyValue, Op, Put, Range, Txn
 
 
 def write(store: MvccStore, *ops: Op) -> None:
@@ -90,3 +92,13 @@ def test_writes_after_a_large_delete_compress_its_values_gradually(
         counts.append(sum(isinstance(value, compression.CompressedValue) for value in values))
     assert counts[0] < 256
     assert counts[1] == 1024
+
+
+def test_records_do_not_accumulate_for_one_long_garbage_collection() -> None:
+    state = ReplicatedState()
+    batch = wire.pack([(0, 0, 0, wire.pack(wire.encode_op(Put(b"k", b""))))] * 1000)
+    with collector.paused():
+        for index in range(5):
+            state.apply(index, batch)
+        young = [*gc.get_objects(0), *gc.get_objects(1)]
+    assert sum(type(each) is KeyValue for each in young) <= 1000
