@@ -2,9 +2,11 @@
 
 usage: scripts/bench everyday [--peer KUBECONFIG] [--rounds 3] [--scale 1.0] [--save-image FILE]
 
---peer is a cluster on this host with one real node. Load the archive of --save-image into its
-container runtime first. The clusters take turns, and the results are medians. CPU time is that of
-the whole host, so it includes kubectl, the containers and the idle cluster.
+--peer is a cluster on this host with one real node, whose container runtime has the image of
+--save-image: scripts/with-peer node sh -c 'scripts/bench everyday --peer $PEER'
+
+The clusters take turns, and the results are medians. CPU time is that of the whole host, so it
+includes kubectl, the containers and the idle cluster.
 """
 
 from __future__ import annotations

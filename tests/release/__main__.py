@@ -32,8 +32,6 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
               default=ROOT / ".release", help="The directory for results and logs.")  # fmt: skip
 @click.option("--seeds", type=click.IntRange(1), default=500, help="Seeds for each store size.")
 @click.option("--peer", type=_FILE, help="The kubeconfig of a disposable Kubernetes 1.36 cluster.")
-@click.option("--node-peer", type=_FILE, help="The kubeconfig of a peer with one real node.")
-@click.option("--unlimited-peer", type=_FILE, help="Like --node-peer, without rate limits.")
 @click.option("--api-peer", type=_FILE, help="The kubeconfig of a peer without controllers.")
 @click.option("--e2e", type=_FILE, help="The e2e.test executable of Kubernetes 1.36.")
 @click.option("--node-tests", type=_FILE, help="An executable of the API-only e2e_node tests.")

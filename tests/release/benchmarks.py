@@ -14,8 +14,8 @@ class Benchmark(NamedTuple):
     command: str
     method: str
     peer: str = ""
-    option: str = "peer"
-    """The input of the release check that replaces KUBECONFIG."""
+    peer_mode: str = ""
+    """The mode of `scripts/with-peer`, if the benchmark needs another peer than `--peer`."""
 
 
 class Results(NamedTuple):
@@ -32,13 +32,13 @@ EVERYDAY = Benchmark(
     "with runc, on which the image is present. The peer has containerd and its default rate "
     "limits. Results are medians of three rounds. CPU time is that of the whole host.",
     "Kubernetes",
-    "node_peer",
+    "node",
 )
 UNLIMITED = EVERYDAY._replace(
     title="Everyday tasks without rate limits",
     method="is repeated with 5,000 requests per second allowed for the peer's controller manager, "
     "scheduler and kubelet.",
-    option="unlimited_peer",
+    peer_mode="unlimited",
 )
 STARTUP = Benchmark(
     "Default cluster",

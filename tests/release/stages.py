@@ -13,7 +13,7 @@ from shlex import join, quote
 
 import capabilities
 from fresh_host.system import ACCOUNTS
-from release.benchmarks import BENCHMARKS
+from release.benchmarks import BENCHMARKS, Benchmark
 from release.runner import Stage, Step
 
 ROOT = Path(__file__).parents[2]
@@ -44,15 +44,12 @@ class Inputs:
     api_peer: str | None = None
     node_tests: str | None = None
     registries: str | None = None
-    node_peer: str | None = None
-    unlimited_peer: str | None = None
 
 
 def stages(inputs: Inputs, commit: str) -> list[Stage]:
     needs_root = "" if capabilities.has("network-namespaces") else "needs root"
-    peers = {each.option: getattr(inputs, each.option) or "" for each in BENCHMARKS}
-    missing = [f"--{option.replace('_', '-')}" for option, path in peers.items() if not path]
-    needs_peer = f"needs {', '.join(missing)}" if missing else ""
+    needs_peer = "" if inputs.peer else "needs --peer"
+    peer = quote(inputs.peer or "")
     planted = (
         "simulate planted --workers $(nproc)",
         "simulate controllers-planted --workers $(nproc)",
@@ -81,7 +78,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
         ),
         Stage(
             "benchmarks",
-            [_benchmark(each.command, quote(peers[each.option])) for each in BENCHMARKS],
+            [_benchmark(each, peer) for each in BENCHMARKS],
             needs_root or needs_peer,
         ),
         *_upstream(inputs, needs_root),
@@ -107,10 +104,13 @@ def _test(path: str, variables: str = "") -> Step:
     return Step(f"{variables}scripts/test {path}", _NONE_SKIPPED)
 
 
-def _benchmark(command: str, peer: str) -> Step:
+def _benchmark(benchmark: Benchmark, peer: str) -> Step:
     """Describe the host in each step, because a check may be resumed on another host."""
     host = ".venv/bin/python -P tests/release/host.py"
-    command = f"{host} wait; {command}; {host} describe KUBECONFIG"
+    command = f"{host} wait; {benchmark.command}; {host} describe KUBECONFIG"
+    if benchmark.peer_mode:
+        inner = quote(command.replace("KUBECONFIG", '"$PEER"'))
+        command = f"scripts/with-peer {benchmark.peer_mode} bash -ec {inner}"
     return Step(command.replace("KUBECONFIG", peer), '"figure"')
 
 
