@@ -55,17 +55,12 @@ def client_reads() -> list[bytes]:
     return [frames.PREFACE + frames.settings({}) + frames.widen(0, 1 << 30), *batches]
 
 
-class Responder(Stream):
-    def received(self, data: bytes, ended: bool) -> None:
-        self.ended = ended
-        if ended:
-            self.open(HEAD_BLOCK)
-            self.send(RESPONSE)
-            self.finish(TRAILER_BLOCK)
+def respond(stream: Stream) -> None:
+    stream.connection.respond(stream, HEAD_BLOCK, RESPONSE, TRAILER_BLOCK)
 
 
 def serve_with_ours(reads: list[bytes]) -> None:
-    connection = Connection(Responder, time.monotonic, Budget())
+    connection = Connection(respond, time.monotonic, Budget())
     for data in reads:
         connection.data_received(data)
         connection.flush()
