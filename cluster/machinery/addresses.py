@@ -7,21 +7,21 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import socket
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
+_OCTETS = {str(number): number for number in range(256)}
 _ZEROS = re.compile(r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])")
 
 
 def parse(text: str) -> Address | None:
     """Parse an IP address. Returns None if the text is not a valid address."""
     try:
-        if ":" not in text:  # The C library is as strict, and several times as fast.
-            return ipaddress.IPv4Address(socket.inet_pton(socket.AF_INET, text))
+        if ":" not in text:  # The standard library's parser is several times as slow.
+            return ipaddress.IPv4Address(bytes([_OCTETS[part] for part in text.split(".", 4)]))
         return None if "%" in text else ipaddress.IPv6Address(text)
-    except (OSError, ValueError):
+    except (KeyError, ValueError):
         return None
 
 
