@@ -100,7 +100,7 @@ class SystemFile:
         os.close(self._fd)
 
 
-def _free(path_descriptor: int) -> None:
+def _free(path_descriptor: int, directory: str) -> None:
     """Close a removed file, after shrinking it in steps unless it still has a name or a reader.
 
     All syncs on a file system can wait while blocks are freed, so only one file shrinks at a time.
@@ -116,6 +116,8 @@ def _free(path_descriptor: int) -> None:
         fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)
         fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+        # Otherwise the name could return after a power cut, with only a part of the content.
+        SystemDisk().sync_folder(directory)
         for size_bytes in reversed(range(0, os.fstat(descriptor).st_size, FREE_STEP_BYTES)):
             os.ftruncate(descriptor, size_bytes)
             time.sleep(FREE_PAUSE_S)
@@ -158,9 +160,8 @@ class SystemDisk:
             stack.callback(os.close, descriptor)
             os.unlink(path)
             if os.fstat(descriptor).st_size >= LARGE_FILE_BYTES:
-                threading.Thread(
-                    target=_free, args=[descriptor], name="free-file", daemon=True
-                ).start()
+                args = descriptor, os.path.dirname(os.path.abspath(path))
+                threading.Thread(target=_free, args=args, name="free-file", daemon=True).start()
                 stack.pop_all()
 
     def sync_folder(self, path: str) -> None:
