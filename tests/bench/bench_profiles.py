@@ -19,9 +19,10 @@ from profile_hosts import login, profile_hosts
 from ray_machines import Machine
 
 LOADS = {
-    "1 client": "-c 1 -n 10000",
-    "50 clients": "-c 50 -n 40000",
-    "50 clients, pipeline 16": "-c 50 -P 16 -n 400000",
+    "1 client": "-t get -c 1 -n 10000",
+    "50 clients": "-t get -c 50 -n 40000",
+    "50 clients, pipeline 16": "-t get -c 50 -P 16 -n 400000",
+    "4 clients, writes of 64 KiB": "-t set -r 1 -d 65536 -c 4 -n 2000",  # -r selects another key.
 }
 DRIVER = """
 import json, subprocess, sys, ray, raykube
@@ -29,7 +30,7 @@ import json, subprocess, sys, ray, raykube
 @ray.remote(num_cpus=0)
 def measure(kube, load):
     host, port = kube.service_address("redis")
-    command = f"redis-benchmark -h {host} -p {port} -t get --csv {load}".split()
+    command = f"redis-benchmark -h {host} -p {port} --csv {load}".split()
     return float(subprocess.check_output(command, text=True).splitlines()[-1].split('"')[3])
 
 kube = raykube.connect()
