@@ -25,10 +25,11 @@ import sys
 import time
 from typing import Any, NoReturn
 
-from actors.hosts import ray_lean
+from actors.hosts import heap, ray_lean
 from actors.hosts.ray_worker import DONE, PRELOAD, REFUSED, ROLE, worker_script
 
 LATE = (
+    "argparse",
     "ray._common.usage.usage_lib",
     "ray._common.pydantic_compat",
     "ray._private.arrow_serialization",
@@ -115,7 +116,7 @@ def _load_ray(environment: dict[str, str]) -> bool:
     for name in ("actors.hosts.ray", *LATE):
         importlib.import_module(name)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the workers.
-    gc.freeze()
+    heap.seal()
     gc.enable()
     return len(os.listdir("/proc/self/task")) == 1
 
