@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import importlib
 import os
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from pathlib import Path
 
 import ray
@@ -18,7 +18,7 @@ Ranges = list[tuple[int, int]]
 
 _DEFAULT_PORTS = (8265, 10001)
 """The dashboard, which accepts jobs, and Ray Client. Ray's node table lists neither."""
-_LISTENING = "0A"
+_LISTENING = " 0A "
 
 
 class RayPorts:
@@ -26,48 +26,71 @@ class RayPorts:
 
     def __init__(self) -> None:
         self._calls = RayCalls()
+        self._listeners = WorkerListeners()
 
     async def current(self) -> tuple[list[str], Ranges]:
         """Return the addresses of Ray's hosts and Ray's ports. Raises HostUnavailable."""
-        return await self._calls.run(_list)
+        return await self._calls.run(lambda: _list(self._listeners))
 
 
-def _list() -> tuple[list[str], Ranges]:
+def _list(listeners: WorkerListeners) -> tuple[list[str], Ranges]:
     hosts = [host for host in ray.nodes() if host["Alive"]]
     ports = {port for host in hosts for key, port in host.items() if key.endswith("Port")}
     head = ray.get_runtime_context().gcs_address
     dashboard = ray._private.worker.get_dashboard_url() or ""
     suffixes = (address.rpartition(":")[2] for address in (head, dashboard))
     ports |= {*_DEFAULT_PORTS, *(int(suffix) for suffix in suffixes if suffix.isdigit())}
-    ranges = [(port, port) for port in ports if port > 0] + _worker_ports()
+    if not (workers := _configured_worker_ports()):
+        ports |= listeners.ports(except_for=ports)
+    ranges = [(port, port) for port in ports if port > 0] + workers
     addresses = {host["NodeManagerAddress"] for host in hosts} | set(_own_addresses())
     return sorted(addresses), sorted(ranges)
 
 
-def _worker_ports() -> Ranges:
-    """Return the ports that this host's raylet assigns to workers."""
+def _configured_worker_ports() -> Ranges:
+    """Return the ports that this host's raylet assigns to workers, or none if they are random."""
     words = Path(f"/proc/{os.environ['RAY_RAYLET_PID']}/cmdline").read_text("utf-8").split("\0")
     options = dict(word.partition("=")[::2] for word in words)
     if listed := options.get("--worker_port_list"):
         return [(int(port), int(port)) for port in listed.split(",")]
     if first := int(options.get("--min_worker_port", 0)):
         return [(first, int(options.get("--max_worker_port", 0)) or 65535)]
-    return [(port, port) for port in _random_worker_ports()]
+    return []
 
 
-def _random_worker_ports() -> Iterator[int]:
-    """Yield the ephemeral ports on which Ray's workers on this host listen at all addresses."""
+class WorkerListeners:
+    """Finds the ephemeral ports on which Ray's workers on this host listen at all addresses."""
+
+    def __init__(self) -> None:
+        self._sockets: set[str] = set()
+
+    def ports(self, except_for: Container[int]) -> set[int]:
+        """Return the ports. The slow search of all processes runs only for unknown listeners.
+
+        Other listeners are never remembered, because a worker listens before it sets its title.
+        """
+        ports = {name: port for name, port in _ephemeral_listeners() if port not in except_for}
+        if ports.keys() - self._sockets:
+            self._sockets = ports.keys() & _files_of_workers()
+        return {port for name, port in ports.items() if name in self._sockets}
+
+
+def _ephemeral_listeners() -> Iterator[tuple[str, int]]:
+    """Yield the name and port of each socket that listens at all addresses on an ephemeral port."""
     ephemeral = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text("utf-8").split()
-    ports = {}
     for table in Path("/proc/net").glob("tcp*"):
-        for row in map(str.split, table.read_text("utf-8").splitlines()[1:]):
+        lines = table.read_text("utf-8").splitlines()
+        for row in (line.split() for line in lines if _LISTENING in line):
             address, port = (int(part, 16) for part in row[1].split(":"))
-            if row[3] == _LISTENING and not address and port >= int(ephemeral[0]):
-                ports[f"socket:[{row[9]}]"] = port
-    for process in Path("/proc").glob("[0-9]*") if ports else ():
+            if not address and port >= int(ephemeral[0]):
+                yield f"socket:[{row[9]}]", port
+
+
+def _files_of_workers() -> Iterator[str]:
+    for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # The process has exited, or belongs to another user.
             if (process / "cmdline").read_bytes().startswith(b"ray::"):
-                yield from (ports[name] for name in open_files(process) if name in ports)
+                yield from open_files(process)
 
 
 def _own_addresses() -> Iterator[str]:

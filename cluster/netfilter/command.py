@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import shutil
+import socket
 import subprocess
 from collections.abc import Collection
 
-from cluster.netfilter import iptables
+from cluster.netfilter import iptables, netlink
 from cluster.netfilter.families import V4, Family
 from cluster.netfilter.iptables import Hook
 from cluster.netfilter.objects import Objects
@@ -19,6 +20,8 @@ _TIMEOUT_S, _LETTERS_PER_S = 30.0, 20_000
 """The timeout grows with the size of the input, because large rule sets load slowly."""
 _ERROR_MAX = 2000
 """nft repeats each rejected line, and a line can have megabytes."""
+_GET_TABLE, _TABLE_NAME = 0x0A01, 1
+"""See linux/netfilter/nf_tables.h."""
 RESTORE = ("iptables-restore", "--noflush", "-w", "10")
 """The IPv4 restore command. It changes only the chains in its input, one table at a time, and waits
 for the xtables lock.
@@ -53,8 +56,17 @@ def has_nft() -> bool:
 
 
 def has_table(name: str, family: Family) -> bool:
-    """Return whether an nftables table exists. Raises OSError."""
-    return f"table {family.ip} {name}" in output("nft", "list", "tables").splitlines()
+    """Return whether an nftables table exists. Raises OSError.
+
+    Nodes check their tables periodically, so this asks the kernel instead of starting `nft`.
+    """
+    header = netlink.netfilter_header(family=socket.AF_INET if family == V4 else socket.AF_INET6)
+    with netlink.Socket(netlink.NETFILTER) as kernel:
+        try:
+            kernel.get(_GET_TABLE, header + netlink.attribute(_TABLE_NAME, f"{name}\0".encode()))
+        except FileNotFoundError:
+            return False
+    return True
 
 
 def replace_table(name: str, content: str, family: Family) -> None:

@@ -18,6 +18,7 @@ from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import PodNetworks, release_all
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.netfilter import command
+from cluster.netfilter.families import V4, V6
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink
 
 pytestmark = pytest.mark.needs("pod-networks")
@@ -141,3 +142,13 @@ def test_rays_ports_are_closed_on_every_host_but_not_on_pods_and_services(host: 
     assert host.reachable(6379) == {NEIGHBOUR, SERVICE}
     node_network.clear(host.directory)
     assert "raykube" not in command.output("nft", "list", "tables")
+
+
+@pytest.mark.usefixtures("host")
+def test_a_table_is_found_only_by_its_name_and_family() -> None:
+    for family, other in ((V4, V6), (V6, V4)):
+        command.replace_table("example", "", family)
+        assert command.has_table("example", family)
+        assert not command.has_table("example", other)
+        assert not command.has_table("exam", family)
+        command.delete_table("example", family)
