@@ -59,6 +59,7 @@ def measure(program: str, settle_s: float, idle_s: float) -> tuple[float, ...]:
     with tempfile.TemporaryDirectory(prefix="rk-") as home:
         own = {"RAYKUBE_HOME": home, "RAYKUBE_NAME": "bench", "KUBECONFIG": f"{home}/kubeconfig"}
         environment = {**os.environ, **own, "PYTHONDONTWRITEBYTECODE": ""}
+        environment.pop("PYTHONPATH", None)  # It would make the peer import this checkout.
         began_s, before_s = time.monotonic(), _commands_cpu_s()
         subprocess.run([program, "up", "-q"], env=environment, cwd=home, check=True)
         try:
