@@ -19,7 +19,6 @@ class Publisher:
     ) -> None:
         self._clock, self._picture, self._publish = clock, picture, publish
         self._published: Picture = {}
-        self._published_states: Picture = {}
         self._timer: TimerHandle | None = None
 
     def changed(self) -> None:
@@ -28,7 +27,7 @@ class Publisher:
         A state change is published immediately, and a change in counters after a short delay.
         """
         picture = self._picture()
-        if _states(picture) != self._published_states:
+        if _has_state_changed(self._published, picture):
             self._publish_now()
         elif picture != self._published and self._timer is None:
             self._timer = self._clock.call_later(_NUMBERS_S, self._publish_now)
@@ -38,7 +37,7 @@ class Publisher:
 
         If only counters differ, the update is delayed, which is cheaper than calling `changed`.
         """
-        if _no_numbers(before) != _no_numbers(after):
+        if not _equal_except_numbers(before, after):
             self.changed()
         elif before != after and self._timer is None:
             self._timer = self._clock.call_later(_NUMBERS_S, self._publish_now)
@@ -51,15 +50,22 @@ class Publisher:
     def _publish_now(self) -> None:
         self.stop()
         self._published = self._picture()
-        self._published_states = _states(self._published)
         self._publish(self._published)
 
 
-def _states(picture: Picture) -> Picture:
-    return {name: entry | {"facts": _no_numbers(entry["facts"])} for name, entry in picture.items()}
+def _has_state_changed(before: Picture, after: Picture) -> bool:
+    """Check for a change other than in the numbers among an actor's facts."""
+    if not _equal_except_numbers(before, after):
+        return True
+    no_facts = {"facts": None}
+    return any(before[name] | no_facts != entry | no_facts for name, entry in after.items())
 
 
-def _no_numbers(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _no_numbers(each) for key, each in value.items()}
-    return None if type(value) in (int, float) else value
+def _equal_except_numbers(before: Any, after: Any) -> bool:
+    if isinstance(before, dict) and isinstance(after, dict):
+        return before.keys() == after.keys() and all(
+            _equal_except_numbers(value, after[key])
+            for key, value in before.items()
+            if value != after[key]
+        )
+    return before == after or {type(before), type(after)} <= {int, float}

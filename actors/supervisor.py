@@ -22,6 +22,7 @@ from actors.errors import ActorError, MachineAway, NotFound
 from actors.injection import Evidence, Injection
 from actors.publishing import Publisher
 from actors.seams import Clock
+from actors.seams.clock import next_tick
 from actors.supervision import Phase, Policy, SupervisionState
 from actors.tasks import Tasks, end
 
@@ -91,8 +92,6 @@ HELD_DOWN, UNRESPONSIVE = "HeldDown", "Unresponsive"
 _LATE_S = 0.5
 """After a probe has taken this long, the actor's wait for a CPU is measured."""
 _UNREADY_PERIOD_S = 0.05
-_EARLY_S = 0.01
-"""A timer that fires this early still counts as the probe of its period."""
 _LOOK_S = 5.0
 """How often to check whether a starting actor waits for a CPU."""
 Publish = Callable[[dict[str, Any]], None]
@@ -366,9 +365,8 @@ class Supervisor:
             expire_s = charge.certificates_expire_s
             if expire_s and expire_s - self._clock.wall() < certificates.RENEWAL_S:
                 self._report(charge.spec, certificates.EXPIRING)
-            # Probing all actors at the same moment saves wake-ups.
             period_s = self._policy.probe_period_s if ready else _UNREADY_PERIOD_S
-            await self._clock.sleep(period_s - (self._clock.now() + _EARLY_S) % period_s + _EARLY_S)
+            await next_tick(self._clock, period_s)
 
     async def _discard(self, charge: _Charge) -> None:
         if charge.handle is not None:

@@ -19,6 +19,7 @@ from actors.component import Config, Health
 from actors.followed_file import FollowedFile
 from actors.injection import Fault
 from actors.seams import Seams
+from actors.seams.clock import next_tick
 from actors.tasks import Tasks, wait_for
 from cluster.apiserver import (
     bootstrap,
@@ -443,12 +444,12 @@ class ApiServer:
         assert self._feed is not None
         while True:
             self._store_problem = await _problem_of(self._feed)
-            await self._seams.clock.sleep(PROBE_S)
+            await next_tick(self._seams.clock, PROBE_S)
 
     async def _probe_aux(self, aux: AuxStorage) -> None:
         while True:
             aux.problem = await _problem_of(aux.feed)
-            await self._seams.clock.sleep(PROBE_S)
+            await next_tick(self._seams.clock, PROBE_S)
 
     async def _maintain(self) -> None:
         """Create the bootstrap objects, then keep this server registered as a Service endpoint.

@@ -16,6 +16,7 @@ from typing import Any
 from actors import collector
 from actors.backoff import Backoff
 from actors.seams import Seams
+from actors.seams.clock import until_tick_s
 from actors.tasks import alongside
 from cluster.client.errors import ClientError
 from cluster.client.rest import Client, Object
@@ -139,7 +140,8 @@ class LeaderElector:
     async def _renew_until_lost(self, term: Term) -> None:
         """Renew the lease until a renewal misses the deadline or another replica holds it."""
         while not term.is_over:
-            await self._pause(self._retry_s)
+            # The leaders on a host renew together, so that the store can batch their writes.
+            await self._pause(until_tick_s(self._seams.clock.now(), self._retry_s))
             left_s = term.surely_until_s - self._seams.clock.now()
             half_s = self._renew_within_s(self._long_enough_s) / 2
             if left_s > 0 and await self._attempt(min(left_s, half_s)):

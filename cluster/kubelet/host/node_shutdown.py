@@ -11,6 +11,7 @@ import os
 from collections.abc import Awaitable, Callable, Sequence
 
 from actors.seams import Seams
+from actors.seams.clock import next_tick
 from actors.tasks import Tasks
 from cluster.kubelet.eviction.manager import Endable
 from cluster.kubelet.eviction.ranking import is_critical
@@ -62,7 +63,7 @@ class NodeShutdown:
         if self.is_on:
             await self._end_pods()
         while True:
-            await self._seams.clock.sleep(_POLL_S)
+            await next_tick(self._seams.clock, _POLL_S)
             wanted = os.path.exists(self._path)
             if wanted == self.is_on:
                 continue

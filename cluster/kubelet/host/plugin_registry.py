@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
-from actors.seams.clock import Clock
+from actors.seams.clock import Clock, next_tick
 from actors.tasks import Tasks
 from cluster.client import ClientError
 from cluster.csi import sockets
@@ -90,7 +90,7 @@ class PluginRegistry:
             for socket in found - self._plugins.keys() - self._pending:
                 self._pending.add(socket)
                 self._tasks.run("plugin registration", self._register(socket), socket[0])
-            await self._clock.sleep(_POLL_S)
+            await next_tick(self._clock, _POLL_S)
 
     async def _remove(self, plugin: Plugin) -> None:
         try:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from actors.seams import Seams
+from actors.seams.clock import next_tick
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
 from cluster.csi.sockets import Socket
@@ -67,7 +68,7 @@ class CsiDrivers:
         while True:
             for driver in list(self._by_socket.values()):
                 await self._ask_again(driver)
-            await self._seams.clock.sleep(_PERIOD_S)
+            await next_tick(self._seams.clock, _PERIOD_S)
 
     async def _ask_again(self, driver: Driver) -> None:
         """Refresh a driver's volume limit, which can change when other disks are attached."""

@@ -6,6 +6,8 @@ from collections.abc import Callable
 from typing import Any
 from unittest.mock import Mock
 
+import pytest
+
 from actors.publishing import Publisher
 
 
@@ -38,3 +40,23 @@ def test_state_changes_are_published_at_once_and_counters_are_batched() -> None:
     publisher.changed()
     publisher.changed()
     assert seen[1:] == [{"leader": False, "revision": 3}, {"leader": True, "revision": 3}]
+
+
+@pytest.mark.parametrize(
+    ("change", "is_urgent"),
+    [
+        ({"facts": {"raft": {"index": 2.5}}}, False),
+        ({"facts": {"raft": {"index": "unknown"}}}, True),
+        ({"facts": {"raft": {"index": 1, "term": 1}}}, True),
+        ({"facts": {"raft": 1}}, True),
+        ({"restarts": 1}, True),
+    ],
+)
+def test_only_numbers_among_the_facts_are_counters(change: dict[str, Any], is_urgent: bool) -> None:
+    entry, publish = {"restarts": 0, "facts": {"raft": {"index": 1}}}, Mock()
+    publisher = Publisher(Mock(), lambda: {"store-0": dict(entry)}, publish)
+    publisher.changed()
+    publish.reset_mock()
+    entry.update(change)
+    publisher.changed()
+    assert publish.called == is_urgent
