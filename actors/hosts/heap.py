@@ -17,7 +17,7 @@ _FILL_BYTES_MAX = 4 << 20
 
 
 def seal() -> None:
-    """Keep later allocations and garbage collections away from the pages that are in use."""
+    """Keep later allocations and garbage collections out of the pages that are in use."""
     gc.freeze()
     libc = ctypes.CDLL(None)
     libc.malloc.restype = libc.sbrk.restype = ctypes.c_size_t
