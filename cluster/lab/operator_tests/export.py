@@ -67,7 +67,7 @@ def files(
     manifests: Sequence[Object],
 ) -> dict[str, bytes]:
     """Return the contents of the export by file name."""
-    script = _Script(test)
+    script = _Script(test, plan)
     differences = [Difference(**each) for each in finding["differences"]]
     symptoms = [*finding["details"], *(each.told for each in differences)][:PROBES_MAX]
     comments = "\n".join([finding["name"], *symptoms]).splitlines()
@@ -80,7 +80,7 @@ def files(
         probes.append(_probe(test.example, ""))
     if probes:
         lines += "observe() {", *(f"  {probe}" for probe in probes), "}"
-        lines += *script.comparison(steps, plan), script.cleanup(), _TAIL
+        lines += *script.comparison(steps), script.cleanup(), _TAIL
     else:
         lines += script.perform(steps)
         text = "\n".join(["Look for this in the objects and in the operator's log:", *comments])
@@ -91,7 +91,8 @@ def files(
 class _Script:
     """Writes steps as commands. They create the example, and so never change an existing one."""
 
-    def __init__(self, test: OperatorTest) -> None:
+    def __init__(self, test: OperatorTest, plan: Plan | None) -> None:
+        self._plan, self._performed = plan, 0
         self._test, self._current = test, Object()
         own = [obj for obj in test.manifests if obj["kind"] == "Namespace"]
         names = {*map(meta.namespace, test.manifests)} - {"", "default", *map(meta.name, own)}
@@ -100,7 +101,7 @@ class _Script:
         self.files = {"install.yaml": _encode([*own, *others])}
         self._created: list[str] = []
 
-    def comparison(self, steps: Sequence[Step], plan: Plan | None) -> Iterator[str]:
+    def comparison(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield commands that set `found` and `expected`."""
         if steps[-1].deletes_example or (steps[-1].is_disturbance and steps[-1].verb != APPLY):
             undisturbed = max(
@@ -110,14 +111,18 @@ class _Script:
             )
             before = 0 if steps[-1].deletes_example else undisturbed
             yield from (*self.perform(steps[:before]), "expected=$(observe)")
-            yield from (*self.perform(steps[before:]), "found=$(observe)")
+            yield from (*self.perform(steps[before:]), *self._observe())
             return
-        yield from (*self.perform(steps), "found=$(observe)", self.cleanup(), "settle")
-        if plan:
-            yield "ask 'Remove the fault.'"
+        yield from (*self.perform(steps), *self._observe(), self.cleanup(), "settle")
         yield "\n# For comparison, start again with the final spec."
         specs = [step for step in steps if step.verb == SET] or steps
         yield from (*self.perform(specs[-1:]), "expected=$(observe)")
+
+    def _observe(self) -> Iterator[str]:
+        """Yield commands that set `found`, once a correct operator would have caught up."""
+        if isinstance(self._plan, Stop | Fail):
+            yield from ("ask 'Remove the fault, and start the operator if it is down.'", "settle")
+        yield "found=$(observe)"
 
     def cleanup(self) -> str:
         created, self._created, self._current = self._created, [], {}
@@ -125,7 +130,17 @@ class _Script:
 
     def perform(self, steps: Sequence[Step]) -> Iterator[str]:
         for step in steps:
-            yield from ("", f"# {' '.join(step.told.split())}", *self._commands(step), "settle")
+            self._performed += 1
+            plan, number = self._plan, self._performed
+            yield from ("", f"# {' '.join(step.told.split())}")
+            if isinstance(plan, Miss) and plan.first == number:
+                yield "ask 'Hide events from the operator now.'"
+            yield from (*self._commands(step), "settle")
+            if isinstance(plan, Miss) and plan.last == number:
+                yield from ("ask 'Remove the fault, so that the operator lists again.'", "settle")
+            if isinstance(plan, Old) and plan.after == number:
+                yield from ("ask 'Restart the operator with the old state.'", "settle")
+                yield from ("ask 'Remove the fault.'", "settle")
 
     def _commands(self, step: Step) -> Iterator[str]:
         example, address = self._test.example, _address(step.kind, step.name, step.namespace)
