@@ -175,11 +175,17 @@ class Client:
         kind: str = "merge",
         subresource: str = "",
         force: bool = False,
+        strict: bool = False,
     ) -> Object:
-        """Patch an object. `kind` is merge, strategic, json (a list of operations) or apply."""
+        """Patch an object. `kind` is merge, strategic, json (a list of operations) or apply.
+
+        With `strict`, an unknown field is an error.
+        """
+        query = {"fieldValidation": "Strict"} if strict else {}
         target = path(resource_of(resource), namespace, name, subresource)
         if kind == "apply":
-            query = {"fieldManager": self.user_agent, "force": str(force).lower()}
+            query |= {"fieldManager": self.user_agent, "force": str(force).lower()}
+        if query:
             target = with_query(target, query)
         return await self._call("PATCH", target, patch, content_type=PATCH_TYPES[kind])
 

@@ -62,6 +62,9 @@ def run(
     """Run a stress test and print its result. Raises CommandError unless the verdict is Passed."""
     _check_target(external, context)
     limits = _profile(profile or (profiles.FAULTS if faults else profiles.KUBERNETES))
+    if faults and profile and profile != profiles.FAULTS:
+        text = "the profile's objectives also apply during the faults"
+        click.echo(f"raykube: {text}; spec.p99 and spec.failedRequestsPercent relax them", err=True)
     workload: runner.Workload
     load: Load = {}
     if config:

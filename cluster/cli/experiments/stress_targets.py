@@ -119,9 +119,10 @@ class ExternalCluster:
     @contextlib.contextmanager
     def kubeconfig(self) -> Iterator[str]:
         """Provide a file with fresh credentials, since a token may expire before the cleanup."""
-        with tempfile.NamedTemporaryFile(prefix="raykube-kubeconfig-", buffering=0) as file:
+        # A file without a name cannot outlast a killed process.
+        with tempfile.TemporaryFile(buffering=0) as file:
             file.write(json.dumps(self.operator_kubeconfig()).encode())
-            yield file.name
+            yield f"/proc/self/fd/{file.fileno()}"
 
     def operator_kubeconfig(self) -> Object:
         try:

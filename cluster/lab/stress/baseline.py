@@ -70,7 +70,8 @@ def _claim(row: Comparison) -> Claim:
     statement = f"{row['name']} has not regressed"
     change = f"from {row['before']:g} to {row['now']:g} {row['unit']}"
     if row["result"] == HELD:
-        return Claim(statement, f"{change} (threshold: {row['threshold']:g})")
+        judged = " for the median of the windows" if row["unit"] == "s" else ""
+        return Claim(statement, f"{change} (threshold{judged}: {row['threshold']:g})")
     if row["result"] == REGRESSED:
         return Claim(statement, "", [Counterexample(f"{row['name']} regressed {change}")])
     return Claim(statement, doubts=[f"{row['name']} went {change}, but {row['result']}"])

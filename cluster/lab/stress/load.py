@@ -82,6 +82,8 @@ class Population:
 
     async def fill(self, keep: int = 0) -> None:
         """Delete all but `keep` objects, and then create objects up to the set's count."""
+        if self.spec.count and not self._resource.namespaced:
+            await self._session.check_unused(self._resource, meta.name(self.spec.build(1)))
         self.filled_s, keep = time.monotonic(), min(keep, len(self.objects), self.spec.count)
         surplus = iter(range(len(self.objects) - keep))
         missing = iter(range(self.spec.count - keep))
@@ -149,12 +151,13 @@ class Population:
             return
         self.updated += 1
         obj["updates"] = obj.get("updates", 0) + 1
-        patch, requested_s = self.spec.patch(obj["updates"]), time.monotonic()
+        patch, requested_s = self.spec.patch(obj["replica"], obj["updates"]), time.monotonic()
+        generation = own.ready_generation(uid) if own else 0
         self._updating.add(uid)
         stored = await self._session.patch(self.calls, self._resource, obj, patch)
         self._updating.remove(uid)
         if stored and own:
-            own.written(stored, requested_s)
+            own.updated(stored, requested_s, generation)
 
     async def _replace(self) -> None:
         """Create an object, and delete the surplus objects whose latency is already known.
@@ -200,7 +203,8 @@ class Population:
         await self._session.delete(self.calls, self._resource, obj)
 
     async def _create(self) -> None:
-        obj = self.spec.build(next(self._numbers))
+        replica = next(self._numbers)
+        obj = self.spec.build(replica)
         obj["metadata"]["namespace"] = NAMESPACE
         key, requested_s = meta.key(obj), time.monotonic()
         if self._resource == resource_of("pods") and meta.name(obj):
@@ -210,7 +214,7 @@ class Population:
             identity = {
                 key: stored["metadata"].get(key, "") for key in ("name", "namespace", "uid")
             }
-            self.objects.append({"metadata": identity})
+            self.objects.append({"metadata": identity, "replica": replica})
             if self.reconciliations:
                 self.reconciliations.written(stored, requested_s)
         else:

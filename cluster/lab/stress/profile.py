@@ -51,8 +51,8 @@ class ObjectSet:
     """Whether the profile explicitly asks for the reconcile latency."""
     finalize_s: float = 0.0
     updates_per_s: float = 0.0
-    patch: Callable[[int], Object] = field(default=lambda _: {})
-    """Returns an object's update with this number, counted from 1. Raises ValueError."""
+    patch: Callable[[int, int], Object] = field(default=lambda _replica, _update: {})
+    """Returns a patch, given the numbers of the object and of its update. Raises ValueError."""
 
     @property
     def is_changing(self) -> bool:
@@ -240,16 +240,17 @@ def _object_set(entry: Object, defaults_s: Mapping[str, float], directory: Path)
     return replace(spec, updates_per_s=entry["updatesPerSecond"], patch=_patches(entry, directory))
 
 
-def _patches(entry: Object, directory: Path) -> Callable[[int], Object]:
+def _patches(entry: Object, directory: Path) -> Callable[[int, int], Object]:
     template = _template(entry, "update", directory)
 
-    def patch(number: int) -> Object:
-        match manifests.documents(template, {"Update": number, **entry["inputVars"]}):
+    def patch(replica: int, number: int) -> Object:
+        values = {"Replica": replica, "Update": number, **entry["inputVars"]}
+        match manifests.documents(template, values):
             case [dict(document)]:
                 return document
         raise ValueError(f"{template.path}: expected one merge patch")
 
-    if all(patch(1) == patch(number) for number in range(2, 20)):
+    if all(patch(1, 1) == patch(1, number) for number in range(2, 20)):
         raise ValueError("update always gives the same patch; use {{.Update}} in a value")
     return patch
 

@@ -72,6 +72,7 @@ class Reconciliations:
         self._last_ready: dict[str, tuple[int, float]] = {}
         """Each object's latest generation that was ready, and when that was seen."""
         self._born_ready, self._error = 0, ""
+        self._updates = self._idle_updates = 0
 
     async def watch(self, client: Client, resource: Resource, selector: str) -> None:
         """Observe the set's objects until cancelled."""
@@ -105,6 +106,17 @@ class Reconciliations:
         self.backlog[uid] = _Times(requested_s, generation=stored["metadata"].get("generation", 0))
         self._all.append(self.backlog[uid])
         self._finish_if_ready(uid)  # The watch event may have overtaken the response.
+
+    def updated(self, stored: Object, requested_s: float, old_generation: int) -> None:
+        """Time an update, unless it has left the operator nothing to do."""
+        self._updates += 1
+        if stored["metadata"].get("generation", 0) == old_generation and self._is_ready(stored):
+            self._idle_updates += 1
+        else:
+            self.written(stored, requested_s)
+
+    def ready_generation(self, uid: str) -> int:
+        return self._last_ready.get(uid, (0, 0.0))[0]
 
     def deleted(self, uid: str) -> None:
         self._last_ready.pop(uid, None)
@@ -164,7 +176,19 @@ class Reconciliations:
             text = f"{self.name}: {text} (p99.finalize: {limit_s:g} s)"
             yield Problem(Aspect.TERMINATING, self.name, text, waited_s / (limit_s or 1))
 
+    def warnings(self) -> Iterator[str]:
+        if 0 < self._idle_updates < self._updates:
+            yield self._describe_idle_updates()
+
+    def _describe_idle_updates(self) -> str:
+        return (
+            f"{self.name}: {self._idle_updates} of {self._updates} updates changed neither the "
+            "generation nor the readiness, and were not timed; use {{.Update}} in the spec"
+        )
+
     def doubts(self, begun_s: float) -> Iterator[str]:
+        if 0 < self._idle_updates == self._updates:
+            yield self._describe_idle_updates()
         if problem := self.problem():
             yield problem
         if self._born_ready:

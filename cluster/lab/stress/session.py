@@ -96,6 +96,12 @@ class Session:
             raise Aborted(f"failed to create namespace {name}: {error}{advice}") from None
         self.namespaces.add(name)
 
+    async def check_unused(self, resource: Resource, name: str) -> None:
+        """Raise Aborted if a cluster-scoped object with this name is not the run's own."""
+        existing = await self.client.find(resource, name) if name else None
+        if existing and not self.owns(existing):
+            raise Aborted(f"{resource.kind} {name} already exists; change or remove its set")
+
     def forget_namespace(self, name: str) -> None:
         self.namespaces.discard(name)
         self._with_account.discard(name)
@@ -148,7 +154,7 @@ class Session:
         metadata = {**(patch.get("metadata") or {}), "uid": obj["metadata"]["uid"]}
         metadata["labels"] = {**(metadata.get("labels") or {}), RUN_LABEL: self.run_id}
         name, patch = meta.name(obj), patch | {"metadata": metadata}
-        send = partial(self.client.patch, resource, name, patch, meta.namespace(obj))
+        send = partial(self.client.patch, resource, name, patch, meta.namespace(obj), strict=True)
         stored: Object | None = await timed(calls, "patch", name, send)
         return stored
 

@@ -109,6 +109,7 @@ class Step:
                 found.objectives.append(row if spec.is_changing else row | {"growthPercent": None})
                 found.objectives += own.finalization(spec.finalize_s, since_s, seen.ended_s)
                 found.doubts += own.doubts(since_s)
+                found.warnings += own.warnings()
                 is_sampled = spec.is_changing or self.measures_fill()
                 yield own.measurements(since_s, seen.ended_s) | {"inUsage": is_sampled}
         for results in self.traffic:

@@ -346,6 +346,30 @@ def test_updates_and_finalizers_that_the_operator_ignores_fail(runs: Runs, kube:
     assert "objects are terminating" in reasons
 
 
+@pytest.mark.usefixtures("slow_operator")
+def test_updates_that_change_nothing_are_not_blamed_on_the_operator(runs: Runs) -> None:
+    update = 'spec: {"absent-{{.Replica}}-{{.Update}}": null}'
+    foos = {"count": 1, "churnPerSecond": 0, "update": update, "updatesPerSecond": 5}
+    result = runs.play(SteadyLoad(Plan(0, 0, 0, 1), limits(objects=[rate_limited.FOOS | foos])))
+    assert result["verdict"] == "Undecided"
+    assert "changed neither the generation nor the readiness" in " ".join(result["reasons"])
+
+
+def test_a_misspelt_field_of_an_update_is_named(runs: Runs) -> None:
+    maps = {"name": "maps", "template": "{apiVersion: v1, kind: ConfigMap}", "churnPerSecond": 0}
+    maps |= {"count": 1, "update": "dta: {a: v{{.Update}} }", "updatesPerSecond": 5}
+    result = runs.play(SteadyLoad(Plan(0, 0, 0, 1), limits(objects=[maps])))
+    assert 'unknown field "dta"' in " ".join(result["reasons"])
+
+
+def test_an_object_that_exists_already_does_not_fail_the_cluster(runs: Runs) -> None:
+    template = "{apiVersion: v1, kind: Namespace, metadata: {name: default}}"
+    taken = {"name": "taken", "template": template, "count": 1, "churnPerSecond": 0}
+    result = runs.play(SteadyLoad(Plan(0, 0, 0, 1), limits(objects=[taken])))
+    assert result["verdict"] == "Undecided"
+    assert "Namespace default already exists" in result["reasons"][0]
+
+
 def test_a_named_context_is_loaded_and_only_own_objects_change(
     kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
