@@ -55,7 +55,7 @@ CAPACITY = Benchmark(
 PROFILES = Benchmark(
     "Without root",
     "scripts/bench profiles",
-    "sends Redis GET requests from a Ray task to a pod on another emulated host. `user` has user "
+    "sends Redis requests from a Ray task to a pod on another emulated host. `user` has user "
     "namespaces and `restricted` has none. Both relay traffic that stays in the kernel for root. "
     "Results are medians of five rounds.",
     "as root",
