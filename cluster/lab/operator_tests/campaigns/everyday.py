@@ -96,7 +96,8 @@ def inputs(test: OperatorTest) -> Iterator[Case]:
         steps = [EXAMPLE, delete, deletion(test.example)]
         yield Case(f"input: delete {title}, and then the example", steps)
         restore = Step(APPLY, source=json.dumps(obj), role=INPUT_ROLE)
-        steps = [EXAMPLE, deletion(test.example), delete, EXAMPLE, restore]
+        # The restart drops any watch that the operator has opened for the first example.
+        steps = [EXAMPLE, deletion(test.example), RESTART_STEP, delete, EXAMPLE, restore]
         yield Case(f"input: create {title} after the example", steps)
 
 

@@ -166,12 +166,14 @@ def with_caveat(symptom: Symptom, found: Snapshot, reference: Snapshot | None = 
     """Mark a symptom that may depend on a response which no pod of a test gives.
 
     If the `reference` got no response either, the operator can build its objects without one. It
-    may still need one to remove objects or pods.
+    may still need one to remove objects or pods, or stop at that error in every later reconcile.
     """
     is_unneeded = (
         reference and reference.unanswered and symptom.oracle not in (LEAK, DELETION, OUTDATED)
     )
-    if not found.unanswered or is_unneeded:
+    is_failing = any(problem.aspect is Aspect.ERRORS for problem in found.problems)
+    is_blocked = is_failing and not found.has_reacted
+    if not found.unanswered or (is_unneeded and not is_blocked):
         return symptom
     title = f"{symptom.title} while the operator waits for a response"
     caveat = f"{found.unanswered}, but simulated pods run nothing; check it on a real cluster"

@@ -9,6 +9,7 @@ import pytest
 from cluster.lab.operator_tests.campaigns import oracles, outdated, settings
 from cluster.lab.operator_tests.definition_file import Step
 from cluster.lab.operator_tests.plans import Stop
+from cluster.lab.operator_tests.results import Symptom
 from cluster.lab.operator_tests.snapshots import Snapshot
 from cluster.lab.results.health import Aspect, Problem
 
@@ -125,3 +126,11 @@ def test_a_fault_must_not_prevent_the_usual_replacement_of_a_pod() -> None:
     )
     assert outdated.after_fault(plan, kept, replaced)
     assert outdated.after_fault(plan, kept, kept) is None
+
+
+@pytest.mark.parametrize("has_reacted", [False, True])
+def test_an_operator_that_stops_at_a_missing_response_gets_a_notice(has_reacted: bool) -> None:
+    errors = [Problem(Aspect.ERRORS, "the operator", "dial tcp")]
+    found = Snapshot(problems=errors, unanswered="dial tcp", has_reacted=has_reacted)
+    symptom = oracles.with_caveat(Symptom(oracles.ROUTE, "a change is ignored"), found, found)
+    assert bool(symptom.caveat) != has_reacted
