@@ -119,6 +119,11 @@ class Campaign:
             self._results.warn(
                 "the operator creates no objects for the example, so none are compared"
             )
+        if example.unanswered:
+            self._results.warn(
+                f"{example.unanswered}, but simulated pods run nothing: "
+                "what the operator does after a response is not tested"
+            )
         is_idle = not (example.objects or example.example.get("status"))
         if health.is_ready(example.example):
             examiner.expect_readiness()

@@ -1,4 +1,4 @@
-"""An exported script ends its fault before it judges the operator."""
+"""An exported script removes its fault before it judges the operator."""
 
 from __future__ import annotations
 
