@@ -51,7 +51,7 @@ def stored_shape() -> set[str]:
         *(f"file {name}" for name in copies.FILES),
         *(f"operation {each}" for each in Operation),
         *(f"settings of {name}" for name in user_settings.COMPONENTS),
-        *(f"log operation {each.name}: {each.value}" for each in Kind),
+        *(f"log operation {name}: {value}" for name, value in vars(Kind).items() if name.isupper()),
         f"snapshot format {snapshot._FORMAT}",
     }
 
