@@ -34,6 +34,11 @@ PORT = 6379
 SWITCH = 0
 """The number under which `as_root` runs commands on the switch, except with the profile `root`."""
 START_TIMEOUT_S = 600.0
+START_ATTEMPTS = 4
+"""A raylet exits unless its agents start within 15 s, which no option of Ray extends. They can take
+longer, because the hosts share their CPUs.
+"""
+_RAYLET_TIMED_OUT = "The current node timed out during startup"
 OBJECT_STORE_BYTES = 80_000_000
 _PATIENT = ("RAY_health_check_failure_threshold", "RAY_gcs_rpc_server_reconnect_timeout_s")
 QUICK = {name: value for name, value in SETTINGS.items() if name not in _PATIENT} | {
@@ -319,14 +324,30 @@ class Hosts:
         subprocess.run([*self.inside(1), "pkill", "-KILL", "-x", "gcs_server"], check=True)
 
     def restart_ray(self, number: int) -> None:
-        """Restart Ray on a host. `ray stop` affects only the host that it runs on."""
+        self._stop_ray(number)
+        self.start_ray(number)
+
+    def _stop_ray(self, number: int) -> None:
+        """Run `ray stop`, which affects only the host that it runs on."""
         stopping = [sys.executable, "-m", "ray.scripts.scripts", "stop", "--force"]
         inside = [*self.inside(number), *stopping]
         subprocess.run(inside, env=self.environment, capture_output=True, check=True)
-        self.start_ray(number)
 
     def start_ray(self, number: int, *more_options: str, **variables: str) -> None:
         """Run `ray start` as a user would. Raises RuntimeError with Ray's output."""
+        for _ in range(START_ATTEMPTS):
+            failure = self._run_ray_start(number, more_options, variables)
+            if failure is None:
+                return
+            if _RAYLET_TIMED_OUT not in failure:
+                break
+            self._stop_ray(number)
+        raise RuntimeError(f"Ray did not start on {self.address(number)}:\n{failure}")
+
+    def _run_ray_start(
+        self, number: int, more_options: Sequence[str], variables: dict[str, str]
+    ) -> str | None:
+        """Return the end of Ray's output if it fails."""
         own = self.address(number)
         place = ["--head", f"--port={PORT}"] if number == 1 else [f"--address={self.ray_address}"]
         options = [
@@ -368,9 +389,7 @@ class Hosts:
                 start_new_session=True,
                 check=False,
             )
-        if done.returncode:
-            said = log.read_text("utf-8", "replace")[-2000:]
-            raise RuntimeError(f"Ray did not start on {own}:\n{said}")
+        return log.read_text("utf-8", "replace")[-2000:] if done.returncode else None
 
     def _wire(self) -> None:
         _ip("netns", "add", self._switch)

@@ -13,6 +13,8 @@ import pytest
 import rate_limited
 from patience import seconds
 
+from cluster.lab.harness.hosts import Hosts
+
 RAYKUBE = str(Path(sys.executable).with_name("raykube"))
 pytestmark = [pytest.mark.cluster, pytest.mark.needs("hosts")]
 
@@ -50,6 +52,25 @@ def test_a_host_has_its_own_home_and_network_and_can_be_switched_off(home: Path)
     hosts("delete")
     assert "there are no hosts" in tried("list").stderr
     assert not home.exists()
+
+
+STALL_FIRST_AGENT = """
+import pathlib, signal, sys
+marker = pathlib.Path(__file__).with_name("stalled")
+if any(word.endswith("dashboard/agent.py") for word in sys.orig_argv) and not marker.exists():
+    marker.touch()
+    signal.pause()
+"""
+
+
+def test_ray_is_started_again_if_its_agent_was_too_slow(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(STALL_FIRST_AGENT)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    with Hosts(1, dashboard=True) as emulated:
+        assert emulated.run(1, [sys.executable, "-c", "import ray; ray.init('auto')"]) == 0
+    assert (tmp_path / "stalled").exists()
 
 
 HOST_FAULTS = """
