@@ -163,7 +163,7 @@ def test_an_experiment_is_followed_to_its_verdict_and_its_cut_links_are_drawn(
     follower = next(n for n in ("store-0", "store-1") if n != cluster.leader("store"))
     visit(page, f"{url}#component?name={follower}")
     page.get_by_role("link", name="Cut off").click()
-    confirm(page, 60, f"chaos run cut-{follower}.yaml")
+    confirm(page, 600, f"chaos run cut-{follower}.yaml")
     expect(page.locator("path.link.cut")).to_have_count(3)  # Two members and the API server.
     page.get_by_role("link", name="Experiments", exact=True).click()
     section(page, "Running").get_by_role("link", name=f"cut-{follower}").click()
