@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from api_sides import JSON, Side, parser, sides
+from api_sides import CONNECTIONS, JSON, Side, parser, sides
 from fuzz.differential import kinds
 
 from actors.seams import system_seams
@@ -29,6 +29,8 @@ from cluster.machinery.meta import Object
 LENGTHS = (50, 16, 4)
 IDENTIFYING = {"name", "port", "containerPort", "ip", "addresses", "mountPath", "path", "host"}
 """The fields that differ between the items of a list."""
+CLIENTS = {"small": CONNECTIONS, "large": 4}
+"""More concurrent requests for a large object would not finish within a short measurement."""
 QUERY = "?dryRun=All&fieldValidation=Strict"
 
 
@@ -117,8 +119,9 @@ async def measure(
         for size, obj in objects.items():
             body = json.dumps(obj).encode()
             name = f"{size} {kind.api_version} {kind.name}, {len(body)} bytes"
+            path = kind.collection(namespace) + QUERY
             for side in serving * rounds:
-                side.load(name, seconds, "POST", kind.collection(namespace) + QUERY, body)
+                side.load(name, seconds, "POST", path, body, connections=CLIENTS[size])
 
 
 def main() -> None:

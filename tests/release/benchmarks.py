@@ -88,7 +88,7 @@ KINDS = Benchmark(
     "Every kind",
     "scripts/bench kinds --peer KUBECONFIG --seconds 1",
     "sends dry-run creates of a small and a large generated object of each built-in kind, to both "
-    "servers in turn. Each load runs once.",
+    "servers in turn, from 64 and from 4 clients. Each load runs once.",
     "kube-apiserver",
 )
 BENCHMARKS = (EVERYDAY, UNLIMITED, STARTUP, CAPACITY, PROFILES, STORE, SCHEDULER, KINDS, API)
