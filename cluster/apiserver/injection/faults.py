@@ -134,6 +134,10 @@ class Fault:
             answer = await handler(call)
             self._writes += answer is not None and answer.status < 400
             return answer
+        if self._rule.once and call.target.verb == "get":
+            answer = await handler(call)  # This raises for a missing object, which does not count.
+            if self._observed.get("requests hit"):
+                return answer
         if self._rule.effect in (rules.ERROR, rules.DELAY, rules.LOST_ANSWER, rules.STOP):
             self._observed["requests hit"] += 1
         match self._rule.effect:

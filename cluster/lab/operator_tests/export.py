@@ -24,7 +24,7 @@ from cluster.lab.operator_tests.definition_file import (
     OperatorTest,
     Step,
 )
-from cluster.lab.operator_tests.plans import Fail, Miss, Old, Plan, Stop
+from cluster.lab.operator_tests.plans import Fail, FailRead, Miss, Old, Plan, Stop
 from cluster.lab.operator_tests.result_types import FindingRecord
 from cluster.machinery import meta
 from cluster.machinery.codec import yaml_codec
@@ -35,6 +35,7 @@ SCRIPT, PROBES_MAX = "reproduce.sh", 5
 _NEEDS = {
     Stop: "a breakpoint or an exit in the operator after that write",
     Fail: "an admission webhook or a proxy that rejects that write once",
+    FailRead: "a proxy that rejects that read once",
     Old: "an API server whose watch cache lags behind",
     Miss: "a proxy that drops the operator's watch events, or stopping it during those steps",
 }

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import chain, pairwise, zip_longest
 
 from cluster.lab.operator_tests.definition_file import WAIT, Step
-from cluster.lab.operator_tests.record import Record, Write
+from cluster.lab.operator_tests.record import READS, Record, Write
 
 TOGETHER_S = 1.0
 """Consecutive writes within this interval are assumed to belong to one reconciliation."""
@@ -96,12 +96,17 @@ class Fail:
         return f"the operator's {what} fails once with status {self.code}"
 
 
+class FailRead(Fail):
+    """A plan in which the API server rejects one read of an object that exists."""
+
+
 Plan = Stop | Old | Miss | Fail
 PATTERNS = {
     Stop: "intermediate state",
     Old: "stale state",
     Miss: "unobserved state",
     Fail: "failed write",
+    FailRead: "failed read",
 }
 _FORMS = (
     re.compile(r"stop:([a-z]+):([a-z0-9./-]+):([1-9][0-9]*)"),
@@ -114,7 +119,9 @@ _FORMS = (
 def parse(text: str, steps: Sequence[Step]) -> Plan:
     """Parse a plan from its string form. Raises ValueError."""
     stop, old, miss, fail = (form.fullmatch(text) for form in _FORMS)
-    if fail:
+    if fail and (fail[1], fail[2]) == ("500", "get"):
+        return FailRead(500, "get", fail[3], int(fail[4]))
+    if fail and fail[2] not in READS:
         return Fail(int(fail[1]), fail[2], fail[3], int(fail[4]))
     if stop:
         return Stop(stop[1], stop[2], int(stop[3]))
@@ -128,7 +135,8 @@ def parse(text: str, steps: Sequence[Step]) -> Plan:
 def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:
     """Return all plans, interleaving the patterns and putting the most promising plans first."""
     ranked = (_stops(record.writes), _failures(record.writes), _old(record, steps), _missed(steps))
-    mixed = chain.from_iterable(zip_longest(*ranked))
+    reads = [FailRead(500, "get", resource, number) for resource, number in record.children.reads]
+    mixed = chain.from_iterable(zip_longest(*ranked, reads))
     return [plan for plan in mixed if plan is not None]
 
 

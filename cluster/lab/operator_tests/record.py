@@ -57,6 +57,40 @@ class Write:
     changes: bool = True
 
 
+class ChildAccesses:
+    """How the operator has read and overwritten the objects that it created."""
+
+    def __init__(self) -> None:
+        self.reads: dict[tuple[str, int], None] = {}
+        """The resource and number of each child's first `get`, and of the last before a write."""
+        self.overwritten_secrets: set[str] = set()
+        self._gets: Counter[str] = Counter()
+        self._last_read: dict[str, tuple[str, int] | None] = {}
+        self._secret_data: dict[str, Object] = {}
+
+    def add_read(self, event: Object) -> None:
+        resource, name = _resource(event["objectRef"]), target(event)
+        self._gets[resource] += 1
+        read = resource, self._gets[resource]
+        if name in self._last_read:
+            if self._last_read[name] is None:
+                self.reads[read] = None
+            self._last_read[name] = read
+
+    def add_write(self, event: Object, *, is_creation: bool) -> None:
+        name, stored = target(event), event.get("responseObject") or {}
+        if is_creation:
+            self._last_read[name] = None
+            self._secret_data.pop(name, None)
+        elif read := self._last_read.get(name):
+            self.reads[read] = None
+        if stored.get("kind") == "Secret":
+            data = stored.get("data") or {}
+            if not self._secret_data.get(name, {}).items() <= data.items():
+                self.overwritten_secrets.add(f"Secret {meta.key(stored)}")
+            self._secret_data[name] = data
+
+
 class Record:
     """The API activity during one run.
 
@@ -74,6 +108,7 @@ class Record:
         self.owned: set[tuple[str, str, str]] = set()
         """The kind, namespace and name of what the operator created."""
         self.owned_resources: set[str] = set()
+        self.children = ChildAccesses()
         self.reads: Counter[str] = Counter()
         """The operator's successful reads, by resource."""
         self.refusals: dict[str, str] = {}
@@ -84,9 +119,9 @@ class Record:
         self.pod_accesses, self.pod_access = 0, ""
         """The number of attempts to reach a container through the API, and the last one."""
         self.failed_object: Object = {}
-        """The reference to the object whose write got an injected error."""
-        self.failed_write = ""
-        """The target of that write, until the operator repeats it."""
+        """The reference to the object whose request got an injected error."""
+        self.failed_request = ""
+        """The target of that request, until the operator repeats it."""
         self.retries: dict[str, float] = {}
         """The Unix time of the retry that kopf has announced in each object."""
         self.requests = self.old_lists = self.watches = 0
@@ -121,11 +156,13 @@ class Record:
         elif status["code"] in (400, 403, 422):
             self.refusals[name] = status.get("message", "")
         elif status.get("message") == INJECTED:
-            self.failed_object, self.failed_write = about, RANDOM.sub("", name)
+            self.failed_object, self.failed_request = about, RANDOM.sub("", name)
         elif status["code"] < 400:
             self.refusals.pop(name, None)
-            if self.failed_write and RANDOM.sub("", name).startswith(self.failed_write):
-                self.failed_write = ""
+            if event["verb"] == "get":
+                self.children.add_read(event)
+            if self.failed_request and RANDOM.sub("", name).startswith(self.failed_request):
+                self.failed_request = ""
 
     def _add_retries(self, obj: Object) -> None:
         metadata = obj.get("metadata") or {}
@@ -150,6 +187,8 @@ class Record:
             number, at_s = self._numbers[verb, resource], meta.parse_time(event["stageTimestamp"])
             self.writes.append(Write(verb, resource, name, number, at_s, changes))
             self._add_retries(answer)
+            if changes:
+                self.children.add_write(event, is_creation=is_made)
             if is_made:
                 self.owned.add((kind, "" if kind == "Namespace" else space, name))
                 self.owned_resources.add(resource)

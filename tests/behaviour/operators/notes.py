@@ -33,6 +33,8 @@ def send(method, path, body=None):
 
 def call(method, path, body=None):
     response = send(method, path, body)
+    if response.status == 500 and "error-is-absence" in TRAITS:
+        return None
     if response.status >= 400 and response.status != 404:
         raise OSError(json.load(response)["message"])
     return None if response.status == 404 else json.load(response)

@@ -42,7 +42,11 @@ def run(directory: Path, traits: str, *steps: object, **spec: Any) -> dict[str, 
 
 @pytest.mark.parametrize(
     ("style", "plan"),
-    [("apply", "stop:patch:secrets:1"), ("update", "fail:409:update:configmaps:1")],
+    [
+        ("apply", "stop:patch:secrets:1"),
+        ("apply", "fail:500:get:secrets:1"),
+        ("update", "fail:409:update:configmaps:1"),
+    ],
 )
 def test_a_correct_operator_passes_a_fault(tmp_path: Path, style: str, plan: str) -> None:
     assert run(tmp_path, style, CHANGE, plans=[plan])["verdict"] == "Passed"
@@ -74,6 +78,7 @@ def test_a_correct_operator_passes_a_whole_campaign(tmp_path: Path, style: str) 
         ("fixed-name", COPY, [], "collision"),
         ("invalid", CHANGE, [], "unhealthy"),
         ("no-retry", CHANGE, ["fail:500:update:configmaps:1"], "failed write"),
+        ("apply error-is-absence", CHANGE, ["fail:500:get:secrets:1"], "failed read"),
     ],
 )
 def test_a_bug_is_found(

@@ -14,7 +14,7 @@ from cluster.lab.operator_tests import comparison, snapshots
 from cluster.lab.operator_tests.comparison import MISSING, WHOLE, Difference, kind_of
 from cluster.lab.operator_tests.definition_file import DELETE, IgnoreRule, Step
 from cluster.lab.operator_tests.good_runs import Outcome
-from cluster.lab.operator_tests.plans import PATTERNS, Fail, Miss, Plan
+from cluster.lab.operator_tests.plans import PATTERNS, Fail, FailRead, Miss, Plan
 from cluster.lab.operator_tests.results import Symptom
 from cluster.lab.operator_tests.snapshots import CLAIM, Snapshot
 from cluster.lab.results import health
@@ -402,6 +402,9 @@ def after_fault(plan: Plan, run: Outcome, good: Outcome, noise: Noise) -> Sympto
         differences = [each for each in differences if kind_of(each.object) != CLAIM]
     else:
         problems |= dict.fromkeys(expected.claims - found.claims, "is missing")
+    if isinstance(plan, FailRead):  # The comparison ignores a new password, because it is random.
+        secrets = run.record.children.overwritten_secrets - good.record.children.overwritten_secrets
+        problems |= dict.fromkeys(secrets, "had its data overwritten")
     if found.exists != expected.exists:
         title = f"the object itself is {'not ' * found.exists}deleted after the fault"
     elif differences:
@@ -414,6 +417,8 @@ def after_fault(plan: Plan, run: Outcome, good: Outcome, noise: Noise) -> Sympto
         return None
     details = [f"{name} {problem}" for name, problem in sorted(problems.items())]
     details += _new_problems(found, expected)
-    if isinstance(plan, Fail):  # One missing retry shows differently for each write.
+    if isinstance(plan, FailRead):
+        title = f"the operator mishandles a read that fails with {plan.code}"
+    elif isinstance(plan, Fail):  # One missing retry shows differently for each write.
         title = f"the operator does not recover from a write that fails with {plan.code}"
     return Symptom(PATTERNS[type(plan)], title, details, differences, found.log)

@@ -99,7 +99,7 @@ class CrashDisturbance(Disturbance):
             self._run.start()
 
 
-class FailedWrite(Disturbance):
+class FailedRequest(Disturbance):
     def __init__(self, run: Run, plan: Fail) -> None:
         super().__init__(run)
         self._plan = plan
@@ -173,7 +173,7 @@ def of(plan: Plan | None, run: Run) -> Disturbance:
         case Stop():
             return CrashDisturbance(run, plan)
         case Fail():
-            return FailedWrite(run, plan)
+            return FailedRequest(run, plan)
         case Old():
             return LookingBack(run, plan)
         case Miss():

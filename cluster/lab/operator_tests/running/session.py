@@ -148,7 +148,7 @@ class Session:
         Raises Impossible if the first retry is due after the limit.
         """
         record, patience_s = self.record, self.request.patience_s
-        if not (record.failed_write or self.next_retry_s()):
+        if not (record.failed_request or self.next_retry_s()):
             return False
         limit_s, pause_s = max(RETRY_S, 3 * patience_s), self.activity.longest_pause_s
         if (wait_s := self.next_retry_s()) > limit_s:
@@ -157,10 +157,10 @@ class Session:
                 f"Its output:\n{self.operator.last_output}"
             )
         self.until(
-            lambda: not record.failed_write or self.next_retry_s() > 0,
+            lambda: not record.failed_request or self.next_retry_s() > 0,
             patience_s * (3 if self.request.is_patient else 1),
         )
-        record.failed_write = ""
+        record.failed_request = ""
         self.rest()
         for _ in range(RETRIES_MAX):
             if not 0 < (wait_s := self.next_retry_s()) <= limit_s:

@@ -10,7 +10,7 @@ from cluster.lab.operator_tests import comparison, plans
 from cluster.lab.operator_tests.comparison import ExpectedState
 from cluster.lab.operator_tests.definition_file import IgnoreRule, OperatorTest, read
 from cluster.lab.operator_tests.good_runs import GoodRuns, Outcome
-from cluster.lab.operator_tests.plans import Miss, Old, Stop
+from cluster.lab.operator_tests.plans import FailRead, Miss, Old, Stop
 from cluster.lab.operator_tests.record import Record
 from cluster.lab.operator_tests.request import Request
 from cluster.lab.operator_tests.results import Results, Trial
@@ -69,6 +69,22 @@ def test_an_operator_is_stopped_after_each_non_final_write() -> None:
     )  # fmt: skip
     stops = [plan for plan in plans.plans(seen, ()) if isinstance(plan, Stop)]
     assert stops == [Stop("create", "configmaps", 1), Stop("patch", "services", 1)]
+
+
+def test_a_childs_first_read_and_its_last_read_before_a_write_are_failed() -> None:
+    get = event("get", "secrets", 1, 1)
+    missing = get | {"responseStatus": {"code": 404}}
+    foreign = get | {"objectRef": {"resource": "secrets", "name": "license"}}
+    create = event("create", "secrets", 1, 1, responseStatus={"code": 201})
+    seen = record(foreign, missing, create, get, get, get, event("update", "secrets", 2, 2), get)
+    reads = [plan for plan in plans.plans(seen, ()) if isinstance(plan, FailRead)]
+    assert reads == [plans.parse(f"fail:500:get:secrets:{number}", ()) for number in (2, 4)]
+
+
+@pytest.mark.parametrize("plan", ["fail:409:get:secrets:1", "fail:500:watch:secrets:1"])
+def test_an_error_that_cannot_be_injected_is_no_plan(plan: str) -> None:
+    with pytest.raises(ValueError, match="no plan"):
+        plans.parse(plan, ())
 
 
 def test_only_clients_that_accept_stale_lists_get_one() -> None:
