@@ -193,6 +193,7 @@ class Member:
         status = self._status()
         facts = status._asdict() | {"quota_bytes": self._quota_bytes, "watchers": self.hub.watchers}
         facts["hash_confirmed_index"] = self._hash_check.confirmed_index if self._hash_check else 0
+        facts["is_voter"] = self._node.raft.key in self._node.raft.configuration.voters
         # The member keeps serving, because its memory may hold the last copy of the data.
         if path := self._node.lost_directory():
             facts["lost_directory"] = path

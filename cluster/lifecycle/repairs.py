@@ -59,5 +59,6 @@ def has_damaged_data(member: Mapping[str, Any]) -> bool:
 def needs_recovery(members: Sequence[Mapping[str, Any]]) -> bool:
     """Return whether a store has a survivor, but has lost too many members for any repair."""
     causes = Reason.DATA_DAMAGED, Reason.REMOVED, MachineAway.failure_reason
-    remaining = sum(member.get("reason") not in causes for member in members)
-    return 0 < 2 * remaining <= len(members)
+    voters = [member for member in members if member.get("facts", {}).get("is_voter", True)]
+    remaining = sum(member.get("reason") not in causes for member in voters)
+    return 0 < 2 * remaining <= len(voters)

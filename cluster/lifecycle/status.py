@@ -102,7 +102,7 @@ def problems(
             text = f"the {name} is down: {ready} of {len(members)} members are ready"
             hint = f"see `raykube store status{option}` and `raykube logs {kind}-0`"
             if repairs.needs_recovery(members):
-                hint += ". If most members are lost for good, run `raykube store recover`"
+                hint += ". If the quorum is lost for good, run `raykube store recover`"
             yield text, hint
 
 

@@ -74,7 +74,7 @@ class StateMachine(Protocol):
     def restore(self, head: Any, chunks: Iterable[Any]) -> None: ...
 
 
-REPLACE = "Nothing was changed. Next step: raykube store replace-member"
+REPLACE = "Nothing was changed. If the other members have a quorum: raykube store replace-member"
 """The hint for a member whose directory is damaged or lost. The member's name is appended."""
 
 

@@ -39,6 +39,9 @@ def show_members(name: str, output: str, aux: bool = False) -> None:
 def show_status(name: str, output: str, aux: bool = False) -> None:
     """Print the status of each store member. Raises CommandError."""
     found = store_client.run(clusters.load_copy(name), StoreClient.status, AUX if aux else MAIN)
+    if not any(status.leader and status.leader == status.name for status in found):
+        hint = f"unless an election is in progress, see `raykube doctor --name {name}`"
+        click.echo(f"warning: no leader responded, so writes will fail; {hint}", err=True)
     if output == "json":
         click.echo(json.dumps([status._asdict() for status in found], indent=2))
         return

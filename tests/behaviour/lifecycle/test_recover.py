@@ -24,6 +24,7 @@ def test_a_cluster_is_recovered_from_one_member_with_its_volumes(user: int | Non
     with temporary(user) as cluster:
         cluster.raykube("up", "--nodes=1", "--no-metrics", "--no-ingress")
         cluster.fill()
+        assert "no leader" not in cluster.raykube("store", "status").stderr
         assert "nothing to recover" in cluster.raykube("store", "recover", code=USAGE).stderr
         with cluster.api() as api:
             version = api.get("secret", "kept")["metadata"]["resourceVersion"]
@@ -31,6 +32,7 @@ def test_a_cluster_is_recovered_from_one_member_with_its_volumes(user: int | Non
             shutil.rmtree(cluster.directory / "store" / member)
             cluster.raykube("kill", member)
         eventually(lambda: "store recover" in cluster.raykube("status", code=NOT_READY).stderr)
+        eventually(lambda: "no leader" in cluster.raykube("store", "status").stderr)
         assert "from store-1" in cluster.raykube("store", "recover").stderr
         cluster.assert_whole()
         with cluster.api() as api:

@@ -204,3 +204,14 @@ def test_status_names_the_recovery_only_if_it_can_help(
     }
     [(_, hint)] = status.problems(members, is_stale=False, disk_full=False)
     assert ("raykube store recover" in hint) == applies
+
+
+def test_status_names_the_recovery_if_a_voter_is_lost_during_a_replacement() -> None:
+    waiting = {"kind": "store", "ready": False, "reason": "NoLeader"}
+    members = {
+        "store-0": waiting | {"facts": {"is_voter": False}},
+        "store-1": waiting | {"facts": {"is_voter": True}},
+        "store-2": waiting | {"reason": "DataDamaged"},
+    }
+    [(_, hint)] = status.problems(members, is_stale=False, disk_full=False)
+    assert "raykube store recover" in hint

@@ -120,8 +120,10 @@ def test_a_member_is_added_as_learner_starts_empty_and_is_promoted(tmp_path: pat
         assert next(m for m in listed.members if m.id == member.id).client_addresses == [
             store.configs["new"]["client_address"]
         ]
+        assert not (await store.members["new"].health()).facts["is_voter"]
         await promote(client, member.id)
         leader = store.members[store.leader()]
+        assert (await leader.health()).facts["is_voter"]
         await until(lambda: _same(lambda: keys(store.members["new"]), lambda: keys(leader)))
         await store.stop(next(n for n in store.names if n != store.leader()))
         await client.put(b"a", b"three of four")
