@@ -198,4 +198,6 @@ def _network_limitations(host: Capabilities, pod_network: str) -> Iterator[Limit
         yield Limitation("UserspaceProxy", text, "restart the cluster with `--proxy-mode nftables`")
     if pod_network == OWN and host.outbound and not host.nftables:
         text = f"only TCP traffic and DNS queries of pods can leave the cluster ({host.outbound})"
-        yield Limitation("OutboundTCPOnly", text, f"{_HELPERS} slirp4netns; allow /dev/net/tun")
+        needs_device = host.outbound == outbound.NO_DEVICE
+        remedy = "allow this user to open that file" if needs_device else f"{_HELPERS} slirp4netns"
+        yield Limitation("OutboundTCPOnly", text, remedy)

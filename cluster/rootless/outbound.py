@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 _TUN = "/dev/net/tun"
+NO_DEVICE = f"{_TUN} is not accessible"
 _LINK = "tap0"
 _PREFIX = "169.254.200"
 """A link-local range. The programs' defaults would hide the host's address or 10.0.2.0/24."""
@@ -19,7 +20,7 @@ _START_S = 30.0
 def why_not() -> str:
     """Return why this host can run neither program, or ""."""
     if not os.access(_TUN, os.R_OK | os.W_OK):
-        return f"{_TUN} is not accessible"
+        return NO_DEVICE
     return "" if commands(0) else "neither slirp4netns nor pasta is installed"
 
 

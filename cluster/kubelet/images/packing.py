@@ -122,7 +122,10 @@ def _load_from(
             return _load_saved(store, opened, architecture, name)
     except (KeyError, FileNotFoundError, TypeError) as error:
         raise BadImage(f"the archive is incomplete: {error} is missing") from None
-    raise BadImage("neither an OCI layout (index.json) nor `docker save` (manifest.json)")
+    raise BadImage(
+        "neither an OCI layout (index.json) nor `docker save` (manifest.json); "
+        "unpack an archive of a root file system, and load its directory with --as"
+    )
 
 
 # OCI layouts.

@@ -13,6 +13,7 @@ from actors.injection import CPU_USED
 from cluster.lab.chaos import control_plane_claims, coverage, observations
 from cluster.lab.chaos.load.checker import wrong_answers
 from cluster.lab.chaos.observations import Observations
+from cluster.lab.chaos.spec.actions import ACTIONS
 from cluster.lab.chaos.spec.experiment import Experiment
 from cluster.lab.results import effects, summaries
 from cluster.lab.results.claims import (
@@ -129,6 +130,9 @@ def _fault_claim(place: str, action: str, seen: Observations) -> Claim:
     if not (occurrences := [each for each in seen.faults if each["place"] == place]):
         return Claim(statement, doubts=[f"{name} did not start before the run ended"])
     doubts = [*filter(None, map(effects.doubt, occurrences))]
+    is_unused = doubts and any(each["unaffected"] and not each["problem"] for each in occurrences)
+    if is_unused and ACTIONS[action].evidence_from == "any target":
+        doubts[-1] += "; use the targets during the fault, for example with a check"
     doubts += coverage.leaks(occurrences, seen.checks)
     for occurrence in occurrences:
         doubts += coverage.early_lifts(occurrence, seen.faults)

@@ -246,6 +246,15 @@ def test_an_experiment_passes_if_every_response_was_correct(experiment: Experime
     assert (result["verdict"], result["reasons"]) == (claims.PASSED, [])
 
 
+@pytest.mark.parametrize(("action", "needs_load"), [("Partition", True), ("Kill", False)])
+def test_a_fault_that_hit_no_traffic_asks_for_some(action: str, needs_load: bool) -> None:
+    experiment = read(written(**{"action": action, "for": "1s"}))
+    idle = {"action": action, "tookEffect": False, "evidence": {}, "unaffected": ["a"]}
+    result = judge(experiment, observed(faults=[observed().faults[0] | idle]))
+    assert result["verdict"] == claims.UNDECIDED
+    assert ("use the targets during the fault" in result["reasons"][0]) == needs_load
+
+
 @pytest.mark.parametrize("writes", [[], [Write(7, "object-0", "value-2")]], ids=["none", "another"])
 def test_a_lost_write_fails_the_experiment(experiment: Experiment, writes: list[Write]) -> None:
     """Invariant: An experiment that loses a write fails, and an experiment with an unknown result
