@@ -61,4 +61,5 @@ def needs_recovery(members: Sequence[Mapping[str, Any]]) -> bool:
     causes = Reason.DATA_DAMAGED, Reason.REMOVED, MachineAway.failure_reason
     voters = [member for member in members if member.get("facts", {}).get("is_voter", True)]
     remaining = sum(member.get("reason") not in causes for member in voters)
-    return 0 < 2 * remaining <= len(voters)
+    has_survivor = any(member.get("reason") not in causes for member in members)
+    return has_survivor and 2 * remaining <= len(voters)

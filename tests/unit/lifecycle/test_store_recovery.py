@@ -206,11 +206,14 @@ def test_status_names_the_recovery_only_if_it_can_help(
     assert ("raykube store recover" in hint) == applies
 
 
-def test_status_names_the_recovery_if_a_voter_is_lost_during_a_replacement() -> None:
+@pytest.mark.parametrize("other", [{"facts": {"is_voter": True}}, {"reason": "DataDamaged"}])
+def test_status_names_the_recovery_if_a_voter_is_lost_during_a_replacement(
+    other: dict[str, object],
+) -> None:
     waiting = {"kind": "store", "ready": False, "reason": "NoLeader"}
     members = {
         "store-0": waiting | {"facts": {"is_voter": False}},
-        "store-1": waiting | {"facts": {"is_voter": True}},
+        "store-1": waiting | other,
         "store-2": waiting | {"reason": "DataDamaged"},
     }
     [(_, hint)] = status.problems(members, is_stale=False, disk_full=False)
