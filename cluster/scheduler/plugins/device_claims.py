@@ -40,12 +40,17 @@ def claims_of(pod: PodInfo, catalog: Catalog) -> list[Object]:
     return [claim for claim in found if claim is not None]
 
 
+def not_generated(pod: PodInfo) -> str:
+    """Return a message if a claim has yet to be created from its template, or ""."""
+    return "" if all(names(pod)) else f'pod "{pod.key}": ResourceClaim not created yet'
+
+
 def missing(pod: PodInfo, catalog: Catalog) -> str:
     """Return why the pod must wait for a claim, or ""."""
+    if reason := not_generated(pod):
+        return reason
     shared = {entry.get("resourceClaimName") for entry in pod.spec.get("resourceClaims") or ()}
     for claim in names(pod):
-        if not claim:
-            return f'pod "{pod.key}": ResourceClaim not created yet'
         found = catalog.get(CLAIMS, f"{pod.namespace}/{claim}")
         if found is None:
             return f'resourceclaim "{claim}" not found'

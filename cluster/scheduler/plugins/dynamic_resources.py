@@ -27,6 +27,7 @@ from cluster.scheduler.framework.plugin import (
     CycleState,
     Nomination,
     PostFilterPlugin,
+    PreEnqueuePlugin,
     ScorePlugin,
     Scores,
     normalized,
@@ -41,6 +42,7 @@ from cluster.scheduler.plugins.device_claims import (
     claims_of,
     may_use,
     missing,
+    not_generated,
     reserved,
     taken,
 )
@@ -55,7 +57,13 @@ Classes = tuple[tuple[str, str], ...]
 
 
 class DynamicResources(
-    PreFilterPlugin, FilterPlugin, PostFilterPlugin, ScorePlugin, ReservePlugin, PreBindPlugin
+    PreEnqueuePlugin,
+    PreFilterPlugin,
+    FilterPlugin,
+    PostFilterPlugin,
+    ScorePlugin,
+    ReservePlugin,
+    PreBindPlugin,
 ):
     """Allocates devices for a pod's ResourceClaims. The plugin's argument is bindingTimeout.
 
@@ -76,6 +84,15 @@ class DynamicResources(
         self._inventory = Inventory()
         self._mappings: dict[str, list[Object]] = {}
         """By UID of a pod that is being bound: the mapping of its containers to devices."""
+
+    def pre_enqueue(self, pod: PodInfo) -> str | None:
+        """Hold the pod until a controller has listed its generated claims in the pod's status.
+
+        An earlier attempt would report the pod as unschedulable, and conflict with that write.
+        """
+        if not pod.spec.get("resourceClaims"):
+            return None
+        return not_generated(pod) or None
 
     def pre_filter(self, columns: Columns, pod: PodInfo) -> Refused | None:
         if not pod.spec.get("resourceClaims"):

@@ -112,6 +112,28 @@ def test_a_gated_pod_waits_for_its_gates(control_plane, make):
     control_plane(test)
 
 
+def test_a_pod_is_not_modified_until_its_status_names_the_generated_claims(control_plane, make):
+    async def test(plane):
+        await plane.client.create("nodes", make.node("n1"))
+        await plane.scheduler()
+        claims = [{"name": "gpu", "resourceClaimTemplateName": "gpu"}]
+        created = await plane.client.create("pods", make.pod("waiting", resourceClaims=claims))
+        await add_pods(plane, make, ["later"], cpu="1000")
+
+        async def is_later_pod_unschedulable():
+            return meta.condition(
+                await plane.client.get("pods", "later", "default"), "PodScheduled"
+            )
+
+        await plane.until(is_later_pod_unschedulable)
+        assert await plane.client.get("pods", "waiting", "default") == created
+        needs_no_claim = {"status": {"resourceClaimStatuses": [{"name": "gpu"}]}}
+        await plane.client.patch("pods", "waiting", needs_no_claim, "default", subresource="status")
+        await plane.until(placed(plane, 1))
+
+    control_plane(test)
+
+
 def test_a_leader_change_during_scheduling_overcommits_no_node(control_plane, make):
     async def test(plane):
         for n in range(2):
