@@ -5,6 +5,11 @@
 # `raykube up --registries`, or "".
 # With ginkgo on the PATH, the tests that are not marked as serial run in parallel.
 set -euo pipefail
+if [[ $1 = e2e* ]]; then
+  # Storage tests enter the mount namespace of PID 1, and their CSI drivers need shared mounts.
+  [ $$ = 1 ] || exec unshare --pid --fork --mount-proc "$0" "$@"
+  mount --make-rshared /
+fi
 suite=$1 executable=$2 images=$3 registries=$4
 shift 4
 . tests/release/cluster.sh
