@@ -17,7 +17,7 @@ from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.compose import ClusterSpec, control_plane_hosts
+from cluster.compose import ClusterSpec, control_plane_hosts, store_access
 from cluster.compose.control_plane_hosts import MOVABLE, SERVER, STORES, Move, Planner
 from cluster.lifecycle import component_settings, intents, rolling_restart, startup, supervisors
 from cluster.lifecycle.deadline import Deadline
@@ -152,6 +152,10 @@ class _Mover:
         plan = compose.plan(cluster, original, key_files.read(cluster, planner.live))
         self._progress.say(f"Moving {move}")
         intent = Intent(Operation.MOVE, "", {"target": target.pin}, name)
+        if move.replica.kind in STORES:
+            group = store_access.group_of(name)
+            peer = plan.layout.addresses_of(group, group.peer_port)[name]
+            intent = store_replace.with_learner(self._folder, intent, peer)
         with intents.running(self._folder, intent):
             self._move(replace(planner, cluster=cluster), original, plan, move)
         is_peer_next = any(

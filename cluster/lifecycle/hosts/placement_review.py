@@ -51,7 +51,8 @@ def next_move(planner: Planner) -> Move | None:
 def review(folder: str, picture: Mapping[str, Any]) -> Review:
     """Decide what the supervisor must do about the placement. This blocks."""
     cluster = spec_file.read(Path(folder))
-    if is_single_host(cluster, [each.machine for each in host_records.recall(folder)]):
+    hosts = [each.machine for each in host_records.recall(folder)]
+    if is_single_host(cluster, hosts) and not intents.subjects(folder, Operation.MOVE):
         return Review()  # The components listen on loopback addresses.
     planner = observe(cluster, picture)
     move, successor = next_move(planner), planner.successor(cluster.home)

@@ -4,6 +4,9 @@ The member is removed and added again as a learner at the same address. The supe
 with the new identity, so it renames its old directory and copies the state from its peers. Once it
 has caught up, it is promoted to a voter. Each step is idempotent, so the command can be interrupted
 and repeated. The store rejects any change that would lose its quorum.
+
+A learner has no name until it starts, so the operation's intent records the learner's address. That
+record identifies the learner if the cluster has moved to other addresses in the meantime.
 """
 
 from __future__ import annotations
@@ -11,8 +14,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -79,9 +82,22 @@ def replace_member(
     # The plan stays unlocked, because a start or an upgrade may be waiting for this member.
     with (
         intents.exclusive(cluster.folder, progress, "members"),
-        intents.running(cluster.folder, intent),
+        intents.running(cluster.folder, with_learner(cluster.folder, intent, places[member].peer)),
     ):
         return rebuild(cluster, member, wait_s, progress)
+
+
+def with_learner(directory: str, intent: Intent, peer: str) -> Intent:
+    """Add a new learner's peer address to an intent, and keep those of the interrupted runs."""
+    peers = sorted({peer, *_learner_peers(directory, intent.subject)})
+    return replace(intent, details={**intent.details, "learner_peers": peers})
+
+
+def _learner_peers(directory: str, member: str) -> set[str]:
+    """Return the addresses at which unfinished operations may have added a member as a learner."""
+    operations = Operation.MOVE, Operation.REPLACE_MEMBER
+    unfinished = filter(None, (intents.find(directory, each, member) for each in operations))
+    return {peer for intent in unfinished for peer in intent.details.get("learner_peers", ())}
 
 
 def _check_expendable(cluster: compose.ClusterSpec, member: str) -> None:
@@ -113,7 +129,8 @@ def remove_members(cluster: compose.ClusterSpec, names: Sequence[str]) -> None:
 
     async def work(client: StoreClient) -> None:
         for name in names:
-            if member := await _find(client, name, places[name]):
+            peers = {places[name].peer, *_learner_peers(cluster.folder, name)}
+            if member := await _find(client, name, peers):
                 await _remove(client, name, member, SILENT_S)
 
     store_client.run(cluster, work, store_access.group_of(names[0]))
@@ -149,9 +166,16 @@ def rebuild(
         return bool(startup.components(cluster.folder).get(member, {}).get("phase") == Phase.AWAY)
 
     async def work(client: StoreClient) -> bool:
-        place = places[member]
         return await Replacement(
-            client, member, place, configure, progress, wait_s, is_broken=is_broken, is_away=is_away
+            client,
+            member,
+            places[member],
+            configure,
+            progress,
+            wait_s,
+            is_broken=is_broken,
+            is_away=is_away,
+            former_peers=_learner_peers(cluster.folder, member),
         ).run()
 
     return store_client.run(cluster, work, store_access.group_of(member))
@@ -172,15 +196,15 @@ async def _check_majority(client: StoreClient) -> Members:
         raise no_majority(error) from error
 
 
-async def _find(client: StoreClient, name: str, place: MemberAddresses) -> Member | None:
-    """Find a member in the store's member list.
+async def _find(client: StoreClient, name: str, peers: set[str]) -> Member | None:
+    """Find a member by its name or, if it has not started and has no name, by its peer addresses.
 
-    Match by address first, since a member that has not started has no name, and then by name,
-    since its address may have changed.
+    The address of a member that is down may belong to another member by now.
     """
     members = (await _check_majority(client)).members
-    known = [m for m in members if place.peer in m.peer_addresses]
-    return next(iter(known + [m for m in members if m.name == name]), None)
+    named = [m for m in members if m.name == name]
+    unstarted = [m for m in members if not m.name and peers.intersection(m.peer_addresses)]
+    return next(iter(named + unstarted), None)
 
 
 async def _remove(client: StoreClient, name: str, member: Member, wait_s: float) -> None:
@@ -230,13 +254,15 @@ class Replacement:
     """Whether the member itself reports that it must be replaced."""
     is_away: Callable[[], bool] = lambda: False
     """Whether the member's host has left the Ray cluster."""
+    former_peers: Collection[str] = ()
+    """The addresses at which interrupted runs may have added the member as a learner."""
 
     async def run(self) -> bool:
         """Replace the member, and return whether that was necessary.
 
         Raises LifecycleError or StoreError.
         """
-        found = await _find(self.client, self.name, self.place)
+        found = await _find(self.client, self.name, {self.place.peer, *self.former_peers})
         if found is not None and await self._is_healthy(found):
             if not found.learner:
                 return False
@@ -250,7 +276,7 @@ class Replacement:
         return await _check_majority(self.client)
 
     async def _begin_again(self, found: Member | None) -> Member:
-        if found is not None and found.name:
+        if found is not None and (found.name or self.place.peer not in found.peer_addresses):
             with self.progress.step(f"Removing {self.name} ({found.id:x})"):
                 await _remove(self.client, self.name, found, self.silent_s)
             found = None

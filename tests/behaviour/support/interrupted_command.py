@@ -2,6 +2,7 @@
 
 Steps are counted from 0. They are the progress steps, each change of the recorded intents, the
 creation of a supervisor, the move of a component, the stop of Ray, and the directory's removal.
+STEP can also be the beginning of a step's title.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ from cluster.lifecycle.progress import Progress
 MARK = "interrupted at"
 
 
-def interrupt_at(signal_name: str, step: int) -> None:
+def interrupt_at(signal_name: str, step: str) -> None:
     numbers = itertools.count()
 
     def reach(title: str) -> None:
-        if next(numbers) == step:
+        if str(next(numbers)) == step or title.startswith(step):
             print(MARK, title, flush=True)
             os.kill(os.getpid(), signal.Signals[signal_name])
             time.sleep(60)
@@ -69,5 +70,5 @@ def interrupt_at(signal_name: str, step: int) -> None:
 
 if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.default_int_handler)  # Background jobs ignore it.
-    interrupt_at(sys.argv.pop(1), int(sys.argv.pop(1)))
+    interrupt_at(sys.argv.pop(1), sys.argv.pop(1))
     main()

@@ -6,6 +6,7 @@ import asyncio
 import importlib.util
 import pathlib
 import shutil
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -94,6 +95,44 @@ def test_a_lost_member_is_replaced_even_if_interrupted_after_any_step(
         await store.ready(lost)
         assert changes.keys(store.members[lost]) == changes.keys(store.members[store.leader()])
         assert (await client.range(b"\0", ALL_FROM)).count == 1
+
+    changes.run(tmp_path, 3, scenario)
+
+
+def test_an_unstarted_learner_at_another_address_is_removed_only_if_we_added_it(
+    tmp_path: pathlib.Path,
+) -> None:
+    async def scenario(store: Any, client: StoreClient) -> None:
+        await changes.until_named(client, *store.names)
+        lost = next(name for name in store.names if name != store.leader())
+        await store.stop(lost)
+        operator = Operator(store, client, lost)
+        former = MemberAddresses("127.0.0.1:1", "127.0.0.1:2")
+        operator.interrupts = ["member_add"]
+        with pytest.raises(Interrupted):
+            await replace(operator.replacement(), place=former).run()
+
+        with pytest.raises(LifecycleError, match="another member is a learner"):
+            await operator.replacement().run()
+        assert await replace(operator.replacement(), former_peers=[former.peer]).run()
+        members = (await client.member_list()).members
+        assert sorted((m.name, m.learner) for m in members) == [(n, False) for n in store.names]
+
+    changes.run(tmp_path, 3, scenario)
+
+
+def test_a_member_that_was_last_seen_at_the_same_address_is_kept(tmp_path: pathlib.Path) -> None:
+    async def scenario(store: Any, client: StoreClient) -> None:
+        await changes.until_named(client, *store.names)
+        lost, other = (name for name in store.names if name != store.leader())
+        await store.stop(lost)
+        operator = Operator(store, client, lost)
+        place = operator.replacement().place._replace(peer=store.configs[other]["peer_address"])
+        operator.interrupts = ["member_remove"]
+        with pytest.raises(Interrupted):
+            await replace(operator.replacement(), place=place).run()
+        members = (await client.member_list()).members
+        assert {m.name for m in members} == {*store.names} - {lost}
 
     changes.run(tmp_path, 3, scenario)
 
