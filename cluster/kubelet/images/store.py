@@ -242,7 +242,7 @@ class ImageStore:
                 entries = _with_entry(entries, manifest, name, loaded=loaded)
                 if loaded:
                     changes[name.tagged or str(name)] = _catalog_entry(stored, name.digest)
-            self._commit(entries, self._with_changes(changes))
+            self._commit(entries, self._with_changes(changes), has_new_blobs=True)
         return self.by_id(stored.image_id) or stored
 
     def name_fetched(self, manifest: Descriptor, key: str) -> StoredImage:
@@ -253,7 +253,7 @@ class ImageStore:
             if entry is not None and entry.manifest == manifest.digest:
                 name = parse(key).with_digest(entry.digest)
                 entries = _with_entry(self._entries(), manifest, name, loaded=True)
-                self._commit(entries, self.catalog())
+                self._commit(entries, self.catalog(), has_new_blobs=True)
         return self.by_id(stored.image_id) or stored
 
     def forget(self, image_id: str) -> None:
@@ -317,11 +317,16 @@ class ImageStore:
         }
         return catalog.merge(own, newer)
 
-    def _commit(self, entries: list[Object], loaded: Catalog) -> bool:
-        """Write the names and the catalog. Return whether a blob has become unreachable."""
+    def _commit(
+        self, entries: list[Object], loaded: Catalog, *, has_new_blobs: bool = False
+    ) -> bool:
+        """Write the names and the catalog. Return whether a blob has become unreachable.
+
+        New blobs may complete a damaged image, which readers notice only if the index is rewritten.
+        """
         record = _encode_catalog(loaded)
         is_new_catalog = record != _encode_catalog(self.catalog()) or not self.has_catalog()
-        is_new_index = entries != self._entries()
+        is_new_index = has_new_blobs or entries != self._entries()
         if not (is_new_catalog or is_new_index):
             return False
         before = self._reachable()

@@ -51,6 +51,20 @@ def test_invalid_image_names_are_rejected(text: str) -> None:
         parse(text)
 
 
+def test_every_process_finds_an_image_again_once_its_lost_blob_is_replaced(
+    made: Any, store: ImageStore, tmp_path: Path
+) -> None:
+    name = parse("example.com/app:1")
+    layout = made.layout(tmp_path / "l", str(name), made.tar_of(("a", b"1")))
+    (image,) = packing.load(store, str(layout), "amd64")
+    os.unlink(store.path(image.image_id))
+    writer, reader = ImageStore(store.folder), ImageStore(store.folder)
+    assert (writer.find(name), reader.find(name)) == (None, None)
+
+    packing.load(writer, str(layout), "amd64")
+    assert (reader.find(name), writer.find(name)) == (image, image)
+
+
 def test_a_layout_is_loaded_found_by_name_and_removed(
     made: Any, store: ImageStore, tmp_path: Path
 ) -> None:
