@@ -55,23 +55,34 @@ def reconcile(name: str, wait_s: float, progress: Progress) -> None:
 
 def replace_host(name: str, host: str, wait_s: float, progress: Progress) -> None:
     """Move a lost host's components to other hosts. Nodes are not moved."""
-    with _mover(name, wait_s, progress) as mover:
-        cluster = clusters.load(name)
-        lost = [
-            actor
-            for actor, entry in startup.components(cluster.folder).items()
-            if entry["kind"] in MOVABLE
-            and entry["phase"] == Phase.AWAY
-            and entry["host"].partition("=")[2] == host
-        ]
-        if not lost and not intents.find(cluster.folder, Operation.REPLACE_HOST, host):
-            hint = "`raykube status` lists unavailable hosts and their components"
-            text = f"no part of cluster {name} was on {host}, or it is back"
-            raise LifecycleError(text, hint=hint)
-        intent = Intent(Operation.REPLACE_HOST, f"replace-host {host}", subject=host)
-        with intents.running(cluster.folder, intent):
+    cluster = clusters.load(name)
+    with contextlib.ExitStack() as until_ready:
+        with _mover(name, wait_s, progress) as mover:
+            lost = _lost_components(cluster, host)
+            intent = Intent(Operation.REPLACE_HOST, f"replace-host {host}", subject=host)
+            until_ready.enter_context(intents.running(cluster.folder, intent))
             mover.evacuate(lost)
-    startup.wait_ready(cluster, Deadline(wait_s), progress)
+        try:
+            startup.wait_ready(clusters.load(name), Deadline(wait_s), progress)
+        except NotReady:  # All components have moved, and the supervisor does the rest.
+            intents.discard(cluster.folder, Operation.REPLACE_HOST, subject=host)
+            raise
+
+
+def _lost_components(cluster: ClusterSpec, host: str) -> list[str]:
+    """Return the components to move. Raises LifecycleError if the host needs no replacement."""
+    lost = [
+        actor
+        for actor, entry in startup.components(cluster.folder).items()
+        if entry["kind"] in MOVABLE
+        and entry["phase"] == Phase.AWAY
+        and entry["host"].partition("=")[2] == host
+    ]
+    if not lost and not intents.find(cluster.folder, Operation.REPLACE_HOST, host):
+        hint = "`raykube status` lists unavailable hosts and their components"
+        text = f"no part of cluster {cluster.name} was on {host}, or it is back"
+        raise LifecycleError(text, hint=hint)
+    return lost
 
 
 def replace_member(
