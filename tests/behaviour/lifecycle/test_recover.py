@@ -28,9 +28,12 @@ def test_a_cluster_is_recovered_from_one_member_with_its_volumes(user: int | Non
         assert "nothing to recover" in cluster.raykube("store", "recover", code=USAGE).stderr
         with cluster.api() as api:
             version = api.get("secret", "kept")["metadata"]["resourceVersion"]
+        # Otherwise the supervisor could replace one member before the other is lost.
+        for member in ("store-0", "store-2"):
+            cluster.raykube("kill", member, "--hold=1h")
         for member in ("store-0", "store-2"):
             shutil.rmtree(cluster.directory / "store" / member)
-            cluster.raykube("kill", member)
+            cluster.raykube("kill", member, "--release")
         eventually(lambda: "store recover" in cluster.raykube("status", code=NOT_READY).stderr)
         eventually(lambda: "no leader" in cluster.raykube("store", "status").stderr)
         assert "from store-1" in cluster.raykube("store", "recover").stderr
