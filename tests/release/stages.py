@@ -93,13 +93,15 @@ def _suite() -> list[Step]:
     """Split the tests, so that resuming after a failure does not repeat hours of them."""
     others = " ".join(f"--ignore={path}" for path in (*_PROFILE_TESTS, *_UPGRADE_TESTS))
     hosts = "tests/behaviour/hosts"
-    # Eight concurrent experiments fill a small host. Next to other tests, they become Undecided.
+    # Concurrent experiments fill a small host. Next to other tests, they become Undecided.
     databases = f"{hosts}/test_database_examples.py"
+    workloads = "tests/behaviour/cluster/test_workload_matrix.py"
     parts = (
         "-m 'not more'",
         f"-m more {databases}",
+        f"-m more {workloads}",
         f"-m more {hosts} --ignore={databases}",
-        f"-m more --ignore={hosts}",
+        f"-m more --ignore={hosts} --ignore={workloads}",
     )
     return [Step(f"scripts/test --all -rfEs {part} {others}", _SOME_PASSED) for part in parts]
 
