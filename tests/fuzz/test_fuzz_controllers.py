@@ -17,6 +17,9 @@ _DEFAULT = {
     *("mirroring-15", "ipam-1", "expansion-1", "attributes-4", "devicetaints-4", "references-1"),
 }
 """The scripted scenarios, and seeded scenarios for the remaining controllers."""
+_RACE = "ownership-14"
+"""Both owners of an object are deleted at once. Upstream's concurrent workers, too, remove the
+reference to the first owner only if they check the object before they delete the second."""
 
 
 @pytest.fixture(scope="module")
@@ -27,15 +30,25 @@ def simulate():
         ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool,
     ):
         patch.setenv("PYTHONHASHSEED", "0")
-        yield lambda name: pool.submit(plane.simulate, name).result()
+        yield lambda name, seed=0: pool.submit(plane.simulate, name, seed).result()
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(n, marks=() if n in _DEFAULT else pytest.mark.more) for n in RECORDED]
+    "name",
+    [
+        pytest.param(name, marks=() if name in _DEFAULT else pytest.mark.more)
+        for name in RECORDED
+        if name != _RACE
+    ],
 )
 def test_the_controllers_settle_as_upstream_does(simulate, name):
     difference = recordings.first_difference(simulate(name), RECORDED[name])
     assert not difference, f"{difference}\nreplay: scripts/fuzz controllers --replay {name}"
+
+
+@pytest.mark.more
+def test_a_race_between_the_collectors_workers_can_end_as_upstreams_did(simulate):
+    assert any(simulate(_RACE, seed) == RECORDED[_RACE] for seed in range(10))
 
 
 def test_every_family_and_default_scenario_is_recorded():

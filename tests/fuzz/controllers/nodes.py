@@ -128,7 +128,11 @@ class Nodes:
         ]
         # All pods are bound first, so that the first ready pod cannot cause a random deletion.
         serials = [await self._bind(pod) for pod in pending]
-        for pod, serial in zip(pending, serials, strict=True):
+        for index, (pod, serial) in enumerate(zip(pending, serials, strict=True)):
+            # Ready pods of one revision make a rollout delete the pods of another that are not
+            # ready yet. The controllers always win this race.
+            if index and view.image(pod) != view.image(pending[index - 1]):
+                await asyncio.sleep(self._stage.reaction_s)
             await self.set_status(pod, ready=view.image(pod) != "bad", serial=serial)
         if pending:
             self._stage.log("start pods")

@@ -118,14 +118,14 @@ class _SimulatedPlane(Plane):
         await asyncio.sleep(_ELECTION["lease_s"] + 2 * _ELECTION["retry_s"])
 
 
-def simulate(name: str) -> Transcript:
-    """Play a scenario on raykube's API server and controllers."""
+def simulate(name: str, seed: int = 0) -> Transcript:
+    """Play a scenario on raykube's API server and controllers. `seed` decides their timing."""
 
     def ignore(*_: object) -> None:
         pass
 
     async def run(loop: VirtualLoop) -> Transcript:
-        world = World(loop, 0, ignore, ignore, ignore, servers=1, managers=1, nodes=0)
+        world = World(loop, seed, ignore, ignore, ignore, servers=1, managers=1, nodes=0)
         world.manager_settings = {"election": _ELECTION, "autoscaling_s": AUTOSCALING_S}
         world.manager_settings |= scenarios.options_of(name).settings
         try:
