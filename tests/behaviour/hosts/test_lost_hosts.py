@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import Machine, ready_nodes, status
+from ray_machines import NOTICED_SOON, Machine, ready_nodes, status
 
 from cluster.cli.errors import NOT_READY
 from cluster.lab.harness.hosts import OBJECT_STORE_BYTES, PORT, Hosts, address, quick
@@ -30,7 +30,6 @@ pytestmark = [
     pytest.mark.timeout(600 + 300 * LOSSES),
     pytest.mark.needs("hosts"),
 ]
-NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
 OPTIONS = ("--nodes", "auto", "--api-servers", "3", "--machine-grace-period", "15s")
 RAY = (sys.executable, "-m", "ray.scripts.scripts")
 WEB = ("--image=any", "--", sys.executable, "-m", "http.server", "8080")

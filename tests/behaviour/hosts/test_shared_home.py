@@ -12,7 +12,7 @@ import interrupted_command
 import pytest
 from patience import eventually
 from profile_hosts import login, profile_hosts
-from ray_machines import Machine, ready_nodes, status
+from ray_machines import NOTICED_SOON, Machine, ready_nodes, status
 
 from actors.supervision import Phase
 from cluster.lifecycle import intents
@@ -25,11 +25,6 @@ pytestmark = [
     pytest.mark.needs("host-profiles"),
 ]
 UP = ("up", "--ray-address=auto", "--nodes=auto", "--members=3", "--wait=4m")
-NOTICED_SOON = {
-    "RAY_health_check_period_ms": "1000",
-    "RAY_health_check_timeout_ms": "2000",
-    "RAY_health_check_failure_threshold": "5",
-}
 WRITER = """
 apiVersion: apps/v1
 kind: StatefulSet
@@ -117,7 +112,8 @@ def test_a_killed_cluster_resumes_on_fewer_hosts_with_new_addresses(network: str
     ("step", "remaining"), [("Adding", 2), ("Starting", 2), ("Waiting until", 2), ("Starting", 1)]
 )
 def test_a_move_of_a_member_finishes_on_the_next_hosts(step: str, remaining: int) -> None:
-    with profile_hosts("slurm", 3, registry=False, settings=NOTICED_SOON) as hosts:
+    settings = NOTICED_SOON | {"RAY_health_check_failure_threshold": "5"}
+    with profile_hosts("slurm", 3, registry=False, settings=settings) as hosts:
         user, directory = login(hosts), f"{hosts.home}/.raykube/default"
         user.raykube(*UP, "--nodes=0", "--no-metrics", "--machine-grace-period=0s")
         user.kubectl("create", "configmap", "kept")

@@ -12,7 +12,7 @@ from pathlib import Path
 import interrupted_command
 import pytest
 from patience import eventually
-from ray_machines import Machine, status
+from ray_machines import NOTICED_SOON, Machine, status
 
 from actors import discovery
 from actors.supervision import Phase
@@ -20,7 +20,6 @@ from cluster.lab.harness.hosts import Hosts, address, quick
 from cluster.lifecycle import intents
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(3600), pytest.mark.needs("hosts")]
-NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
 
 
 def started(hosts: Hosts, grace_period: str) -> Machine:

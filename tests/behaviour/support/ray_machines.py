@@ -12,6 +12,9 @@ from patience import seconds
 
 from cluster.lab.harness.hosts import Hosts
 
+NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
+"""The settings with which Ray notices a lost host sooner."""
+
 
 class Machine:
     """One emulated host, from the view of a user logged in to it."""

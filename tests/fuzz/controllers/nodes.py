@@ -130,7 +130,7 @@ class Nodes:
         serials = [await self._bind(pod) for pod in pending]
         for index, (pod, serial) in enumerate(zip(pending, serials, strict=True)):
             # Ready pods of one revision make a rollout delete the pods of another that are not
-            # ready yet. The controllers always win this race.
+            # ready yet. The pause lets the controllers win this race every time.
             if index and view.image(pod) != view.image(pending[index - 1]):
                 await asyncio.sleep(self._stage.reaction_s)
             await self.set_status(pod, ready=view.image(pod) != "bad", serial=serial)
