@@ -222,8 +222,8 @@ def test_a_supervisor_that_is_cut_off_is_replaced_and_its_host_returns_as_a_stan
         first, second, third = (at(hosts, number) for number in hosts.numbers)
         second.up("--nodes", "auto", "--chaos")
         folder = f"{hosts.disk}/home/default"
-        readable = third.run("find", f"{folder}/replica/", "-perm", "/077", "-printf", "%f")
-        assert readable == "endpoints.json"
+        assert "ca.key" in third.run("ls", f"{folder}/replica/pki")
+        assert third.run("find", f"{folder}/replica/", "-perm", "/077") == ""
         hosts.link(2, "down")
         eventually(lambda: status(third)["supervisor"]["facts"]["term"] == 2, usual_s=180)
         assert "waiting for Ray's head" in second.tried(*second.command("status")).stdout or (
