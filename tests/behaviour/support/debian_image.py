@@ -49,6 +49,8 @@ def archive() -> Path:
         if not path.exists():
             options = ["--variant=apt", f"--include={_PACKAGES}", f"--customize-hook={_CUSTOMIZE}"]
             command = ["unshare", "--mount", "mmdebstrap", "--quiet", *options, "bookworm", "-"]
+            if network := os.environ.get("OUTER_NETWORK"):  # A worker cannot reach the mirror.
+                command = ["nsenter", f"--net={network}", *command]
             env = os.environ | {"PROBES": str(PROBES), "UV": f"{sys.prefix}/bin/uv"}
             layer = subprocess.check_output(command, env=env)
             image_archives.archive(Path(work, "image"), [NAME], [layer], Env=[]).rename(path)
