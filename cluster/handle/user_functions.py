@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypedDict
 
-import actors
+from actors import errors
 
 if TYPE_CHECKING:
     from cluster.handle.pod import Pod
@@ -154,7 +154,7 @@ def describe(error: BaseException) -> Outcome:
     library = os.path.dirname(contextlib.__file__)
     own = (
         os.path.dirname(__file__),
-        actors.__path__[0],
+        os.path.dirname(errors.__file__),
         *(f"{library}/{name}" for name in _PLUMBING),
     )
     frame = next((each for each in frames if not each.filename.startswith(own)), None)
