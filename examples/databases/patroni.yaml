@@ -41,7 +41,8 @@ spec:
       - name: patroni
         image: ghcr.io/zalando/spilo-15:3.0-p1
         resources: {requests: {cpu: 100m}}
-        command: [patroni]
+        # As PID 1, this release of Patroni logs in a signal handler, which can deadlock.
+        command: [sh, -c, "patroni & trap 'kill $!; wait' TERM; wait $!"]
         env:
         - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
