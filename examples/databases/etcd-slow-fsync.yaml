@@ -5,7 +5,7 @@ kind: Experiment
 metadata: {name: etcd-slow-fsync}
 spec:
   description: etcd's WAL fsync takes less than 0.5 s on average.
-  duration: 11s
+  duration: 21s
   load: {clients: 0}
   workloads:
   - {name: writes, kind: set, namespace: etcd, client: {driver: etcd}, endpoints: [etcd-0.etcd]}
@@ -18,4 +18,4 @@ spec:
     target: {pods: {namespace: etcd, names: [etcd-0]}}
     io: {volumePath: /data, path: /data/etcd/member/wal/*, methods: [fsync], delay: 700ms}
     after: 1s
-    for: 10s
+    for: 20s  # A probe takes up to 5 s on a busy host, and several must fall within the fault.
