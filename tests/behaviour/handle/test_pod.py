@@ -84,7 +84,7 @@ def test_a_timeout_stops_a_command(pod: raykube.Pod) -> None:
         pod.stream(["yes", "1234"], timeout_s=0.3) as yes,
     ):
         yes.wait()
-    eventually(lambda: pod.exec(["pgrep", "-fx", "(sleep|yes) 1234"]).returncode == 1)
+    eventually(lambda: subprocess.run(["pgrep", "-fx", "(sleep|yes) 1234"]).returncode == 1)
 
 
 def test_a_stream_is_interactive(pod: raykube.Pod) -> None:
