@@ -111,7 +111,10 @@ def test_the_faults_of_a_killed_program_are_removed(
     kube: raykube.Cluster, cluster: Cluster, tmp_path: Path
 ) -> None:
     (tmp_path / "steps.py").write_text(STEPS)
-    assert subprocess.run([sys.executable, "-c", KILLED], cwd=tmp_path).returncode == 7
+    # The killed program cannot remove its temporary files.
+    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    killed = subprocess.run([sys.executable, "-c", KILLED], cwd=tmp_path, env=environment)
+    assert killed.returncode == 7
     [run] = cluster.folder.glob("experiments/*killed_program*")
     eventually((run / "result.json").exists)
     assert json.loads((run / "result.json").read_text())["verdict"] == "Undecided"
