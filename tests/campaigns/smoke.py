@@ -6,6 +6,7 @@ outage of the application, and the recovery time. The exit code is 1 unless ever
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import sys
 from collections.abc import Sequence
@@ -30,12 +31,12 @@ FAULTS: dict[str, Object] = {
 }  # fmt: skip
 
 
-async def run(folder: str, faults: Sequence[str]) -> bool:
+async def run(folder: str, faults: Sequence[str], connections: str = "Drop") -> bool:
     """Return whether all experiments passed."""
     service = ("-n", NAMESPACE, "get", "service", "guestbook", "-o=jsonpath={.spec.ports[0].port}")
     http = {"url": f"http://guestbook.{NAMESPACE}.svc:{kubectl(folder, *service)}/"}
     check = {"name": "guestbook", "http": http, "every": "50ms", "longestOutage": "2m"}
-    results = [await _kill(folder, name, check) for name in faults]
+    results = [await _kill(folder, name, check, connections) for name in faults]
     acknowledged, lost = (
         [result["figures"][key] for result in results]
         for key in ("acknowledgedWrites", "lostWrites")
@@ -47,8 +48,10 @@ async def run(folder: str, faults: Sequence[str]) -> bool:
     return all(result["verdict"] == PASSED for result in results)
 
 
-async def _kill(folder: str, name: str, check: Object) -> Result:
+async def _kill(folder: str, name: str, check: Object, connections: str) -> Result:
     fault = {**FAULTS[name], "after": "500ms", "for": "0s"}
+    if fault["action"] == "PowerOff":
+        fault["powerOff"] = {"connections": connections}
     load = {"clients": 2, "writesPerSecond": 20}
     spec = {"duration": "500ms", "load": load, "checks": [check], "faults": [fault]}
     result = await perform(folder, "smoke", spec)
@@ -77,12 +80,22 @@ def _deploy(folder: str, application: str) -> None:
 
 
 def main() -> None:
-    """usage: python -m campaigns.smoke CLUSTER_DIRECTORY APPLICATION.yaml [FAULT...]"""
-    folder, application, *faults = sys.argv[1:]
-    if unknown := [name for name in faults if name not in FAULTS]:
+    parser = argparse.ArgumentParser(prog="python -m campaigns.smoke", description=__doc__)
+    parser.add_argument("folder", metavar="CLUSTER_DIRECTORY")
+    parser.add_argument("application", metavar="APPLICATION.yaml")
+    parser.add_argument("faults", metavar="FAULT", nargs="*")
+    parser.add_argument(
+        "--connections",
+        choices=("Drop", "Close"),
+        default="Drop",
+        help="the setting of PowerOff; pods without a network namespace need Close",
+    )
+    options = parser.parse_args()
+    if unknown := [name for name in options.faults if name not in FAULTS]:
         sys.exit(f"no fault named {unknown[0]!r}; there are: {', '.join(FAULTS)}")
-    _deploy(folder, application)
-    sys.exit(0 if asyncio.run(run(folder, faults or [*FAULTS])) else 1)
+    _deploy(options.folder, options.application)
+    passed = asyncio.run(run(options.folder, options.faults or [*FAULTS], options.connections))
+    sys.exit(0 if passed else 1)
 
 
 if __name__ == "__main__":

@@ -14,6 +14,8 @@ import pytest
 from cluster_commands import RAYKUBE, stoppable
 from patience import eventually, seconds, timeout
 
+import capabilities
+
 EXAMPLE = Path(__file__).parents[3] / "examples" / "guestbook" / "guestbook.yaml"
 
 LONELY = """
@@ -41,6 +43,8 @@ HEALTHY = "jsonpath={.status.currentHealthy}"
 
 def test_killing_all_components_loses_no_acknowledged_write(cluster):
     command = [sys.executable, "-m", "campaigns.smoke", str(cluster.folder), str(EXAMPLE)]
+    if not (capabilities.has("network-namespaces") or capabilities.has("user-namespaces")):
+        command.append("--connections=Close")
     done = cluster.run_inside(*command, timeout_s=seconds(280))
     print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
