@@ -31,7 +31,7 @@ FAULTS: dict[str, Object] = {
 }  # fmt: skip
 
 
-async def run(folder: str, faults: Sequence[str], connections: str = "Drop") -> bool:
+async def run(folder: str, faults: Sequence[str], connections: str) -> bool:
     """Return whether all experiments passed."""
     service = ("-n", NAMESPACE, "get", "service", "guestbook", "-o=jsonpath={.spec.ports[0].port}")
     http = {"url": f"http://guestbook.{NAMESPACE}.svc:{kubectl(folder, *service)}/"}
@@ -90,7 +90,7 @@ def main() -> None:
         default="Drop",
         help="the setting of PowerOff; pods without a network namespace need Close",
     )
-    options = parser.parse_args()
+    options = parser.parse_intermixed_args()
     if unknown := [name for name in options.faults if name not in FAULTS]:
         sys.exit(f"no fault named {unknown[0]!r}; there are: {', '.join(FAULTS)}")
     _deploy(options.folder, options.application)
