@@ -1,0 +1,1 @@
+"""Keeps pytest from importing the test directory `cluster` in place of raykube's package."""
