@@ -15,6 +15,7 @@ from actors.seams import Seams, system_seams
 from actors.seams.disk import SystemDisk
 from raftstore.client import StoreClient
 from raftstore.member import Member
+from raftstore.types import ALL_FROM, Members
 
 
 class LocalStore:
@@ -84,3 +85,15 @@ def run(folder: pathlib.Path, members: int, scenario: Scenario, **settings: Any)
             await store.stop()
 
     run_without_stalls(main())
+
+
+async def until_named(client: StoreClient, *names: str) -> Members:
+    listing: Members = await client.member_list()
+    while not set(names) <= {member.name for member in listing.members}:
+        await asyncio.sleep(0.02)
+        listing = await client.member_list()
+    return listing
+
+
+def keys(member: Member) -> Any:
+    return member.hub.store.keys.current(b"\0", ALL_FROM)

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import importlib
 import json
-from pathlib import Path
 from typing import Any
 
-import pytest
+import bench_machines as bench
 
 
 def noted(*lines: dict[str, object], errors: str = "") -> Any:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(Path(__file__).parent)
-        bench = importlib.import_module("bench_machines")
     bench.note_kills("\n".join(map(json.dumps, lines)), errors, figures := bench.Figures())
     return figures
 

@@ -2,27 +2,18 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import random
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
+import api_fixture
 import pytest
 import requests
 from hypothesis import given, seed, settings
 from patience import seconds
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[1] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
 
 SECONDS = float(os.environ.get("RAYKUBE_FUZZ_SECONDS", "25"))
 SEED = int(os.environ.get("RAYKUBE_FUZZ_SEED", "1"))

@@ -4,7 +4,6 @@ server refuses or takes them, and can show what it took; it never stumbles.
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import logging
 import os
@@ -15,25 +14,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import api_fixture
 import incomplete
 import pytest
 import requests
+from object_samples import SAMPLES, path_of
 from patience import seconds
 
 from cluster.machinery import resources, schema
 from cluster.machinery.resources import Resource
-
-TESTS = Path(__file__).parents[1]
-
-from object_samples import SAMPLES, path_of  # noqa: E402
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", TESTS / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
 
 Object = dict[str, Any]
 SECONDS = float(os.environ.get("RAYKUBE_FUZZ_SECONDS", "25"))

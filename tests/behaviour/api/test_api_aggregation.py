@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import importlib.util
 import json
 import socket
 import ssl
@@ -14,16 +13,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import api_fixture
 import pytest
 from patience import eventually, seconds
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
 
 pytestmark = pytest.mark.needs("kubectl")
 

@@ -2,24 +2,14 @@
 
 from __future__ import annotations
 
-import importlib.util
 import subprocess
 import threading
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
+from api_fixture import RunningApi
 from patience import eventually, seconds, timeout
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
-RunningApi = api_fixture.RunningApi
 
 pytestmark = pytest.mark.needs("kubectl")
 

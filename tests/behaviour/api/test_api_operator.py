@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import subprocess
@@ -11,16 +10,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import api_fixture
 import pytest
 from patience import eventually, seconds, timeout
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
 
 pytestmark = [
     pytest.mark.more,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import http.server
-import importlib.util
 import json
 import re
 import ssl
@@ -13,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import api_fixture
 import pytest
 import yaml
 from cryptography.hazmat.primitives import serialization
@@ -23,14 +23,6 @@ from actors.seams import system_seams
 from cluster.apiserver.authn import configuration
 from cluster.apiserver.egress import Egress
 from cluster.machinery import jwt
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
 
 
 def rsa_key() -> jwt.SigningKey:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import http.client
-import importlib.util
 import json
 import urllib.parse
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
+import api_fixture
 import pytest
 import yaml
 from object_samples import SAMPLES, path_of
@@ -18,14 +17,6 @@ from patience import eventually, seconds
 from cluster.apiserver.negotiation import PROTOBUF
 from cluster.machinery import resources, schema
 from cluster.machinery.codec import protobuf, wire
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

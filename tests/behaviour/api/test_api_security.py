@@ -3,26 +3,16 @@
 from __future__ import annotations
 
 import base64
-import importlib.util
 import json
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from api_fixture import RunningApi
 
 from cluster.machinery import jwt
 from cluster.storage.encryption.config import document
-
-_spec = importlib.util.spec_from_file_location(
-    "api_fixture", Path(__file__).parents[2] / "unit/apiserver/api_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-api_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(api_fixture)
-RunningApi = Any
 
 pytestmark = pytest.mark.needs("kubectl")
 
@@ -32,7 +22,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
     folder = tmp_path_factory.mktemp("security")
     (folder / "tokens.csv").write_text('secret-of-tom,tom,42,"devs,ops"\n')
     (folder / "encryption.yaml").write_text(document("aesgcm", "k1", b"k" * 32, ["secrets"]))
-    running = api_fixture.RunningApi(
+    running = RunningApi(
         folder,
         token_file=str(folder / "tokens.csv"),
         encryption=str(folder / "encryption.yaml"),

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import pathlib
 import re
@@ -15,15 +14,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+import etcd_clusters as clusters
 import pytest
-
-_spec = importlib.util.spec_from_file_location(
-    "etcd_clusters", pathlib.Path(__file__).with_name("etcd_clusters.py")
-)
-assert _spec is not None
-assert _spec.loader is not None
-clusters = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(clusters)
 
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 Ctl = Any

@@ -7,29 +7,16 @@ normalized before comparing.
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import json
-import pathlib
 import re
 import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import etcd_clusters as clusters
 import pytest
+from etcdctl_cases import CASES
 from patience import eventually, seconds
-
-
-def _beside(name: str) -> Any:
-    path = pathlib.Path(__file__).with_name(f"{name}.py")
-    spec = importlib.util.spec_from_file_location(name, path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-clusters, CASES = _beside("etcd_clusters"), _beside("etcdctl_cases").CASES
 
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 Ctl = Any

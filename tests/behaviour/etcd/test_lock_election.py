@@ -7,24 +7,16 @@ values, the order of acquisition, and error codes and messages.
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import pathlib
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import etcd_clusters as clusters
 import grpc
 import pytest
 from patience import eventually, seconds
 
 from raftstore.gateway import protocol_pb2 as pb
-
-_spec = importlib.util.spec_from_file_location(
-    "etcd_clusters", pathlib.Path(__file__).with_name("etcd_clusters.py")
-)
-assert _spec is not None
-assert _spec.loader is not None
-clusters = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(clusters)
 
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 BRIEFLY_S = 0.4

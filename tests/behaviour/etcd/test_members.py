@@ -7,23 +7,15 @@ and a dead member are removed until one member is left. Then a voter is added th
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import json
 import pathlib
 import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import etcd_clusters as clusters
 import pytest
 from patience import eventually
-
-_spec = importlib.util.spec_from_file_location(
-    "etcd_clusters_of_members", pathlib.Path(__file__).with_name("etcd_clusters.py")
-)
-assert _spec is not None
-assert _spec.loader is not None
-clusters = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(clusters)
 
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 

@@ -6,33 +6,18 @@ Intentional differences (docs/reference/store.md) are not compared.
 from __future__ import annotations
 
 import contextlib
-import importlib.util
-import pathlib
 import re
-import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import etcd_clusters as clusters
 import pytest
+import raw_client as raw
+from raw_client import METHODS, answers, delete, put, read, revision, txn
 
 from raftstore.gateway import protocol_pb2 as pb
 from raftstore.types import ALL_FROM
 
-
-def _beside(name: str) -> Any:
-    path = pathlib.Path(__file__).with_name(f"{name}.py")
-    spec = importlib.util.spec_from_file_location(name, path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules[name] = module
-    spec.loader.exec_module(module)
-    return module
-
-
-clusters, raw = _beside("etcd_clusters"), _beside("raw_client")
-put, read, delete, txn = raw.put, raw.read, raw.delete, raw.txn
-METHODS, answers, revision = raw.METHODS, raw.answers, raw.revision
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 Client = Any
 Answers = list[Any]

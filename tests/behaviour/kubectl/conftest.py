@@ -7,17 +7,16 @@ wire format.
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import json
-import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
+import api_fixture
 import pytest
+from control.conftest import Kubelet, make_node
 from patience import ELECTION, eventually, timeout
 
 from actors.seams import system_seams
@@ -28,22 +27,6 @@ from cluster.controllers.manager import ControllerManager
 from cluster.machinery import jwt
 from cluster.machinery.status import ApiError
 from cluster.scheduler.scheduler import Scheduler
-
-TESTS = Path(__file__).parents[2]
-
-
-def _load(name: str, path: Path) -> ModuleType:
-    spec = importlib.util.spec_from_file_location(name, path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules[name] = module
-    spec.loader.exec_module(module)
-    return module
-
-
-api_fixture = _load("api_fixture", TESTS / "unit/apiserver/api_fixture.py")
-control = _load("control_conftest", TESTS / "behaviour/control/conftest.py")
 
 
 @dataclass(frozen=True)
@@ -82,8 +65,8 @@ class Cluster(api_fixture.RunningApi):  # type: ignore[misc]
         await self.manager.start(self.seams, {**common, **config})
         await self.scheduler.start(self.seams, {"name": "sched", **common})
         for name in ("n1", "n2"):
-            await self.client.create("nodes", control.make_node(name))
-        self.kubelet = control.Kubelet(self, bind=False)
+            await self.client.create("nodes", make_node(name))
+        self.kubelet = Kubelet(self, bind=False)
         await self.kubelet.start()
 
     def read(self, resource: str, name: str, namespace: str) -> Any:

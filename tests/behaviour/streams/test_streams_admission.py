@@ -2,25 +2,16 @@
 
 from __future__ import annotations
 
-import importlib.util
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import uvloop
+import webhook_fixture
 from node_cluster import Cluster, pod
 from patience import eventually, seconds
-
-_spec = importlib.util.spec_from_file_location(
-    "webhook_fixture", Path(__file__).parents[2] / "unit/apiserver/webhook_fixture.py"
-)
-assert _spec is not None
-assert _spec.loader is not None
-webhook_fixture = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(webhook_fixture)
 
 pytestmark = pytest.mark.needs("kubectl")
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import pathlib
 import shutil
 from dataclasses import replace
 from typing import Any
 
 import pytest
+from local_store import keys, run, until_named
 
 from cluster.cli.progress import Progress
 from cluster.compose.store_access import MemberAddresses
@@ -17,15 +17,6 @@ from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.store.store_replace import Replacement
 from raftstore.client import StoreClient
 from raftstore.types import ALL_FROM
-
-_spec = importlib.util.spec_from_file_location(
-    "member_changes",
-    pathlib.Path(__file__).parents[1] / "raftstore" / "test_member_changes.py",
-)
-assert _spec is not None
-assert _spec.loader is not None
-changes: Any = importlib.util.module_from_spec(_spec)
-_spec.loader.exec_module(changes)
 
 
 class Interrupted(Exception):
@@ -77,7 +68,7 @@ def test_a_lost_member_is_replaced_even_if_interrupted_after_any_step(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
-        await changes.until_named(client, *store.names)
+        await until_named(client, *store.names)
         await client.put(b"kept", b"1")
         lost = next(name for name in store.names if name != store.leader())
         await store.stop(lost)
@@ -93,17 +84,17 @@ def test_a_lost_member_is_replaced_even_if_interrupted_after_any_step(
         members = (await client.member_list()).members
         assert sorted((m.name, m.learner) for m in members) == [(n, False) for n in store.names]
         await store.ready(lost)
-        assert changes.keys(store.members[lost]) == changes.keys(store.members[store.leader()])
+        assert keys(store.members[lost]) == keys(store.members[store.leader()])
         assert (await client.range(b"\0", ALL_FROM)).count == 1
 
-    changes.run(tmp_path, 3, scenario)
+    run(tmp_path, 3, scenario)
 
 
 def test_an_unstarted_learner_at_another_address_is_removed_only_if_we_added_it(
     tmp_path: pathlib.Path,
 ) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
-        await changes.until_named(client, *store.names)
+        await until_named(client, *store.names)
         lost = next(name for name in store.names if name != store.leader())
         await store.stop(lost)
         operator = Operator(store, client, lost)
@@ -118,12 +109,12 @@ def test_an_unstarted_learner_at_another_address_is_removed_only_if_we_added_it(
         members = (await client.member_list()).members
         assert sorted((m.name, m.learner) for m in members) == [(n, False) for n in store.names]
 
-    changes.run(tmp_path, 3, scenario)
+    run(tmp_path, 3, scenario)
 
 
 def test_a_member_that_was_last_seen_at_the_same_address_is_kept(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
-        await changes.until_named(client, *store.names)
+        await until_named(client, *store.names)
         lost, other = (name for name in store.names if name != store.leader())
         await store.stop(lost)
         operator = Operator(store, client, lost)
@@ -134,22 +125,22 @@ def test_a_member_that_was_last_seen_at_the_same_address_is_kept(tmp_path: pathl
         members = (await client.member_list()).members
         assert {m.name for m in members} == {*store.names} - {lost}
 
-    changes.run(tmp_path, 3, scenario)
+    run(tmp_path, 3, scenario)
 
 
 def test_a_healthy_member_is_left_alone(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
-        await changes.until_named(client, *store.names)
+        await until_named(client, *store.names)
         operator = Operator(store, client, store.names[0])
         assert await operator.replacement().run() is False
         assert operator.calls == []
 
-    changes.run(tmp_path, 3, scenario)
+    run(tmp_path, 3, scenario)
 
 
 def test_a_replacement_that_would_lose_quorum_is_rejected(tmp_path: pathlib.Path) -> None:
     async def scenario(store: Any, client: StoreClient) -> None:
-        await changes.until_named(client, *store.names)
+        await until_named(client, *store.names)
         [lost] = [name for name in store.names if name != store.leader()]
         await store.stop(lost)
         impatient = StoreClient(store.endpoints, timeout_s=1.0)  # The test waits out this timeout.
@@ -162,4 +153,4 @@ def test_a_replacement_that_would_lose_quorum_is_rejected(tmp_path: pathlib.Path
         assert "majority" in str(refused.value)
         assert refused.value.hint
 
-    changes.run(tmp_path, 2, scenario)
+    run(tmp_path, 2, scenario)

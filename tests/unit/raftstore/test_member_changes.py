@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from local_store import run
+from local_store import keys, run, until_named
 from patience import seconds
 
 from raftstore.client import StoreClient
@@ -59,14 +59,6 @@ async def until(condition: Callable[[], Awaitable[bool]]) -> None:
         await asyncio.sleep(0.02)
 
 
-async def until_named(client: StoreClient, *names: str) -> Members:
-    found: Members = await client.member_list()
-    while not set(names) <= {member.name for member in found.members}:
-        await asyncio.sleep(0.02)
-        found = await client.member_list()
-    return found
-
-
 async def until_failed(member: Member) -> BaseException:
     while member.failure is None:
         await asyncio.sleep(0.02)
@@ -98,10 +90,6 @@ async def grow(store: Any, client: StoreClient, name: str) -> int:
 
 def voters(store: Any) -> Any:
     return store.members[store.names[0]]._node.raft.voters
-
-
-def keys(member: Member) -> Any:
-    return member.hub.store.keys.current(b"\0", ALL_FROM)
 
 
 def test_a_member_is_added_as_learner_starts_empty_and_is_promoted(tmp_path: pathlib.Path) -> None:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import functools
-import importlib.util
-import sys
 from pathlib import Path
 from typing import Any
 
+import api_fixture
 import kubernetes
 import yaml
 from patience import ELECTION, eventually
@@ -19,20 +18,6 @@ from cluster.machinery import jwt
 from cluster.scheduler.scheduler import Scheduler
 
 Object = dict[str, Any]
-
-
-def _api_fixture() -> Any:
-    path = Path(__file__).parents[3] / "unit/apiserver/api_fixture.py"
-    spec = importlib.util.spec_from_file_location("api_fixture", path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules["api_fixture"] = module
-    spec.loader.exec_module(module)
-    return module
-
-
-api_fixture = _api_fixture()
 
 
 class Plane(api_fixture.RunningApi):  # type: ignore[misc]
