@@ -3,7 +3,8 @@ kind: Experiment
 metadata: {name: everything-killed}
 spec:
   description: One component of each kind is killed every 20 s.
-  load: {pods: 4}
+  # The load deletes pods while no controller replaces them. Some must remain on the killed node.
+  load: {pods: 8}
   faults:
   - action: Kill
     target: {kind: store, leader: true}
