@@ -32,19 +32,20 @@ _CRASH = re.compile(r"\b(TypeError|AttributeError|NameError)\b.*")
 
 
 def main() -> int:
-    """Return the exit code, which is 1 if any bug was not found."""
+    """Return the exit code, which is 1 if a bug was not found or a control did not pass."""
     parser = argparse.ArgumentParser(prog="scripts/chaos planted")
     parser.add_argument("--only", default="", metavar="TEXT", help="in the experiment or the bug")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--workers", type=int, default=1, help="concurrent clusters")
+    parser.add_argument("--control", action="store_true", help="plant no bug, and expect Passed")
     options = parser.parse_args()
     chosen = [e for e, bug in sorted(EXPERIMENTS.items()) if options.only in f"{e}: {bug}"]
     if not chosen:
         parser.error(f"no experiment and no bug has {options.only!r} in it")
-    finds_bug = partial(_finds_bug, seed=options.seed)
-    results = [finds_bug(name) for name in chosen if name in HOST_WIDE]
+    check = partial(_passes_without_bug if options.control else _finds_bug, seed=options.seed)
+    results = [check(name) for name in chosen if name in HOST_WIDE]
     with ThreadPoolExecutor(options.workers) as pool:
-        results += pool.map(finds_bug, [name for name in chosen if name not in HOST_WIDE])
+        results += pool.map(check, [name for name in chosen if name not in HOST_WIDE])
     return int(not all(results))
 
 
@@ -56,6 +57,16 @@ def _finds_bug(experiment: str, seed: int) -> bool:
     told = FAILED if found else f"NOT FOUND, {result['verdict']}"
     print(f"{experiment}: {bug}: {told}: {next(iter(result['reasons']), '')}", flush=True)
     return found
+
+
+def _passes_without_bug(experiment: str, seed: int) -> bool:
+    """Check that the shortened time limits alone do not fail the experiment on this host."""
+    with tempfile.TemporaryDirectory(prefix="rk-") as home:
+        result = _run(Path(home), experiment, "", seed)
+    has_passed = bool(result["verdict"] == PASSED)
+    reasons = [] if has_passed else result["reasons"]
+    print(experiment, "control", result["verdict"], *reasons[:1], sep=": ", flush=True)
+    return has_passed
 
 
 def _run(home: Path, experiment: str, bug: str, seed: int) -> Object:

@@ -8,7 +8,7 @@ from campaigns.patching import Patch
 from campaigns.planted import clients, control, nodes, servers, store, supervision
 
 VARIABLE = "RAYKUBE_PLANTED_BUG"
-"""The environment variable that names the bug to plant."""
+"""The environment variable that names the bug to plant. It is empty in a control run."""
 
 BUGS: dict[str, Patch] = {
     **store.PLANTED, **servers.PLANTED, **clients.PLANTED, **control.PLANTED, **nodes.PLANTED,
@@ -23,4 +23,5 @@ EXPERIMENTS: dict[str, str] = {
 
 def plant() -> None:
     """Plant the bug for the lifetime of this process and its forks."""
-    BUGS[os.environ[VARIABLE]]().__enter__()
+    if bug := os.environ[VARIABLE]:
+        BUGS[bug]().__enter__()
