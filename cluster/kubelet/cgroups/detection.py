@@ -23,6 +23,7 @@ _MARK = "user.delegate"
 """The extended attribute that systemd sets to "1" on units with Delegate=yes."""
 PROCESSES = "raykube-processes"
 _ROUNDS = 100
+_MOUNTS, _OWN = "/proc/self/mountinfo", "/proc/self/cgroup"
 
 
 def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
@@ -35,11 +36,15 @@ def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
     known = recorded(data_dir)
     if known is not None and known.exists(""):
         return known
-    name = "raykube-" + hashlib.sha256(os.path.abspath(data_dir).encode()).hexdigest()[:12]
+    name = _tree_name(data_dir)
     tree = _everywhere(detect(name, own=os.devnull), name) if at_top else detect(name)
     if tree is not None:
         state_files.write_record(os.path.join(data_dir, RECORD), tree.record())
     return tree
+
+
+def _tree_name(data_dir: str) -> str:
+    return "raykube-" + hashlib.sha256(os.path.abspath(data_dir).encode()).hexdigest()[:12]
 
 
 def with_cpusets(tree: Tree, data_dir: str) -> Tree | None:
@@ -65,9 +70,9 @@ def _with_cpusets_v2(tree: Tree) -> Tree:
 
 def _with_cpusets_v1(tree: Tree) -> Tree | None:
     """Add the v1 cpuset hierarchy to the tree, rooted below this process's cpuset cgroup."""
-    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+    with open(_MOUNTS, encoding="utf-8") as file:
         mounted = [each for each in _cgroup_mounts(file.read()) if "cpuset" in each[3]]
-    with open("/proc/self/cgroup", encoding="utf-8") as file:
+    with open(_OWN, encoding="utf-8") as file:
         own = dict(_own_paths(file.read())).get("cpuset", "/")
     for mount, shown, _, _ in mounted:
         for folder in _candidates(mount, shown, own):
@@ -85,7 +90,7 @@ def _everywhere(tree: Tree | None, name: str) -> Tree | None:
     """
     if tree is None or tree.version != 1:
         return tree
-    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+    with open(_MOUNTS, encoding="utf-8") as file:
         folders = {os.path.join(mount, name) for mount, *_ in _cgroup_mounts(file.read())}
     others = folders - set(tree.roots.values())
     found = Tree(1, {**tree.roots, **{folder: folder for folder in sorted(others)}})
@@ -97,22 +102,51 @@ def recorded(data_dir: str) -> Tree | None:
     return state_files.salvage_record(os.path.join(data_dir, RECORD), Tree.of_record)
 
 
-def detect(
-    name: str, mounts: str = "/proc/self/mountinfo", own: str = "/proc/self/cgroup"
-) -> Tree | None:
+def for_cleanup(data_dir: str) -> Tree | None:
+    """Return the node's tree for thawing, killing and removal, even if its record is damaged."""
+    if not state_files.has_record(os.path.join(data_dir, RECORD)):
+        return None
+    return recorded(data_dir) or find(_tree_name(data_dir))
+
+
+def find(name: str, mounts: str = _MOUNTS, own: str = _OWN) -> Tree | None:
+    """Find an existing tree where `detect` may create it. Its roots are keyed by directory.
+
+    Other cgroups are not searched: a node in another container can have the same name.
+    """
+    mounted, paths = _read_hierarchies(mounts, own)
+    version, roots = 2, {}
+    for mount, shown, kind, options in mounted:
+        controller = min(options & paths.keys(), default="")
+        for parent in _candidates(mount, shown, paths.get(controller, "/")):
+            root = os.path.join(parent, name)
+            if os.path.isdir(root):
+                roots[root] = root
+                if kind == "cgroup":
+                    version = 1
+                break
+    return Tree(version, roots) if roots else None
+
+
+def detect(name: str, mounts: str = _MOUNTS, own: str = _OWN) -> Tree | None:
     """Create the node's root cgroup, called `name`, with cgroup v1 or else v2.
 
     Returns the cgroup tree, or None if neither version is usable on this host.
     """
-    with open(mounts, encoding="utf-8") as file:
-        mounted = list(_cgroup_mounts(file.read()))
-    with open(own, encoding="utf-8") as file:
-        paths = dict(_own_paths(file.read()))
+    mounted, paths = _read_hierarchies(mounts, own)
     return _detect_v1(name, mounted, paths) or _detect_v2(name, mounted, paths)
 
 
 Mounted = tuple[str, str, str, frozenset[str]]
 """(mount point, mounted subdirectory of the hierarchy, file system type, options)"""
+
+
+def _read_hierarchies(mounts: str, own: str) -> tuple[list[Mounted], dict[str, str]]:
+    """Return the mounted hierarchies, and this process's cgroup for each controller."""
+    with open(mounts, encoding="utf-8") as file:
+        mounted = list(_cgroup_mounts(file.read()))
+    with open(own, encoding="utf-8") as file:
+        return mounted, dict(_own_paths(file.read()))
 
 
 def _cgroup_mounts(text: str) -> Iterator[Mounted]:

@@ -149,7 +149,8 @@ class Tree:
         """SIGKILL all processes in a cgroup and its descendants, and return their number."""
         seen: set[int] = set()
         for _ in range(_KILL_ROUNDS):
-            now = self.processes(path)
+            # cgroup v2 lists a process of another PID namespace as 0; kill(0) would kill us.
+            now = self.processes(path) - {0}
             if not now:
                 break
             for pid in now:

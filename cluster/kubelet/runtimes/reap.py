@@ -124,7 +124,7 @@ def _alive(folder: str) -> records.Process | None:
 
 
 def _remove_groups(data_dir: str) -> None:
-    if (tree := detection.recorded(data_dir)) is not None:
+    if (tree := detection.for_cleanup(data_dir)) is not None:
         tree.remove("")
         state_files.remove_record(os.path.join(data_dir, detection.RECORD))
 
@@ -157,7 +157,7 @@ def cut_power(data_dir: str, unsynced: str, connections: str = "Drop") -> Eviden
 
 def _thaw(data_dir: str) -> None:
     """Thaw the node's cgroups, which a pause fault leaves frozen if its helper was killed."""
-    if (tree := detection.recorded(data_dir)) is not None:
+    if (tree := detection.for_cleanup(data_dir)) is not None:
         tree.thaw_all()
 
 
@@ -225,7 +225,7 @@ def _kill_all(data_dir: str) -> int:
             strays += [helper, *stop_family(helper.pid)]
     _kill(strays)
     _wait_gone(strays)
-    groups = detection.recorded(data_dir)
+    groups = detection.for_cleanup(data_dir)
     last = groups.kill("") if groups is not None else 0
     return killed + len(strays) + last
 

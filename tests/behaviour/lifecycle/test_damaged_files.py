@@ -21,6 +21,7 @@ from stateful_cluster import SMALL, StatefulCluster, temporary
 
 from cluster.cli.errors import FAILED, NOT_READY
 from cluster.handle.cluster import Cluster
+from cluster.kubelet.cgroups import detection
 
 pytestmark = [
     pytest.mark.cluster,
@@ -158,6 +159,8 @@ def test_a_cluster_needs_only_its_irreplaceable_files_and_can_be_deleted_without
             DAMAGES["zeroed"](path)
     assert used.start([]) == ""
 
+    tree = detection.recorded(str(cluster.directory / "nodes/node-0"))
+    cgroups = tree.folders("") if tree else []
     for path in cluster.directory.rglob("*.json*"):
         DAMAGES["emptied"](path)
     assert "cluster.json is damaged" in cluster.raykube("status", code=FAILED).stderr
@@ -165,6 +168,7 @@ def test_a_cluster_needs_only_its_irreplaceable_files_and_can_be_deleted_without
     assert shims_of(cluster)
     cluster.raykube("stop")
     assert (cluster.processes(), shims_of(cluster)) == ({}, [])
+    assert not any(map(os.path.exists, cgroups))
     cluster.raykube("down")
     assert not cluster.directory.exists()
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
+from actors import state_files
 from capabilities import fixture_needs
 from cluster.kubelet.allocation.resources import Swap, of_container
 from cluster.kubelet.cgroups import allowance, detection, resources
@@ -27,6 +28,7 @@ from cluster.kubelet.cgroups.limits import (
 )
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.cgroups.tree import Tree
+from cluster.kubelet.runtimes import reap
 from cluster.kubelet.runtimes.base import Resources
 
 MIB = 1 << 20
@@ -217,6 +219,30 @@ def test_v2_without_memory_or_pids_controllers_is_unusable(tmp_path: Path) -> No
     assert _v2(tmp_path) is None
 
 
+@pytest.mark.parametrize(
+    ("version", "kind", "own"),
+    [(1, "cgroup cgroup rw,pids", "2:pids:/a/me\n0::/\n"), (2, "cgroup2 cgroup2 rw", "0::/a/me\n")],
+)
+def test_a_tree_is_found_by_name_but_not_in_the_cgroup_of_another_container(
+    tmp_path: Path, version: int, kind: str, own: str
+) -> None:
+    files = _mountinfo(tmp_path, f"/ {tmp_path} rw - {kind}"), _own(tmp_path, own)
+    (tmp_path / "a/other/x").mkdir(parents=True)
+    assert detection.find("x", *files) is None
+    (tmp_path / "a/x").mkdir()
+    tree = detection.find("x", *files)
+    assert tree is not None
+    assert (tree.version, tree.folders("")) == (version, [f"{tmp_path}/a/x"])
+
+
+def test_a_process_outside_our_pid_namespace_is_not_signalled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "cgroup.procs").write_text("0\n")
+    monkeypatch.setattr(os, "kill", lambda pid, _: pytest.fail(f"signalled PID {pid}"))
+    assert Tree(2, {"pids": str(tmp_path)}).kill("") == 0
+
+
 def test_v2_group_usage_is_read(tmp_path: Path) -> None:
     texts = {
         "memory.current": "1000",
@@ -276,6 +302,26 @@ def test_removing_a_pod_kills_its_processes(real: Tree) -> None:
         assert process.wait(seconds()) == -9
     assert not real.exists(path)
     assert groups.uids() == []
+
+
+def test_a_frozen_pod_and_its_cgroups_are_removed_although_the_record_is_damaged(
+    real: Tree, tmp_path: Path
+) -> None:
+    real.create("pod")
+    file, frozen = ("freezer.state", "FROZEN") if real.version == 1 else ("cgroup.freeze", "1")
+    with subprocess.Popen(["sleep", "1000"]) as process:
+        try:
+            for members in real.members_files("pod"):
+                Path(members).write_text(str(process.pid))
+            Path(real.freezer("pod"), file).write_text(frozen)
+            os.truncate(tmp_path / detection.RECORD, 0)
+            os.truncate(state_files.spare_of(tmp_path / detection.RECORD), 0)
+            reap.reap(str(tmp_path))
+            assert not any(map(os.path.exists, real.folders("")))
+            assert process.wait(seconds()) == -9
+        finally:
+            real.thaw_all()
+            process.kill()
 
 
 def test_a_group_may_have_a_larger_cpu_quota_than_its_parent(real: Tree) -> None:
