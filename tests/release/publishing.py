@@ -24,11 +24,11 @@ def publish(runner: Runner, stage: Stage, conformance_stage: Stage, note: str = 
     results = benchmarks.Results(**json.loads(path.read_bytes())) if path.exists() else None
     if runner.status(stage) != PASSED or results is None or results.commit != runner.commit:
         raise ValueError(f"there are no results for {runner.commit[:8]}: run the stage benchmarks")
-    conformance = measurements.CONFORMANCE[runner.status(conformance_stage)]
+    conformance = f"{measurements.CONFORMANCE[runner.status(conformance_stage)]} {note}".strip()
     readme, page = runner.root / "README.md", runner.root / measurements.PAGE
     texts = {
         readme: measurements.readme(readme.read_text(), results, conformance),
-        page: measurements.page(results, f"{conformance} {note}".strip()),
+        page: measurements.page(results, conformance),
         page.with_name(RESULTS): path.read_text(),
         runner.root / measurements.CHART: chart.everyday(results),
     }

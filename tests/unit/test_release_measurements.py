@@ -72,6 +72,7 @@ def test_the_slowest_load_is_shown_among_many(runner: Runner, slow: dict[str, An
 def test_the_conditions_of_the_conformance_run_follow_its_result(runner: Runner) -> None:
     readme, page = publish(runner, run_benchmarks(runner), "The images were rebuilt.")
     assert "in this release. The images were rebuilt." in page
+    assert "in this release. The images were rebuilt." in readme
     assert "commit" not in readme
 
 
