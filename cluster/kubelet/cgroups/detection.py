@@ -70,12 +70,11 @@ def _with_cpusets_v2(tree: Tree) -> Tree:
 
 def _with_cpusets_v1(tree: Tree) -> Tree | None:
     """Add the v1 cpuset hierarchy to the tree, rooted below this process's cpuset cgroup."""
-    with open(_MOUNTS, encoding="utf-8") as file:
-        mounted = [each for each in _cgroup_mounts(file.read()) if "cpuset" in each[3]]
-    with open(_OWN, encoding="utf-8") as file:
-        own = dict(_own_paths(file.read())).get("cpuset", "/")
-    for mount, shown, _, _ in mounted:
-        for folder in _candidates(mount, shown, own):
+    mounted, paths = _read_hierarchies(_MOUNTS, _OWN)
+    for mount, shown, _, options in mounted:
+        if "cpuset" not in options:
+            continue
+        for folder in _candidates(mount, shown, paths.get("cpuset", "/")):
             found = Tree(1, {**tree.roots, "cpuset": os.path.join(folder, tree.name)})
             found.create("")
             return found
@@ -90,8 +89,8 @@ def _everywhere(tree: Tree | None, name: str) -> Tree | None:
     """
     if tree is None or tree.version != 1:
         return tree
-    with open(_MOUNTS, encoding="utf-8") as file:
-        folders = {os.path.join(mount, name) for mount, *_ in _cgroup_mounts(file.read())}
+    mounted, _ = _read_hierarchies(_MOUNTS, _OWN)
+    folders = {os.path.join(mount, name) for mount, *_ in mounted}
     others = folders - set(tree.roots.values())
     found = Tree(1, {**tree.roots, **{folder: folder for folder in sorted(others)}})
     found.create("")
