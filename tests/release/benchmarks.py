@@ -80,8 +80,8 @@ API = Benchmark(
     "API server",
     "scripts/bench api --peer KUBECONFIG --rounds 3 --seconds 2",
     "sends the same load to both servers in turn, with TLS and RBAC. Rates are for concurrent "
-    "clients and times for a single client. Results are medians. A raykube API server uses one "
-    "core, while kube-apiserver can use all cores.",
+    "clients and times for a single client. Results are medians, as single rounds vary by 30 % or "
+    "more. A raykube API server uses one core, while kube-apiserver can use all cores.",
     "kube-apiserver",
 )
 KINDS = Benchmark(

@@ -41,8 +41,9 @@ def page(results: Results, conformance: str) -> str:
     """Return Markdown. `conformance` describes the result of that stage at the same commit."""
     host = (
         "The host had {cores} cores ({cpu}), {memory_gb} GB of memory, Python {python} and Ray "
-        "{ray}. It was idle before each benchmark, and also ran the load generator. The peers were "
-        "Kubernetes {kubernetes} and, for the store, etcd {etcd}, at raykube's CPU priority."
+        "{ray}. It was idle before each benchmark, except for the peer's control plane, and also "
+        "ran the load generator. The peers were Kubernetes {kubernetes} and, for the store, etcd "
+        "{etcd}, at raykube's CPU priority."
     ).format_map(results.host)
     paragraphs = [
         "# Measurements",
