@@ -76,12 +76,20 @@ class RayActor:
     async def _send_files(self) -> None:
         """Update the shared files on the actor's host. Ray runs no task on a draining host."""
         files = self._shared_files()
-        # An actor of an older release lacks the method.
-        if files != self._sent_files and hasattr(self._handle, "write_files"):
+        if files != self._sent_files:
             self._pause_probes()
             with contextlib.suppress(ActorError):  # The next probe tries again.
-                await call_actor(self._handle.write_files, files)
+                if await self._has_method("write_files"):
+                    await call_actor(self._handle.write_files, files)
                 self._sent_files = files
+
+    async def _has_method(self, name: str) -> bool:
+        """Ask the actor, which may run an older release, whether it has a method.
+
+        The handle lists the methods of the caller's release. After a call to a method that the
+        actor lacks, Ray delivers no further calls to that actor.
+        """
+        return bool(await call_actor(self._handle.__ray_call__, hasattr, name))
 
     def _pause_probes(self) -> None:
         if self._probes is not None:

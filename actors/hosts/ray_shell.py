@@ -32,7 +32,7 @@ class ActorShell:
     """Runs the components of one spec inside a Ray actor. The constructor never raises.
 
     Never remove or rename a method: during an upgrade, Ray looks up an older release's methods here
-    by name.
+    by name. Call a new method only after `RayActor._has_method` has found it.
     """
 
     def __init__(self, spec: ActorSpec) -> None:
