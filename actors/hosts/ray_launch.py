@@ -15,8 +15,35 @@ from actors.errors import HostUnavailable
 from actors.hosts import ray_cluster
 from actors.hosts.ray_calls import call_actor
 from actors.hosts.ray_connection import machines, namespace, summary
-from actors.hosts.ray_supervisor import SUPERVISOR, Plan, SupervisorShell
+from actors.hosts.ray_process import Place
+from actors.hosts.ray_supervisor import SUPERVISOR, Plan
 from actors.placement import Machine
+
+
+def supervisor_class() -> type:
+    """Return an actor class for the supervisor that processes of any release can load.
+
+    Ray loads an actor's class in every caller, and during an upgrade the callers run an older
+    release. They would look up each method of a top-level class in their own code, and fail on a
+    new one. A nested class is pickled by value.
+    """
+
+    class SupervisorShell:
+        def __init__(self, plan: Plan) -> None:
+            from actors.hosts import ray_supervisor
+
+            self._shell = ray_supervisor.SupervisorShell(plan)
+
+        async def ready(self) -> int:
+            return await self._shell.ready()
+
+        async def place(self) -> tuple[Place, str]:
+            return await self._shell.place()
+
+        async def ask(self, request: dict[str, Any]) -> Any:
+            return await self._shell.ask(request)
+
+    return SupervisorShell
 
 
 def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
@@ -25,7 +52,7 @@ def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
     The supervisor then creates the cluster's other actors.
     """
     handle = (
-        ray.remote(SupervisorShell)
+        ray.remote(supervisor_class())
         .options(
             name=SUPERVISOR,
             namespace=namespace(plan.name),

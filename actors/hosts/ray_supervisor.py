@@ -64,9 +64,10 @@ class Plan:
 
 
 class SupervisorShell:
-    """The Ray actor that runs the supervisor.
+    """Runs the supervisor inside its Ray actor (see `ray_launch.supervisor_class`).
 
-    After a restart, it finds the other actors by name.
+    After a restart, it finds the other actors by name. Never remove or rename a method of release
+    0.3: to call a supervisor of that release, Ray looks them up here.
     """
 
     def __init__(self, plan: Plan) -> None:
