@@ -86,12 +86,17 @@ def _wait_until(
     cluster: ClusterSpec, actor: str, deadline: Deadline, condition: Callable[[Any], bool]
 ) -> Mapping[str, Any]:
     """Return the actor's state once it meets the condition, or {} if it has been removed."""
+    allowed_s = deadline.left_s()
     while True:
         picture = startup.components(cluster.folder)
         entry: Mapping[str, Any] = picture.get(actor, {})
         if picture and (not entry or condition(entry)):
             return entry
         if deadline.left_s() == 0:
-            text = f"{actor} is not ready after {deadline.wait_s:g} s"
-            raise NotReady(text, hint=f"raykube logs {actor}")
+            status = startup.status_text(entry) if picture else "the supervisor does not respond"
+            raise NotReady(
+                f"the operation reached its time limit after waiting {allowed_s:.0f} s "
+                f"for {actor}: {status}",
+                hint=f"see `raykube logs {actor} --name {cluster.name}`",
+            )
         time.sleep(0.05)

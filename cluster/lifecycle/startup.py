@@ -312,9 +312,13 @@ def unready(picture: Mapping[str, Any], expected: list[str]) -> list[str]:
     for name in expected:
         entry = picture.get(name, {})
         if not entry.get("ready") and entry.get("phase") != Phase.AWAY:
-            said = entry.get("detail") or entry.get("last_error") or entry.get("phase", "unknown")
-            lines.append(f"  {name}: {said}")
+            lines.append(f"  {name}: {status_text(entry)}")
     return lines
+
+
+def status_text(entry: Mapping[str, Any]) -> str:
+    """Return the most specific status that the supervisor has published for a component."""
+    return str(entry.get("detail") or entry.get("last_error") or entry.get("phase", "unknown"))
 
 
 def cgroup_remedy(cluster: compose.ClusterSpec) -> str:

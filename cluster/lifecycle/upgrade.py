@@ -26,7 +26,7 @@ from cluster.lifecycle.directory import (
     kubeconfig_exports,
     state,
 )
-from cluster.lifecycle.errors import LifecycleError
+from cluster.lifecycle.errors import LifecycleError, NotReady
 from cluster.lifecycle.hosts import initial_placement
 from cluster.lifecycle.intents import Intent, Operation
 from cluster.lifecycle.progress import Progress
@@ -55,7 +55,11 @@ def upgrade(name: str, wait_s: float, progress: Progress) -> None:
             with supervisors.reporting_errors(name):
                 picture = control.call(cluster.folder, {"verb": "picture"})
                 _reload_uplinks(cluster, picture, progress)
-            rolling_restart.restart_all(cluster, picture, deadline, progress, together=expired)
+            try:
+                rolling_restart.restart_all(cluster, picture, deadline, progress, together=expired)
+            except NotReady as error:
+                again = "upgrade again with a longer --wait, which must cover all restarts"
+                raise NotReady(str(error), hint=f"{again}, or {error.hint}") from None
             if (head := ray_head.load(cluster.folder)) is not None:
                 ray_head.end_idle_zygotes(head)
             kubeconfig_exports.refresh(cluster, progress)  # The address may have changed.
