@@ -45,6 +45,7 @@ class RayActor:
         self._handle = handle
         self._place = place
         self._is_stopping = False
+        self._stopped = asyncio.Event()
         self.pid = place.pid
         self._waits = CpuWait(self.pid) if place.is_here else None
         self._asked_s = time.monotonic()
@@ -59,10 +60,14 @@ class RayActor:
         try:
             await call_actor(self._handle.ended)
         except ActorError as error:
-            return str(error)
+            if not self._is_stopping:
+                return str(error)
         finally:
             self._pause_probes()
-        if not self._is_stopping:  # An earlier supervisor was killed while it stopped the actor.
+        if self._is_stopping:
+            # Until `stop` has freed the actor's name, the next start would adopt this process.
+            await self._stopped.wait()
+        else:  # An earlier supervisor was killed while it stopped the actor.
             await self.kill()
         return "stopped"
 
@@ -115,7 +120,10 @@ class RayActor:
         except TimeoutError:
             log.warning("process %d did not stop in time: killing it", self.pid)
         finally:
-            await self.kill()
+            try:
+                await self.kill()
+            finally:
+                self._stopped.set()
 
     async def kill(self) -> None:
         """Kill the actor's process with SIGKILL, and then remove the actor from Ray.
