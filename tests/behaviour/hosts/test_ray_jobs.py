@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
 import sys
-import venv
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from patience import eventually
-from ray_machines import Machine, ready_nodes, status
+from ray_machines import Machine, only_ray, ready_nodes, status
 
-from actors.hosts import package
 from cluster.lab.harness.hosts import Hosts
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
@@ -23,20 +19,6 @@ pytestmark = [
     pytest.mark.timeout(1500),
     pytest.mark.needs("ray-jobs", "hosts"),
 ]
-
-
-def only_ray(directory: Path) -> str:
-    """Create an environment with Ray and its dependencies, and return its Python."""
-    venv.create(directory, symlinks=True)
-    [site] = directory.glob("lib/python*/site-packages")
-    for distribution in package.distributions("ray"):
-        for name, path in package.installed_files(distribution):
-            (site / name).parent.mkdir(parents=True, exist_ok=True)
-            try:
-                os.link(path, site / name)
-            except OSError:
-                shutil.copy(path, site / name)
-    return str(directory / "bin" / "python")
 
 
 @pytest.fixture(scope="module")

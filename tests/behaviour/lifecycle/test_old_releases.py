@@ -4,24 +4,27 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import json
 import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import image_archives
 import pytest
 from node_cluster import IDLE
 from other_user import PROJECT
-from patience import eventually, seconds
+from patience import eventually, seconds, timeout
 from profile_hosts import login, profile_hosts
-from ray_machines import Machine
+from ray_machines import Machine, only_ray, ready_nodes
 from stateful_cluster import StatefulCluster, temporary
 
-from actors import state_files
+from actors import control, state_files
 from cluster.client import ClientError
-from cluster.lab.harness.hosts import quick
+from cluster.lab.harness.hosts import Hosts
 from cluster.lifecycle.directory import spec_file
 from cluster.machinery.status import ApiError
 
@@ -155,21 +158,86 @@ def test_directories_and_backups_open_whole(commit: str, user: int | None) -> No
         cluster.assert_whole(volume=False)
 
 
-@pytest.mark.more
-@pytest.mark.needs("hosts")
-def test_an_upgrade_on_several_hosts_records_the_id_of_the_store(tmp_path: Path) -> None:
-    installation = StatefulCluster(tmp_path)
-    install(installation, BEFORE_STORE_IDS)
-    with quick(2, **installation.environment) as hosts:
-        head = Machine(hosts, f"{hosts.disk}/home")
+class UpgradedHead(Machine):
+    """A session on the first host, whose `raykube` runs the code that `install` has chosen."""
+
+    def __init__(self, hosts: Hosts, python: Path) -> None:
+        super().__init__(hosts, hosts.home)
+        self._python = python
+
+    def command(self, *words: str) -> list[str]:
+        return [str(self._python), "-P", "-m", "raykube", *words]
+
+    def start_servers(self, name: str) -> None:
+        """Start a web server on each node, and a Service for them."""
+        script = "mkdir /www; hostname >/www/index.html; exec httpd -f -p 8080 -h /www"
+        for node in ready_nodes(self):
+            placed = json.dumps({"spec": {"nodeSelector": {"kubernetes.io/hostname": node}}})
+            options = (f"--image={IMAGE}", f"--labels=app={name}", f"--overrides={placed}")
+            self.kubectl("run", f"{name}-{node}", *options, "--command", "--", "sh", "-c", script)
+        self.kubectl("create", "service", "clusterip", name, "--tcp=80:8080")
+        self.kubectl("wait", "--for=condition=Ready", "pods", "--all", timeout())
+
+    def assert_pods_connect(self, count: int) -> None:
+        """Assert that no pod has restarted, and that each reaches all pods and their Services."""
+        pods = json.loads(self.kubectl("get", "pods", "-o", "json"))["items"]
+        restarts = [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods]
+        assert restarts == [0] * count
+        names = {pod["metadata"]["name"] for pod in pods}
+        targets = {f"{pod['status']['podIP']}:8080" for pod in pods}
+        targets |= {pod["metadata"]["labels"]["app"] for pod in pods}
+        script = " && ".join(f"timeout 20 wget -qO- http://{target}" for target in targets)
+        for name in names:
+            fetch = partial(self.kubectl, "exec", name, "--", "sh", "-c", script)
+            assert set(eventually(fetch).split()) == names
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.needs("hosts", "host-profiles")
+@pytest.mark.parametrize(
+    ("commit", "profile", "is_shipped", "options"),
+    [
+        (BEFORE_STORE_IDS, "root", False, "--nodes=2 --no-metrics --no-ingress"),
+        pytest.param(BEFORE_STORE_IDS, "root", True, "--nodes=auto", marks=pytest.mark.more),
+        pytest.param(BEFORE_STORE_IDS, "user", False, "--nodes=2", marks=pytest.mark.more),
+        pytest.param(LAST, "root", False, "--nodes=2", marks=pytest.mark.more),
+    ],
+)
+def test_an_upgrade_on_several_hosts_restarts_each_component_once_and_no_pod(
+    tmp_path: Path, commit: str, profile: str, is_shipped: bool, options: str
+) -> None:
+    installation, python = StatefulCluster(tmp_path), tmp_path / "bin/python"
+    install(installation, commit)
+    python.parent.mkdir()
+    python.write_text(f'#!/bin/sh\nPYTHONPATH={tmp_path}/installed exec {sys.executable} "$@"')
+    for path in (tmp_path, python):
+        path.chmod(0o755)
+    pythons = {1: str(python), 2: only_ray(tmp_path / "only-ray") if is_shipped else str(python)}
+    with profile_hosts(profile, agents=is_shipped, registry=False, pythons=pythons) as hosts:
+        head = UpgradedHead(hosts, python)
         directory = Path(hosts.state["folder"], "disks/1/home/default")
-        head.up("--nodes=0", "--no-metrics")
+        head.up(*options.split())
+        eventually(lambda: len(ready_nodes(head)) == 2)
         head.kubectl("create", "secret", "generic", "kept", "--from-literal=word=secret")
+        archive = image_archives.busybox(hosts.shared / "a.tar", IMAGE)
+        for number in hosts.numbers:  # These releases load an image on one host only.
+            head.run(*head.command("image", "load", str(archive)), number=number)
+        head.start_servers("before")
+        head.assert_pods_connect(2)
         assert not spec_file.read(directory).store_ids
         install(installation)
-        head.raykube("upgrade")
+        head.raykube("upgrade", f"--wait={seconds(150):.0f}s")
+        components = control.call(str(directory), {"verb": "picture"})
+        restarts = {name: each["restarts"] for name, each in components.items()}
+        assert set(restarts.values()) == {1}, (directory / "logs/supervisor.log").read_text()
+        standby = (directory / f"logs/standby-{hosts.address(1)}.log").read_text()
+        _, old_process, _ = standby.split("starts as process")
+        assert "replica updated, term 2" in old_process, standby
         assert spec_file.read(directory).store_ids
         assert "c2VjcmV0" in head.kubectl("get", "secret", "kept", "-o", "json")
+        head.start_servers("after")
+        head.assert_pods_connect(4)
+        head.raykube("down")
 
 
 @pytest.mark.more

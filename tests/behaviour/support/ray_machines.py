@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
 import subprocess
 import sys
+import venv
 from pathlib import Path
 from typing import Any
 
 from patience import seconds
 
+from actors.hosts import package
 from cluster.lab.harness.hosts import Hosts
 
 NOTICED_SOON = {"RAY_health_check_period_ms": "1000", "RAY_health_check_timeout_ms": "2000"}
@@ -62,6 +66,20 @@ class Machine:
 
     def kubectl(self, *words: str) -> str:
         return self.run("kubectl", f"--kubeconfig={self._kubeconfig}", *words)
+
+
+def only_ray(directory: Path) -> str:
+    """Create an environment with Ray and its dependencies, and return its Python."""
+    venv.create(directory, symlinks=True)
+    [site] = directory.glob("lib/python*/site-packages")
+    for distribution in package.distributions("ray"):
+        for name, path in package.installed_files(distribution):
+            (site / name).parent.mkdir(parents=True, exist_ok=True)
+            try:
+                os.link(path, site / name)
+            except OSError:
+                shutil.copy(path, site / name)
+    return str(directory / "bin" / "python")
 
 
 def links(machine: Machine, number: int) -> list[str]:
