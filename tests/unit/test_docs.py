@@ -17,8 +17,8 @@ from click.testing import CliRunner
 
 from cluster.cli.creation import cluster_file, kind_file
 from cluster.cli.main import cli, up
+from cluster.engine.images import settings
 from cluster.kubelet import configuration
-from cluster.kubelet.images import settings
 from cluster.lab.chaos.mesh import files as mesh_files
 from cluster.lab.chaos.spec import experiment
 from cluster.lab.chaos.spec.actions import ACTIONS
@@ -28,7 +28,8 @@ from cluster.machinery import defaulting, resources, validation
 
 ROOT = Path(__file__).parents[2]
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
-WORDS_MAX = 45_000
+PAGE_WORDS_MAX = 1_700
+"""A page should have about 1,500 words. Split one that reaches this limit."""
 GENERATED = {
     ROOT / "docs/reference/component-settings.md",  # tests/unit/test_settings.py
     ROOT / "docs/reference/fields.md",  # this file
@@ -110,15 +111,18 @@ def anchors(page: Path) -> set[str]:
 
 
 def counted_words(page: Path) -> int:
+    """Count as `wc -w` does, without column separators and the rows of generated tables."""
     lines = page.read_text().splitlines()
-    return sum(len(line.split()) for line in lines if not (page in GENERATED and line[:1] == "|"))
+    if page in GENERATED:
+        lines = [line for line in lines if not line.startswith("|")]
+    return sum(word != "|" for line in lines for word in line.split())
 
 
-def test_the_manual_is_short() -> None:
-    """Count all Markdown as `wc -w` does, except the table rows of the `GENERATED` pages."""
+def test_each_page_of_the_manual_is_short() -> None:
     tops = (".github", "actors", "cluster", "examples", "raftstore", "raykube", "scripts", "tests")
     pages = [*PAGES, *(page for top in tops for page in (ROOT / top).rglob("*.md"))]
-    assert sum(map(counted_words, pages)) <= WORDS_MAX
+    words = {page: counted_words(page) for page in pages}
+    assert {page: count for page, count in words.items() if count > PAGE_WORDS_MAX} == {}
 
 
 def test_the_page_of_fields_is_the_one_that_is_generated() -> None:
