@@ -29,7 +29,7 @@ MODULES = (
     "cluster.metrics.server",
     "cluster.scheduler.scheduler",
     "cluster.kubelet.kubelet",
-    "cluster.kubelet.runtimes.process",
+    "cluster.engine.runtime",
     "cluster.proxy.server",
     "cluster.proxy.policies.server",
     "cluster.dns.server",

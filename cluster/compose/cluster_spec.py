@@ -131,13 +131,13 @@ class ClusterSpec:
     kubelet: dict[str, Any] = field(default_factory=dict)
     """Additional settings for every kubelet: see `kubelet.configuration`."""
     registries: dict[str, Any] = field(default_factory=dict)
-    """How nodes reach registries: see `kubelet.images.settings`."""
+    """How nodes reach registries: see `engine.images.settings`."""
     host_files: str = "always"
-    """When containers use the host's file system instead of an image: see `kubelet.images.local`.
+    """When containers use the host's file system instead of an image: see `engine.images.local`.
     The default is the behaviour of clusters that predate this field.
     """
     proxies: dict[str, str] = field(default_factory=dict)
-    """HTTP proxies for image pulls: see `kubelet.images.proxies`."""
+    """HTTP proxies for image pulls: see `engine.images.proxies`."""
     in_namespaces: bool = False
     """Whether the whole cluster runs in one set of namespaces: see `cluster.rootless`."""
     node_namespaces: bool = False

@@ -11,7 +11,7 @@ from actors.placement import Machine, find, spread
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.node_options import LOCALHOST
 from cluster.compose.store_access import AUX, KINDS, MAIN, StoreGroup
-from cluster.kubelet.network.pod_networks import gateway
+from cluster.engine.sandboxes.pod_networks import gateway
 
 CLIENT_PORT, PEER_PORT, ETCD_PORT = MAIN.client_port, MAIN.peer_port, MAIN.etcd_port
 API_PORT, KUBELET_PORT, DNS_PORT, METRICS_PORT, FLEET_PORT = 6443, 10250, 53, 4443, 20250

@@ -14,7 +14,7 @@ from actors.component import Config, Health
 from actors.errors import ActorError
 from actors.seams import Seams
 from cluster.compose.node_options import LOCALHOST
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 
 INSTALL = "install it: apt install docker-registry"
 

@@ -20,8 +20,8 @@ from cluster.compose.layout import (
     own_port,
     scrape_targets,
 )
+from cluster.engine.sandboxes.pod_networks import gateways
 from cluster.kubelet.allocation import ray_resources
-from cluster.kubelet.network.pod_networks import gateways
 from cluster.machinery import ip_families
 
 

@@ -18,7 +18,7 @@ from cluster.compose.node_options import LOCALHOST
 from cluster.compose.nodes import fleet_actor, node_actor
 from cluster.compose.servers import api_server_actor
 from cluster.compose.store import member_actor
-from cluster.kubelet.network.pod_networks import gateway
+from cluster.engine.sandboxes.pod_networks import gateway
 from cluster.pki import KeyPair
 
 PUBLISHED_PORTS, REGISTRY = "published-ports", "registry"

@@ -1,7 +1,7 @@
 """Runs HAProxy. On a reload, a new process takes over the sockets and the old one drains.
 
 Like pods, HAProxy keeps running when the node's process exits. When the node is stopped,
-`cluster.kubelet.runtimes.reap` finds HAProxy by an environment variable.
+`cluster.engine.containers.killing` finds HAProxy by an environment variable.
 
 HAProxy runs without a master process, so that raykube can read a configuration error and omit the
 item. The Services in front of it have target ports from 20000, because port 80 could create a

@@ -18,11 +18,15 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
+from cluster.engine import records
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.images.local import LocalImages
+from cluster.engine.interface.containers import Container
+from cluster.engine.interface.interactive import Interactive
 from cluster.kubelet import configuration, wiring
 from cluster.kubelet.allocation import node_gpus, ray_resources, resizing
 from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
@@ -33,8 +37,7 @@ from cluster.kubelet.host.node_agent import NodeAgent, NodeFacts
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.host.plugin_registry import PluginRegistry
 from cluster.kubelet.images import access as image_access
-from cluster.kubelet.images import local
-from cluster.kubelet.images.local import LocalImages
+from cluster.kubelet.images import node_store
 from cluster.kubelet.images.peer_server import PeerServer
 from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.node import Node
@@ -48,9 +51,7 @@ from cluster.kubelet.pods.static_pods import StaticPods
 from cluster.kubelet.pods.status_manager import StatusManager
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.probing.handlers import Handlers
-from cluster.kubelet.runtimes import choice, power_loss, records
-from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.runtimes.interactive import Interactive
+from cluster.kubelet.runtimes import choice, power_loss
 from cluster.kubelet.serving import certificate_rotation
 from cluster.kubelet.serving.authorization import DelegatedAuthorization
 from cluster.kubelet.serving.certificate_files import CertificateFile, Pair
@@ -134,7 +135,7 @@ class Kubelet:
         )  # fmt: skip
         if image_client := config["image_client"]:
             images = self._own_images
-            self._parts.append(images.share(image_client, seams, self._name))
+            self._parts.append(node_store.share(images, image_client, seams, self._name))
             self._server.images = PeerServer(images.store, images.transfers).handle
         self._server.log_folder = os.path.join(data_dir, "logs")
         self._server.tells_services = config["log_query"]
@@ -290,7 +291,7 @@ class Kubelet:
         """
         if self._images is not None and isinstance(images := self._runtime.images, LocalImages):
             return ImageVolume(images, self._images.access)
-        own = local.from_config(config, data_dir, self._seams.on_host())
+        own = node_store.from_config(config, data_dir, self._seams.on_host())
         access = image_access.from_config(
             config, own, "volumes", self._seams.clock, self._providers
         )

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from actors.seams import Seams
 from cluster.client import Client, EventRecorder
+from cluster.engine.interface.containers import Resources, Runtime
 from cluster.kubelet.allocation import resources
 from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.allocation.resizer import Refusal
@@ -21,7 +22,6 @@ from cluster.kubelet.pods.sandbox import Sandboxes
 from cluster.kubelet.pods.status_manager import StatusManager
 from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.probing.handlers import Handlers
-from cluster.kubelet.runtimes.base import Resources, Runtime
 from cluster.kubelet.stats.operations import Operations
 from cluster.kubelet.stats.terminations import Terminations
 from cluster.kubelet.volumes.manager import VolumeManager

@@ -14,10 +14,12 @@ from actors.hosts import ray_memory
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, EventRecorder
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import Runtime
+from cluster.engine.sandboxes.pod_networks import gateways
 from cluster.kubelet.allocation.resources import Swap
 from cluster.kubelet.cgroups import resources
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus import manager as cpu_manager
 from cluster.kubelet.cpus import numa
@@ -35,11 +37,9 @@ from cluster.kubelet.images.manager import ImageManager
 from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.network import node_network
 from cluster.kubelet.network.node_network import NodeNetwork
-from cluster.kubelet.network.pod_networks import gateways
 from cluster.kubelet.network.ray_firewall import RayFirewall
 from cluster.kubelet.pods import sandbox
 from cluster.kubelet.pods.tokens import Tokens
-from cluster.kubelet.runtimes.base import Runtime
 from cluster.kubelet.shipping import metric_shipper
 from cluster.kubelet.shipping import shipper as log_shipper
 from cluster.kubelet.shipping.metric_shipper import MetricShipper

@@ -20,7 +20,7 @@ from actors.supervision import Phase
 from cluster import compose
 from cluster.compose import control_plane_hosts
 from cluster.compose.store_access import KINDS, MAIN
-from cluster.kubelet.cgroups import detection
+from cluster.engine.cgroups import detection
 from cluster.lifecycle import component_settings, installation, intents, repairs, supervisors
 from cluster.lifecycle.deadline import Deadline
 from cluster.lifecycle.directory import (

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from actors.hosts.child import python_command
+from cluster.engine.system import id_maps
 from cluster.kubelet.network import availability
-from cluster.kubelet.runtimes.helpers import id_maps
 from cluster.netfilter import command
 from cluster.proxy import modes
 from cluster.rootless import namespaces, outbound
@@ -72,7 +72,7 @@ def probe(directory: str, proxy_mode: str, pod_network: str = "") -> Capabilitie
 
         problems["translation"] = translation.why_not()
     if problems.get("namespaces"):
-        from cluster.kubelet.runtimes import proot
+        from cluster.engine.bundles import proot
 
         problems["proot"] = proot.why_not() if proot.is_needed() else ""
     return Capabilities(is_root and not problems.get("namespaces"), **problems)

@@ -17,8 +17,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from actors import state_files
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.records import Process
+from cluster.engine.records import Process
+from cluster.engine.system import linux
 
 RECORD = "namespaces.json"
 """The file in the directory of a cluster or a node that identifies its namespaces."""

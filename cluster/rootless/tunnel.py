@@ -21,9 +21,9 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from operator import itemgetter
 
+from cluster.engine.sandboxes.pod_networks import gateway
 from cluster.kubelet.host.node_object import TUNNEL_ENDPOINT
 from cluster.kubelet.network import overlay
-from cluster.kubelet.network.pod_networks import gateway
 from cluster.machinery.meta import Object
 
 Endpoint = tuple[str, int]

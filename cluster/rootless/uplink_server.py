@@ -28,8 +28,8 @@ from actors.log_file import log_to_file
 from actors.seams import system_seams
 from actors.seams.network import SystemNetwork, family_of, is_address
 from actors.tasks import Tasks, wait_for
+from cluster.engine.system import linux
 from cluster.kubelet.network import node_network
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.rootless import access, outbound, relays, tunnel
 from cluster.rootless.forwarding import Forwarder, UplinkSettings
 from cluster.rootless.namespaces import Namespaces

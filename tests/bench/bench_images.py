@@ -12,10 +12,10 @@ from collections.abc import Callable
 
 from figures import tell
 
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.roots import Roots
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.roots import Roots
+from cluster.engine.images.store import ImageStore
 
 
 def cpu_s(work: Callable[[], object]) -> float:

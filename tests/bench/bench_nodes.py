@@ -30,7 +30,7 @@ import uvloop
 from whole import Whole, tell_shape, whole
 
 from actors import collector
-from cluster.kubelet.runtimes import executors
+from cluster.engine.containers import executors
 from cluster.kubelet.simulated.nodes import Model
 from cluster.kubelet.simulated.registration import register
 from cluster.machinery import meta

@@ -10,12 +10,12 @@ import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
-from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox
+from cluster.engine.interface.containers import ContainerSpec, PodSandbox
+from cluster.engine.interface.images import Image
 from cluster.kubelet.runtimes.cri import messages
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
 from cluster.kubelet.runtimes.cri.client import CriClient
 from cluster.kubelet.runtimes.cri.images import CriImages
-from cluster.kubelet.runtimes.images import Image
 
 TIMEOUT_S = 120.0
 

@@ -75,7 +75,7 @@ def _trace(site_packages: str, first_code: CodeType, offset: int) -> None:
     sys.path = path
     with open(TABLE, "r+b") as file:
         slots = memoryview(mmap.mmap(file.fileno(), 0, trackfd=False)).cast("Q")
-    launcher = f"{ROOT}/cluster/kubelet/runtimes/launcher.py"
+    launcher = f"{ROOT}/cluster/engine/containers/launcher.py"
     tracer = SysMonitor()
 
     def should_trace(path: str, _frame: object) -> SimpleNamespace:

@@ -12,7 +12,7 @@ import sys
 from typing import Any
 
 from campaigns.experiments import kubectl, perform, print_line
-from cluster.kubelet.runtimes.images import HOST_NAME
+from cluster.engine.interface.images import HOST_NAME
 from cluster.lab.results.claims import PASSED
 
 NAMESPACE = "drain"

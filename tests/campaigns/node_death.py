@@ -22,7 +22,7 @@ from campaigns.experiments import perform, print_line
 from cluster.client.config import ClientConfig
 from cluster.client.informer import Informer
 from cluster.client.rest import Client
-from cluster.kubelet.runtimes.images import HOST_NAME
+from cluster.engine.interface.images import HOST_NAME
 from cluster.lab.chaos.faults import targets
 from cluster.lab.chaos.runner import Runner
 from cluster.lab.results.claims import PASSED

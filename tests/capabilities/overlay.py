@@ -13,8 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from capabilities.catalogue import PROJECT
-from cluster.kubelet.runtimes import host_mounts
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import host_mounts, linux
 
 _EMPTIED = ("/run/netns", "/var/cache/fontconfig", "/var/cache/ldconfig")
 

@@ -16,7 +16,7 @@ import capabilities
 from capabilities.catalogue import CAPABILITIES, PROGRAMS
 
 _LACKS_FEATURE = pytest.StashKey[bool]()
-_CONTAINER_LAUNCHER = "cluster.kubelet.runtimes.helpers.launcher"
+_CONTAINER_LAUNCHER = "cluster.engine.shim.launcher"
 _PATH = os.environ.get("PATH")
 """Programs outside the original PATH are substitutes that a test has written."""
 _used: set[str] = set()

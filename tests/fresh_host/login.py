@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.lab.harness import host_login
 from fresh_host.system import CONTAINER, USER, USER_ID
 

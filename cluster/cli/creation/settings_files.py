@@ -21,7 +21,7 @@ from cluster.machinery.meta import Object
 def registries(path: str | None) -> Object:
     if not path:
         return {}
-    from cluster.kubelet.images import settings
+    from cluster.engine.images import settings
 
     return _read(path, settings.check_file, "see `raykube docs images`")[0]
 

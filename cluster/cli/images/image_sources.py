@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import IO, Any
 
 from cluster.cli.errors import CommandError
-from cluster.kubelet.images.names import InvalidName, parse
+from cluster.engine.images.names import InvalidName, parse
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
 from cluster.kubelet.runtimes.docker.images import tagged
 

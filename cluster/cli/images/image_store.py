@@ -16,13 +16,13 @@ from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.images import image_sources, sharing
 from cluster.cli.images.load_progress import LoadProgress
 from cluster.compose import copies
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.images.layers import Bounds
-from cluster.kubelet.images.names import InvalidName, Reference, parse
-from cluster.kubelet.images.roots import InUse, Roots
-from cluster.kubelet.images.store import ALL_BLOBS, ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.documents import BadImage
+from cluster.engine.images.layers import Bounds
+from cluster.engine.images.names import InvalidName, Reference, parse
+from cluster.engine.images.roots import InUse, Roots
+from cluster.engine.images.store import ALL_BLOBS, ImageStore
+from cluster.engine.system.host import architecture
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import NoCluster
 from cluster.rootless import namespaces

@@ -14,10 +14,11 @@ from actors import control, files
 from cluster.cli.images.load_progress import LoadProgress
 from cluster.client import Client
 from cluster.compose import copies
-from cluster.kubelet.images import catalog, catalog_sync, peers
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.roots import Roots
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import catalog
+from cluster.engine.images.names import parse
+from cluster.engine.images.roots import Roots
+from cluster.engine.images.store import ImageStore
+from cluster.kubelet.images import catalog_sync, peers
 from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError

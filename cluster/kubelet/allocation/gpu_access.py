@@ -6,9 +6,9 @@ import os
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
+from cluster.engine.interface.containers import ContainerSpec, Mount
 from cluster.kubelet.allocation.ray_resources import NVIDIA_GPU
 from cluster.kubelet.devices.nvidia_driver import UNIFIED_MEMORY, Driver, Gpu
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 
 VISIBLE = "CUDA_VISIBLE_DEVICES"
 _ALL = f"{NVIDIA_GPU}=all"

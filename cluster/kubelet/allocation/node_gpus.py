@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+from cluster.engine.interface.containers import PLAIN_WARNING, ContainerSpec
 from cluster.kubelet.allocation import gpu_access, ray_resources
 from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU, Amounts
 from cluster.kubelet.devices import nvidia_driver
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import admission
-from cluster.kubelet.runtimes import isolation
-from cluster.kubelet.runtimes.base import ContainerSpec
 from cluster.machinery.meta import Object
 
 _NOT_SHARED = (
@@ -67,7 +66,7 @@ async def add_to(node: Node, pod: Object, spec: ContainerSpec) -> tuple[Containe
 
 def _inspect_host(node: Node, spec: ContainerSpec) -> gpu_access.GpuHost:
     runtime = node.runtime
-    is_plain = runtime.warning == isolation.PLAIN_WARNING
+    is_plain = runtime.warning == PLAIN_WARNING
     return gpu_access.GpuHost(
         nvidia_driver.discover(),
         node.devices.cdi_names(),

@@ -23,9 +23,9 @@ from actors import state_files
 from actors.errors import HostUnavailable
 from actors.seams import Clock
 from actors.tasks import Tasks
+from cluster.engine import records
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU, Amounts, excess, together
-from cluster.kubelet.runtimes import records
 
 log = logging.getLogger(__name__)
 

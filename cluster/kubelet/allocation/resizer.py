@@ -7,11 +7,11 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from actors import state_files
+from cluster.engine import records
+from cluster.engine.interface.containers import Container, Resizable, Resources, Runtime
 from cluster.kubelet.allocation import resizing
 from cluster.kubelet.allocation.resizing import AllocatedResources
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.base import Container, Resizable, Resources, Runtime
 from cluster.machinery.meta import Object
 
 Refusal = Callable[[Object], tuple[str, str] | None]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cluster.kubelet.runtimes.base import Resources
+from cluster.engine.interface.containers import Resources
 from cluster.machinery import qos, quantity
 from cluster.machinery.meta import Object
 

@@ -8,9 +8,9 @@ import os
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from cluster.engine.cgroups.limits import SHARES_MIN, UNLIMITED, UNLIMITED_GROUP, Limits
+from cluster.engine.cgroups.tree import Tree
 from cluster.kubelet.cgroups import resources
-from cluster.kubelet.cgroups.limits import SHARES_MIN, UNLIMITED, UNLIMITED_GROUP, Limits
-from cluster.kubelet.cgroups.tree import Tree
 from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts
 

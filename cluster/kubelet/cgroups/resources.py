@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from cluster.kubelet.cgroups.limits import UNLIMITED, Limits, quota_us, shares
-from cluster.kubelet.runtimes.base import Resources
+from cluster.engine.cgroups.limits import UNLIMITED, Limits, quota_us, shares
 from cluster.machinery import qos, quantity
 from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts, add, of_containers
@@ -71,17 +70,6 @@ def pod_limits(pod: Object, pids_max: int = UNLIMITED) -> Limits:
         cpu_quota_us=cpu,
         memory_bytes=memory,
         pids=pids_max,
-    )
-
-
-def container_limits(wanted: Resources) -> Limits:
-    return Limits(
-        cpu_shares=shares(wanted.cpu_request_milli),
-        cpu_quota_us=quota_us(wanted.cpu_limit_milli),
-        memory_bytes=wanted.memory_limit_bytes or UNLIMITED,
-        kill_together=True,
-        swap_bytes=wanted.swap_bytes,
-        cpus=wanted.cpus,
     )
 
 

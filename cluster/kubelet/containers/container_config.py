@@ -5,9 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 
-from cluster.kubelet.containers.environment import ConfigError, expand
-from cluster.kubelet.pods.sysctls import with_dots
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.interface.containers import (
     AppArmor,
     ContainerSpec,
     Mount,
@@ -15,6 +13,8 @@ from cluster.kubelet.runtimes.base import (
     Resources,
     Seccomp,
 )
+from cluster.kubelet.containers.environment import ConfigError, expand
+from cluster.kubelet.pods.sysctls import with_dots
 from cluster.machinery.meta import Object
 
 

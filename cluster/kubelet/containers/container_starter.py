@@ -7,6 +7,14 @@ from dataclasses import replace
 from functools import partial
 
 from cluster.client import Client
+from cluster.engine.interface.containers import (
+    Container,
+    ContainerSpec,
+    PodSandbox,
+    RuntimeFailure,
+    SandboxFailure,
+)
+from cluster.engine.interface.images import HOST_IMAGE
 from cluster.kubelet.allocation import node_gpus
 from cluster.kubelet.allocation.resizer import Resizer
 from cluster.kubelet.containers import container_config, environment, log_links, security_modules
@@ -19,14 +27,6 @@ from cluster.kubelet.pods.cancellation import StopSignal
 from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
-from cluster.kubelet.runtimes.base import (
-    Container,
-    ContainerSpec,
-    PodSandbox,
-    RuntimeFailure,
-    SandboxFailure,
-)
-from cluster.kubelet.runtimes.images import HOST_IMAGE
 from cluster.machinery.meta import Object
 
 Tell = Callable[[str, str, str, str], None]

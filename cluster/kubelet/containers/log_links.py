@@ -6,7 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from cluster.kubelet.volumes import directories
+from cluster.engine.system import directories
 from cluster.machinery.meta import Object
 
 

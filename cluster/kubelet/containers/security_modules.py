@@ -6,8 +6,8 @@ import contextlib
 import os
 from dataclasses import replace
 
+from cluster.engine.interface.containers import AppArmor, ContainerSpec
 from cluster.kubelet.containers.container_config import security_setting
-from cluster.kubelet.runtimes.base import AppArmor, ContainerSpec
 from cluster.machinery.meta import Object
 
 _DEFAULT_PROFILES = ("cri-containerd.apparmor.d", "docker-default")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers import logs
-from cluster.kubelet.runtimes.base import Container
 from cluster.machinery.meta import Object
 
 SIZE_BYTES_MAX = 4096

@@ -6,8 +6,8 @@ import logging
 from collections.abc import Callable, Iterable
 
 from actors.seams import Clock
+from cluster.engine.interface.containers import Resizable, Resources, Runtime
 from cluster.kubelet.pods import pod_worker
-from cluster.kubelet.runtimes.base import Resizable, Resources, Runtime
 from cluster.machinery.meta import Object
 
 log = logging.getLogger(__name__)

@@ -10,12 +10,12 @@ import os
 from dataclasses import replace
 
 from actors import state_files
+from cluster.engine import records
+from cluster.engine.interface.containers import Resources
 from cluster.kubelet.cpus import allocation
 from cluster.kubelet.cpus.allocation import Topology
 from cluster.kubelet.cpus.settings import STRICT, WHOLE_CORES, CpuSettings
 from cluster.kubelet.pods import pod_worker
-from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.base import Resources
 from cluster.machinery import qos, quantity
 from cluster.machinery.meta import Object
 

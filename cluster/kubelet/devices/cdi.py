@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount
+from cluster.engine.interface.containers import ContainerSpec, Mount
 from cluster.machinery.meta import Object
 
 _NOT_DONE = {

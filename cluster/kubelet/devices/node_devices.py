@@ -10,6 +10,7 @@ from typing import Any
 
 from actors.seams import Seams
 from cluster.client import Client
+from cluster.engine.interface.containers import ContainerSpec
 from cluster.kubelet.cpus.manager import CpuManager
 from cluster.kubelet.devices import cdi, claims, health
 from cluster.kubelet.devices.claim_records import ClaimRecords
@@ -22,7 +23,6 @@ from cluster.kubelet.devices.resource_claims import ResourceClaims
 from cluster.kubelet.devices.slices import SliceRemoval
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.host.plugin_registry import PluginHandler
-from cluster.kubelet.runtimes.base import ContainerSpec
 from cluster.machinery import config_files
 from cluster.machinery.meta import Object
 

@@ -13,12 +13,12 @@ from typing import Protocol
 from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
+from cluster.engine.interface.containers import Runtime, Usage
 from cluster.kubelet.eviction import local_storage, measurements, ranking, ray_margin
 from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.pressure import Pressure
 from cluster.kubelet.eviction.ranking import Candidate
 from cluster.kubelet.eviction.thresholds import CONDITIONS, RESOURCES, SignalValue, Threshold
-from cluster.kubelet.runtimes.base import Runtime, Usage
 from cluster.machinery.meta import Object
 
 log = logging.getLogger(__name__)

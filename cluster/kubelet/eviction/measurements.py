@@ -6,15 +6,15 @@ import glob
 import os
 from collections.abc import Mapping
 
+from cluster.engine import records
+from cluster.engine.executors.bundle import ROOTFS
+from cluster.engine.interface.containers import Usage
 from cluster.kubelet.containers import container_config
 from cluster.kubelet.eviction import disk
 from cluster.kubelet.eviction.disk import DiskFootprint, of_folder
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.ranking import Candidate
 from cluster.kubelet.eviction.thresholds import SignalValue
-from cluster.kubelet.runtimes import root_copies
-from cluster.kubelet.runtimes.base import Usage
-from cluster.kubelet.runtimes.helpers.bundle import ROOTFS
 from cluster.kubelet.stats import node_usage
 from cluster.machinery.meta import Object
 
@@ -96,8 +96,8 @@ def _bundles(parent: str) -> DiskFootprint:
     changes = (
         of_folder(
             f"{bundle}/{ROOTFS}",
-            root_copies.copied_at_ns(bundle),
-            shared=root_copies.shared_inodes(bundle),
+            records.copied_at_ns(bundle),
+            shared=records.shared_inodes(bundle),
         )
         for bundle in map(os.path.dirname, roots)
     )

@@ -11,12 +11,12 @@ from collections.abc import Iterator
 
 from actors.errors import ActorError
 from actors.injection import Injection, Undo
+from cluster.engine.system import linux
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.faults import stopping, volume_io
 from cluster.kubelet.faults.helpers import io_rules
 from cluster.kubelet.faults.helpers.unsynced import SECTOR_BYTES
 from cluster.kubelet.faults.targets import TargetPod
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.volumes import sub_paths
 
 _NAMED_MAX = 5

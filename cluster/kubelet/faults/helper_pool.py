@@ -20,11 +20,11 @@ from dataclasses import dataclass
 from actors import state_files
 from actors.injection import Evidence
 from actors.tasks import Tasks, wait_for
+from cluster.engine.containers.launcher import IMPORT_ROOT
+from cluster.engine.executors import bundle
+from cluster.engine.executors.bundle import Json
 from cluster.kubelet.faults import helpers
 from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX
-from cluster.kubelet.runtimes.helpers import bundle
-from cluster.kubelet.runtimes.helpers.bundle import Json
-from cluster.kubelet.runtimes.launcher import IMPORT_ROOT
 
 log = logging.getLogger(__name__)
 

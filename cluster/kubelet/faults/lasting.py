@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from actors.errors import ActorError
 from actors.injection import Injection
 from actors.tasks import Tasks, end
+from cluster.engine.executors.bundle import Json
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.faults import helper_pool, targets
 from cluster.kubelet.faults.helper_pool import HelperPool, Rule
 from cluster.kubelet.faults.targets import TargetContainer, TargetPod
-from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.runtimes.helpers.bundle import Json
 
 _POLL_S = 0.05
 _MARGIN_S = 1.0

@@ -9,9 +9,9 @@ import sys
 
 from actors.errors import ActorError
 from actors.injection import Injection, Undo
-from cluster.kubelet.cgroups.limits import UNLIMITED, Limits
+from cluster.engine.cgroups.limits import UNLIMITED, Limits
+from cluster.engine.cgroups.tree import Tree
 from cluster.kubelet.cgroups.pods import ROOT
-from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.node import Node
 
 _TEST_GROUP = f"{ROOT}/fork-test"

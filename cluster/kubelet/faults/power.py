@@ -8,10 +8,11 @@ from collections.abc import Sequence
 
 from actors.errors import ActorError
 from actors.injection import SIDE_EFFECT, Injection, Undo
+from cluster.engine.containers import killing
 from cluster.kubelet.faults import disks, stopping, targets
 from cluster.kubelet.faults.targets import TargetPod
 from cluster.kubelet.node import Node
-from cluster.kubelet.runtimes import power_loss, reap
+from cluster.kubelet.runtimes import power_loss
 from cluster.kubelet.volumes import prepared
 from cluster.machinery import disk_faults
 
@@ -79,7 +80,7 @@ async def _freeze(node: Node, pods: Sequence[TargetPod], injection: Injection) -
             power_loss.mark(node.data_dir, pod.runner.uid)
         for pid in (pid for pids in processes for pid in pids):
             with contextlib.suppress(OSError):  # Another runtime's process may belong to root.
-                reap.stop_family(pid)
+                killing.stop_family(pid)
         for pod, pids in zip(pods, processes, strict=True):
             if injection.settings["connections"] == "Drop" and not _disconnect(pod, pids):
                 injection.warn(

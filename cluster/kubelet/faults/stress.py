@@ -8,10 +8,10 @@ import sys
 
 from actors.errors import ActorError
 from actors.injection import Injection
+from cluster.engine.executors.bundle import Json
 from cluster.kubelet.faults.lasting import Plan
 from cluster.kubelet.faults.settings import number
 from cluster.kubelet.faults.targets import TargetContainer
-from cluster.kubelet.runtimes.helpers.bundle import Json
 from cluster.machinery import quantity
 
 _PROCESSES_MAX = 1024

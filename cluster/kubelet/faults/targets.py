@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from actors.errors import ActorError, with_reason
-from cluster.kubelet.cgroups.tree import Tree
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import Container, HostProcesses, RuntimeFailure
+from cluster.engine.system import linux
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.pods.pod_runner import PodRunner
-from cluster.kubelet.runtimes.base import Container, HostProcesses, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.machinery import fault_reasons, meta
 from cluster.machinery.meta import Object
 

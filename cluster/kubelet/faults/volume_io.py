@@ -11,12 +11,12 @@ import threading
 
 from actors.errors import ActorError
 from actors.injection import Injection
+from cluster.engine.executors.bundle import Json
+from cluster.engine.system import paths
 from cluster.kubelet.faults.helpers import io_rules, open_files
 from cluster.kubelet.faults.lasting import Plan
 from cluster.kubelet.faults.settings import number
 from cluster.kubelet.faults.targets import TargetContainer
-from cluster.kubelet.runtimes.helpers import paths
-from cluster.kubelet.runtimes.helpers.bundle import Json
 from cluster.kubelet.volumes import prepared
 from cluster.machinery.meta import Object
 

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cluster.kubelet.cgroups import allowance
+from cluster.engine.cgroups import allowance
 from cluster.kubelet.stats import node_usage
 from cluster.machinery import quantity
 

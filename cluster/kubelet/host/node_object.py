@@ -9,11 +9,12 @@ import platform
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
-from cluster.kubelet.runtimes.images import Image
+from cluster.engine.interface.images import Image
+from cluster.engine.system.host import architecture
 from cluster.machinery import declared_features, ip_families, meta
 from cluster.machinery.extended_resources import is_extended
 from cluster.machinery.meta import Object
-from cluster.machinery.release import GIT_VERSION, GO_ARCHITECTURES
+from cluster.machinery.release import GIT_VERSION
 
 UNINITIALIZED = "node.cloudprovider.kubernetes.io/uninitialized"
 PROVIDED_IP = "alpha.kubernetes.io/provided-node-ip"
@@ -34,10 +35,6 @@ _UNDER_PRESSURE = {
 _IMAGES_MAX = 50
 _NAMES_MAX = 5
 """Upstream's limits, because Node objects are written often and widely read."""
-
-
-def architecture() -> str:
-    return GO_ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
 def labels(node_name: str, more: Mapping[str, str]) -> dict[str, str]:

@@ -1,12 +1,1 @@
-"""Manages a node's images: names, storage, registries, peers, unpacking and pull policies.
-
-This package turns an image name into a stack of directories on the host, or asks the container
-runtime to pull the image. `runtimes` then runs containers from the image.
-
-- A layer is unpacked once for each ID mapping. A file whose owner is not mapped belongs to root.
-- Layers are untrusted. Paths are resolved against a descriptor of the image's root, device files
-  are skipped, digests are checked, and headers, sizes, depths and link counts are limited.
-- The store is private, because it contains setuid programs.
-- Each user of an image holds a shared `flock`, so references cannot leak and no daemon is needed.
-- Knowing a digest grants no access: manifests and peers' blobs are reused only within a repository.
-"""
+"""Decides which images a node pulls, shares and removes, and with which credentials."""

@@ -9,12 +9,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from actors.seams import Clock
-from cluster.kubelet.images import credentials
-from cluster.kubelet.images.names import Reference, parse
-from cluster.kubelet.images.providers import CredentialProviders
-from cluster.kubelet.images.pull_records import PullRecords
-from cluster.kubelet.images.verification import Access, PullSecret, Source, Verification
-from cluster.kubelet.runtimes.images import (
+from cluster.engine.images.names import Reference, parse
+from cluster.engine.interface.images import (
     HOST_IMAGE,
     Credentials,
     Image,
@@ -22,6 +18,10 @@ from cluster.kubelet.runtimes.images import (
     PullFailed,
     Unreachable,
 )
+from cluster.kubelet.images import credentials
+from cluster.kubelet.images.providers import CredentialProviders
+from cluster.kubelet.images.pull_records import PullRecords
+from cluster.kubelet.images.verification import Access, PullSecret, Source, Verification
 from cluster.machinery.meta import Object
 
 Secrets = Callable[[], Awaitable[Sequence[Object]]]

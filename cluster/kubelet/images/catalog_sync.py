@@ -10,12 +10,12 @@ from actors import files
 from actors.seams import Clock
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError, Informer
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import catalog
-from cluster.kubelet.images.catalog import CONFIG_MAP, NAMESPACE
-from cluster.kubelet.images.roots import Roots
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes.images import PullFailed
+from cluster.engine.images import catalog
+from cluster.engine.images.catalog import CONFIG_MAP, NAMESPACE
+from cluster.engine.images.roots import Roots
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.images import PullFailed
+from cluster.engine.system.host import architecture
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 

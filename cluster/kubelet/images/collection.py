@@ -14,10 +14,10 @@ from dataclasses import dataclass
 
 from actors.seams import Clock
 from actors.tasks import Tasks
-from cluster.kubelet.images.local import LocalImages
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.roots import InUse
+from cluster.engine.interface.images import Image, ImageService
 from cluster.kubelet.images.pull_records import PullRecords
-from cluster.kubelet.images.roots import InUse
-from cluster.kubelet.runtimes.images import Image, ImageService
 
 log = logging.getLogger(__name__)
 

@@ -10,9 +10,9 @@ import hashlib
 import json
 from collections.abc import Iterable
 
-from cluster.kubelet.images.names import DEFAULT_REGISTRY, Reference
+from cluster.engine.images.names import DEFAULT_REGISTRY, Reference
+from cluster.engine.interface.images import Credentials
 from cluster.kubelet.images.verification import PullSecret
-from cluster.kubelet.runtimes.images import Credentials
 from cluster.machinery.meta import Object
 
 _KEYS = {

@@ -15,11 +15,11 @@ import re
 from collections.abc import AsyncIterator
 
 from cluster.client.reviews import identity
-from cluster.kubelet.images.documents import BadImage, Descriptor
-from cluster.kubelet.images.names import Reference, parse
+from cluster.engine.images.documents import BadImage, Descriptor
+from cluster.engine.images.names import Reference, parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.images.transfers import Transfers
 from cluster.kubelet.images.peers import PREFIX
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.images.transfers import Transfers
 from cluster.kubelet.serving.http_server import Request, Response, once
 
 USER = "system:images"

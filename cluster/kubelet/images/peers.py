@@ -6,15 +6,16 @@ import asyncio
 import json
 import logging
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from actors.seams import Seams
 from cluster.client import Client, ClientError
-from cluster.kubelet.images import http
-from cluster.kubelet.images.names import Reference
-from cluster.kubelet.images.registry import RepositoryClient
-from cluster.kubelet.images.settings import Endpoint
-from cluster.kubelet.images.transfers import Phase, Transfer
+from cluster.engine.images import http
+from cluster.engine.images.names import Reference
+from cluster.engine.images.registry import RepositoryClient
+from cluster.engine.images.settings import Endpoint
+from cluster.engine.images.sharing import Offer
+from cluster.engine.images.transfers import Phase, Transfer
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -28,21 +29,6 @@ _RESPONSE_S, _POLL_S = 5.0, 0.5
 _STALLED_S = 30.0
 """Stop waiting for a peer's download after this long without progress."""
 _RESPONSE_BYTES_MAX = 4 << 20
-
-
-@dataclass(frozen=True)
-class Offer:
-    """The blobs that a peer has of one repository, and its own transfer of the requested image."""
-
-    node: str
-    client: RepositoryClient
-    blobs: frozenset[str]
-    transfer: Transfer | None
-
-    def goes_before(self, node: str) -> bool:
-        """Whether `node` should wait for this peer. Of two that start together, one waits."""
-        phase = self.transfer.phase if self.transfer else None
-        return phase is Phase.DOWNLOADING or (phase is Phase.ASKING and self.node < node)
 
 
 async def ready_nodes(client: Client) -> list[Object]:

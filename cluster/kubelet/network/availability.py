@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import threading
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.netfilter.rtnetlink import Netlink
 
 _FORWARDING = "/proc/sys/net/ipv4/ip_forward"

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any
 
 from actors.seams.network import ProtocolFactory
-from cluster.kubelet.network import namespaces
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.sandboxes import namespaces
+from cluster.engine.system import linux
 
 _TIMEOUT_S = 5.0
 _LOOPBACK = ("127.0.0.1", "::1")

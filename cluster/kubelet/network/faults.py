@@ -20,11 +20,11 @@ from actors.errors import ActorError
 from actors.injection import Fault, Injection, Undo
 from actors.seams import Randomness
 from actors.settings import read
+from cluster.engine.sandboxes.pod_networks import gateways
 from cluster.kubelet.network import node_network
 from cluster.kubelet.network.http_faults import PodHttpFaults
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.packet_rules import PacketRule, PodLinksSettings
-from cluster.kubelet.network.pod_networks import gateways
 from cluster.kubelet.network.shaper import (
     DUPLICATED,
     MARK_MASK,

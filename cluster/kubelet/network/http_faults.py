@@ -12,7 +12,7 @@ from actors.errors import ActorError
 from actors.injection import Fault, Injection, Undo
 from actors.seams import Randomness
 from actors.tasks import Tasks, wait_for
-from cluster.kubelet.network import namespaces, pod_networks
+from cluster.engine.sandboxes import namespaces, pod_networks
 from cluster.kubelet.network.http_interceptor import Interceptor, table_content
 from cluster.kubelet.network.http_rules import HttpRule
 from cluster.netfilter import command, owned_table, tcp_sockets

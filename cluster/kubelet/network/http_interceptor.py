@@ -19,11 +19,11 @@ import h11
 
 from actors.seams import Randomness
 from actors.tasks import Tasks
-from cluster.kubelet.network import namespaces
+from cluster.engine.sandboxes import namespaces
+from cluster.engine.sandboxes.pod_networks import LINK
+from cluster.engine.system import linux
 from cluster.kubelet.network.http_relay import Relay, Side
 from cluster.kubelet.network.http_rules import HttpRule
-from cluster.kubelet.network.pod_networks import LINK
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.netfilter import tcp_sockets
 from cluster.netfilter.owned_table import OwnedTable
 from cluster.netfilter.tcp_sockets import Connection

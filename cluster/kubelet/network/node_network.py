@@ -16,8 +16,8 @@ from importlib import import_module
 from itertools import product
 
 from actors import state_files
+from cluster.engine.sandboxes.pod_networks import gateways
 from cluster.kubelet.network import firewall, overlay
-from cluster.kubelet.network.pod_networks import gateways
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4
 from cluster.netfilter import (

@@ -18,7 +18,7 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, Informer
-from cluster.kubelet.network.pod_networks import PREFIX, gateway, gateways
+from cluster.engine.sandboxes.pod_networks import PREFIX, gateway, gateways
 from cluster.machinery import ip_families
 from cluster.netfilter import interfaces
 from cluster.netfilter.rtnetlink import Netlink, Route

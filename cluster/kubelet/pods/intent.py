@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from cluster.kubelet.runtimes.base import Container
+from cluster.engine.interface.containers import Container
 
 IMMEDIATELY = 0.0
 """The deadline of a kill without a grace period: SIGKILL, with no hook and no SIGTERM."""

@@ -6,11 +6,11 @@ import asyncio
 import os
 from collections.abc import Callable, Iterable, Mapping
 
+from cluster.engine.interface.containers import Mount
 from cluster.kubelet.containers.termination import TerminationMessages
 from cluster.kubelet.images.manager import pull_secrets
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods.tokens import TOKENS
-from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.volumes import payload, uses
 from cluster.kubelet.volumes.manager import NotMounted
 from cluster.kubelet.volumes.plugin import AttachLimitExceeded, retry_after_s

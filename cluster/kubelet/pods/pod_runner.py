@@ -16,6 +16,8 @@ from actors.backoff import exponential_s
 from actors.tasks import Tasks
 from cluster.client import ClientError
 from cluster.client.pods import remove_now
+from cluster.engine import records
+from cluster.engine.interface.containers import Container, RuntimeFailure, SandboxFailure
 from cluster.kubelet.allocation import pod_reservation, resizing
 from cluster.kubelet.allocation.pod_reservation import PodReservation
 from cluster.kubelet.allocation.resizer import Resizer
@@ -38,8 +40,7 @@ from cluster.kubelet.pods.pod_worker import Decision, Kill, ObservedPod, Start, 
 from cluster.kubelet.pods.sandbox import AddressesExhausted
 from cluster.kubelet.probing.handlers import Target
 from cluster.kubelet.probing.prober import ContainerProber
-from cluster.kubelet.runtimes import power_loss, records
-from cluster.kubelet.runtimes.base import Container, RuntimeFailure, SandboxFailure
+from cluster.kubelet.runtimes import power_loss
 from cluster.kubelet.stats.probe_results import ProbeResults
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

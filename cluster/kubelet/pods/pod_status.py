@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.allocation import resizing, resource_status
 from cluster.kubelet.pods.intent import KillReason
 from cluster.kubelet.pods.pod_worker import (
@@ -24,7 +25,6 @@ from cluster.kubelet.pods.pod_worker import (
     is_terminal,
     may_restart_all,
 )
-from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 
 IMAGE_IDS = {"process": "host://rootfs", "simulated": "simulated://image"}

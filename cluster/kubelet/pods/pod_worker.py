@@ -11,11 +11,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.allocation.resizing import AllocatedResources
 from cluster.kubelet.containers import backoff
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods.intent import IMMEDIATELY, KillReason, PodIntent, deadline_after
-from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 
 Object = dict[str, Any]

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.pods import pod_status, pod_worker
 from cluster.kubelet.pods.intent import IMMEDIATELY, KillReason, PodIntent
 from cluster.kubelet.pods.pod_worker import Health, ObservedPod
-from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 

@@ -7,8 +7,8 @@ import os
 from collections.abc import Sequence
 
 from actors import state_files
+from cluster.engine.interface.containers import Mount, SandboxFailure
 from cluster.kubelet.pods import user_ranges
-from cluster.kubelet.runtimes.base import Mount, SandboxFailure
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster.kubelet.runtimes.helpers.sysctl import SWAPPED
+from cluster.engine.system.sysctl import SWAPPED
 from cluster.machinery.meta import Object
 from cluster.machinery.podsecurity.baseline import SYSCTLS
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 
 from actors import state_files
-from cluster.kubelet.runtimes import records
+from cluster.engine import records
 
 LENGTH = 65_536
 _PODS_MAX = 250

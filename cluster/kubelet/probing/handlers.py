@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from actors.seams import Seams
+from cluster.engine.interface.containers import Runtime
 from cluster.kubelet.containers.environment import expand
 from cluster.kubelet.probing import grpc_probe, http_probe
-from cluster.kubelet.runtimes.base import Runtime
 from cluster.machinery.ip_families import host_port
 from cluster.machinery.meta import Object
 from cluster.translation.node_network import real_address

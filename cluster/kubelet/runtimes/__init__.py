@@ -1,7 +1,6 @@
-"""Container runtimes, which run a container from its spec.
+"""Selects a node's container runtime: `cluster.engine`, or a daemon through `cri` or `docker`.
 
-Each runtime implements the interface in `base`. `helpers` holds the small programs that run outside
-the kubelet's process. Nothing here knows about the API server, restart policies or probes.
+All three implement `cluster.engine.interface`.
 
 With containerd, CRI-O and Docker, the daemon holds the state. Labels name the node's directory, so
 nodes can share a daemon, and containers are found after a lost response or by `raykube down`, which

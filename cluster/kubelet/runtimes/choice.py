@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from actors.seams import Seams
-from cluster.kubelet.cgroups import detection
-from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.runtimes.base import Runtime
+from cluster.engine.cgroups import detection
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import Runtime
 
 KINDS = ("process", "cri", "docker")
 LABEL = "raykube.dev/runtime"
@@ -47,12 +47,12 @@ def make(config: Mapping[str, Any], data_dir: str, seams: Seams, groups: Tree | 
         raise ValueError(f"unknown pod network {network!r}: the runtime {kind} has {there}")
     logs = {key: config[key] for key in ("log_size_bytes_max", "log_files_max")}
     if kind == "process":
-        from cluster.kubelet.images import local
+        from cluster.engine.runtime import ProcessRuntime
+        from cluster.engine.sandboxes.pod_networks import PodNetworks, gateways
+        from cluster.kubelet.images import node_store
         from cluster.kubelet.network import node_network
-        from cluster.kubelet.network.pod_networks import PodNetworks, gateways
-        from cluster.kubelet.runtimes.process import ProcessRuntime
 
-        images = local.from_config(config, data_dir, seams.on_host())
+        images = node_store.from_config(config, data_dir, seams.on_host())
         networks = None
         if network == "own":
             ways_out = gateways(config["pod_cidr"])

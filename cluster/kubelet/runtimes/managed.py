@@ -9,9 +9,9 @@ from pathlib import Path
 
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.runtimes.base import Container, RuntimeFailure
-from cluster.kubelet.runtimes.images import Image, ImageService, PullFailed
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import Container, RuntimeFailure
+from cluster.engine.interface.images import Image, ImageService, PullFailed
 
 
 class ManagedRuntime:

@@ -16,9 +16,8 @@ from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 
 from actors import state_files
-from cluster.kubelet.network import pod_networks
-from cluster.kubelet.runtimes import pod_directories
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.sandboxes import pod_directories, pod_networks
+from cluster.engine.system import linux
 from cluster.netfilter.rtnetlink import Netlink
 
 NODE_CUT_S = 60.0

@@ -13,11 +13,11 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client.pages import health_pages
 from cluster.client.reviews import Unauthenticated
+from cluster.engine.interface.containers import Container
+from cluster.engine.interface.interactive import Interactive
 from cluster.http.listener import HttpListener
 from cluster.kubelet.containers import logs
 from cluster.kubelet.pods import pod_status, pod_worker
-from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.runtimes.interactive import Interactive
 from cluster.kubelet.serving import log_files, log_query
 from cluster.kubelet.serving.http_server import HandlerAdapter, Request, Response, Upgrade, once
 from cluster.kubelet.stats.pages import Page

@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from actors.backoff import exponential_s
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import recovery
 from cluster.kubelet.pods.pod_worker import ObservedPod
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.lifecycle import RUNTIME, PodLifecycle
 from cluster.machinery import meta
 from cluster.machinery.meta import Object

@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
 from actors.seams import Clock
+from cluster.engine.interface.containers import Container, ExecResult, RuntimeFailure
+from cluster.engine.interface.interactive import Input, Output, StreamOptions
 from cluster.kubelet.containers.logs import LogOptions
-from cluster.kubelet.runtimes.base import Container, ExecResult, RuntimeFailure
-from cluster.kubelet.runtimes.interactive import Input, Output, StreamOptions
 from cluster.kubelet.simulated import log_entries
 from cluster.kubelet.simulated.behaviour import Behaviour, CommandResult
 from cluster.kubelet.simulated.pods import Pods

@@ -12,11 +12,11 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import pod_status, pod_worker
 from cluster.kubelet.pods.intent import ForcedTermination, PodIntent
 from cluster.kubelet.pods.pod_worker import Finished, Health, Kill, ObservedPod, Start, StartFailure
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.behaviour import Behaviour, Exit, StartError
 from cluster.machinery import meta
 from cluster.machinery.meta import Object

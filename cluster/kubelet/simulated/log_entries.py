@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 
 from actors.seams import Clock
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers.logs import LogOptions, text_of
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.behaviour import Logs
 from cluster.machinery import meta
 

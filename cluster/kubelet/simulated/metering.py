@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from actors import prometheus
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.pods import pod_worker
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.usage import Usage
 from cluster.machinery import quantity
 from cluster.machinery.meta import Object

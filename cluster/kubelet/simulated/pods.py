@@ -11,10 +11,10 @@ from cluster.client import Client, EventRecorder, Informer, WorkQueue
 from cluster.client.pods import is_gone, patch_status, remove_now
 from cluster.client.sharing import share
 from cluster.client.workers import Workers
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.pods import admission, pod_status, pod_worker
 from cluster.kubelet.pods.admission import Refusal
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated import adoption
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.behaviour import Behaviour, Rule, StartError

@@ -7,8 +7,8 @@ from functools import partial
 
 from actors import prometheus
 from actors.seams import Seams
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers import logs
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.serving.server import KubeletServer, May
 from cluster.kubelet.simulated import log_entries, metering
 from cluster.kubelet.simulated.commands import SimulatedCommands

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
 
-from cluster.kubelet.runtimes.process_usage import descendants
+from cluster.engine.containers.process_usage import descendants
 
 SECTOR_BYTES = 512
 DiskIo = Mapping[str, Mapping[str, int]]

@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from cluster.kubelet.cgroups import allowance
+from cluster.engine.cgroups import allowance
 from cluster.kubelet.stats import pressure
 from cluster.kubelet.stats.pressure import Pressures
 

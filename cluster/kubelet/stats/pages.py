@@ -10,10 +10,10 @@ from dataclasses import replace
 
 from actors import failures, prometheus
 from actors.seams import Seams
+from cluster.engine.interface.containers import HostProcesses, NetworkedRuntime, Runtime
+from cluster.engine.sandboxes.pod_networks import LINK, PREFIX, link_name
 from cluster.http import component_metrics
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.network.pod_networks import LINK, PREFIX, link_name
-from cluster.kubelet.runtimes.base import HostProcesses, NetworkedRuntime, Runtime
 from cluster.kubelet.stats import disk_io, exposition, node_usage, pressure, summary
 from cluster.kubelet.stats.disk_io import DiskIo
 from cluster.kubelet.stats.node_usage import Interface

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cluster.kubelet.runtimes.base import Container, Usage
+from cluster.engine.interface.containers import Container, Usage
 from cluster.kubelet.stats.node_usage import Interface, NodeUsage
 from cluster.kubelet.stats.pressure import Pressures
 from cluster.machinery.meta import Object

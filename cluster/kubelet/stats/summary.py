@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from cluster.kubelet.runtimes.base import Usage
+from cluster.engine.interface.containers import Usage
 from cluster.kubelet.stats.node_usage import Interface, NodeUsage
 from cluster.kubelet.stats.pressure import Pressures, Stall
 from cluster.kubelet.stats.snapshot import ContainerUsage, PodUsage, Snapshot, VolumeUsage

@@ -2,7 +2,7 @@
 
 This package implements the remote command protocols (SPDY v1 to v4, WebSocket v4, v5 and their
 base64 variants) and the port-forward protocols. Framing is in `cluster.streaming`, and
-`runtimes.interactive` runs the commands.
+`engine.interface.interactive` runs the commands.
 
 - Go clients ignore SPDY's windows, so TCP backpressure bounds memory instead, at 256 KiB per link.
 - Only a write reveals a dead peer with a full buffer, so the kubelet pings every 10 s.

@@ -9,8 +9,8 @@ from typing import Any
 
 from actors.seams.clock import Clock
 from actors.tasks import alongside
-from cluster.kubelet.runtimes.base import RuntimeFailure
-from cluster.kubelet.runtimes.interactive import Output, Running
+from cluster.engine.interface.containers import RuntimeFailure
+from cluster.engine.interface.interactive import Output, Running
 from cluster.kubelet.streams import statuses
 from cluster.kubelet.streams.client import ClientLeft, CommandClient
 

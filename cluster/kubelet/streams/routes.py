@@ -9,9 +9,9 @@ from typing import Any, Protocol
 
 from actors.seams import Seams
 from actors.tasks import alongside
+from cluster.engine.interface.containers import Container, NetworkedRuntime
+from cluster.engine.interface.interactive import Interactive, Running, StreamOptions
 from cluster.kubelet.network import dialing
-from cluster.kubelet.runtimes.base import Container, NetworkedRuntime
-from cluster.kubelet.runtimes.interactive import Interactive, Running, StreamOptions
 from cluster.kubelet.serving.http_server import Request, Response, Upgrade, once
 from cluster.kubelet.streams import port_forward, remote_command, spdy_client, websocket_client
 from cluster.kubelet.streams import websocket_forward as legacy

@@ -6,7 +6,7 @@ import asyncio
 import json
 
 from actors.tasks import Tasks, alongside
-from cluster.kubelet.runtimes.interactive import StreamOptions
+from cluster.engine.interface.interactive import StreamOptions
 from cluster.kubelet.streams.client import ClientLeft, Size, parse_size
 from cluster.kubelet.streams.statuses import Status
 from cluster.streaming.link import Link

@@ -1,5 +1,5 @@
 """Sets up, updates and removes the volumes of pods.
 
-`payload` computes the contents of projected volumes. `runtimes.helpers` mounts the volumes inside
+`payload` computes the contents of projected volumes. `cluster.engine` mounts the volumes inside
 containers.
 """

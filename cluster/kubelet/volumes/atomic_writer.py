@@ -13,7 +13,7 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cluster.kubelet.volumes import directories
+from cluster.engine.system import directories
 
 _DATA = "..data"
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from actors import state_files
 from actors.state_files import DamagedFile
+from cluster.engine import records
 from cluster.kubelet.containers.environment import ConfigError
-from cluster.kubelet.runtimes import records
 from cluster.kubelet.volumes import mounting
 from cluster.machinery import local_volumes
 

@@ -12,9 +12,9 @@ from typing import Protocol, runtime_checkable
 
 from actors import prometheus
 from cluster.client import Client
+from cluster.engine import records
+from cluster.engine.interface.containers import Mount
 from cluster.kubelet.containers.environment import ConfigError, expand
-from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.stats.snapshot import VolumeUsage
 from cluster.kubelet.volumes import (
     claims,

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
 
 from actors import state_files
-from cluster.kubelet.runtimes import host_mounts
-from cluster.kubelet.runtimes.helpers import capabilities, linux
+from cluster.engine.system import capabilities, host_mounts, linux
+from cluster.engine.system.host import find_program
 
 _TIMEOUT_S = 120.0
 _CAP_SYS_RESOURCE = 24
@@ -56,7 +55,7 @@ def tmpfs(target: str, size_bytes: int | None) -> None:
 
 def run(*command: str, good: Sequence[int] = (0,)) -> str:
     """Run a program and return its output. Raises OSError if its exit code is not in `good`."""
-    program = find(command[0])
+    program = find_program(command[0])
     if program is None:
         raise OSError(errno.ENOENT, f"{command[0]} is not installed on this node")
     try:
@@ -76,17 +75,11 @@ def run(*command: str, good: Sequence[int] = (0,)) -> str:
     return done.stdout.strip()
 
 
-def find(program: str) -> str | None:
-    """Find a program on the PATH or in the sbin directories."""
-    path = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
-    return shutil.which(program, path=path)
-
-
 def can_loop() -> bool:
     """Whether this host can use files as block devices and file systems."""
     programs = ("losetup", "mkfs.ext4", "e2fsck", "resize2fs", "mount")
     may = os.geteuid() == 0 and os.access("/dev/loop-control", os.R_OK | os.W_OK)
-    return may and all(map(find, programs))
+    return may and all(map(find_program, programs))
 
 
 def loop_devices(image: str) -> Sequence[str]:

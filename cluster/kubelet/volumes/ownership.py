@@ -9,8 +9,8 @@ from __future__ import annotations
 import os
 import stat
 
+from cluster.engine.system import id_maps
 from cluster.kubelet.pods import pod_worker
-from cluster.kubelet.runtimes.helpers import id_maps
 from cluster.machinery.meta import Object
 
 _FOLDER_BITS = stat.S_ISGID | 0o770

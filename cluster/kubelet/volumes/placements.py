@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from actors import state_files
-from cluster.kubelet.runtimes import records
+from cluster.engine import records
 from cluster.kubelet.volumes.plugin import MountedVolume
 
 _READY = "ready"

@@ -18,9 +18,9 @@ from collections import Counter
 from collections.abc import Sequence
 
 from actors.injection import Evidence
+from cluster.engine.system.host import kernel_version
 from cluster.kubelet.faults import helper_pool
 from cluster.kubelet.faults.helpers import volume_control
-from cluster.kubelet.runtimes import isolation
 from cluster.kubelet.volumes import mounting
 from cluster.machinery import disk_faults
 from cluster.machinery.meta import Object
@@ -47,7 +47,7 @@ def missing_requirement() -> str:
         return f"the Python package mfusepy: {remedy}"
     if not ctypes.util.find_library("fuse3"):
         return "libfuse 3: install it (Debian: libfuse3-3)"
-    if isolation.kernel_version() < (5, 12):
+    if kernel_version() < (5, 12):
         return "Linux 5.12 or later: upgrade the kernel"
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))

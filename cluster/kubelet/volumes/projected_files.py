@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cluster.kubelet.runtimes.helpers import id_maps
+from cluster.engine.system import id_maps
 from cluster.kubelet.volumes import atomic_writer, mounting, ownership, payload
 from cluster.machinery.meta import Object
 

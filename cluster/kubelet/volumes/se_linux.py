@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from cluster.kubelet.runtimes import host_mounts
+from cluster.engine.system import host_mounts
 from cluster.kubelet.volumes.plugin import MountedVolume
 
 _SHARED = ("kubernetes.io/host-path", "kubernetes.io/image", "kubernetes.io/nfs")

@@ -13,7 +13,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.lab.harness.host_profiles import (
     EXTERNAL,
     EXTERNAL_NAMES,

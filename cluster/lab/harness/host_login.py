@@ -9,8 +9,7 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from cluster.kubelet.runtimes import libseccomp
-from cluster.kubelet.runtimes.helpers import linux, seccomp
+from cluster.engine.system import libseccomp, linux, seccomp
 from cluster.lab.harness.host_profiles import PROFILES, USER_ID, Profile
 
 _ALLOW, _DENY = 0x7FFF0000, 0x00050000 | errno.EPERM

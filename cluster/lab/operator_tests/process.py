@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 
 LAST_LINES = 15
 OUTPUT_BYTES_MAX = 1 << 20

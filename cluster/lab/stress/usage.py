@@ -12,7 +12,7 @@ from actors import discovery
 from actors.tasks import wait_for
 from cluster.apiserver.metrics import USER_REQUESTS
 from cluster.client import Client, ClientError
-from cluster.kubelet.runtimes import process_usage
+from cluster.engine.containers import process_usage
 from cluster.lab.operator_tests.process import OperatorProcess
 from cluster.lab.stress.health_monitor import HealthMonitor
 from cluster.lab.stress.latencies import OPERATOR

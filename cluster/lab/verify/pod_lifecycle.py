@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Sequence
 
-from cluster.kubelet.runtimes.base import Container
+from cluster.engine.interface.containers import Container
 from cluster.machinery.meta import Object
 
 _OVERTIME_S = 2.0

@@ -17,7 +17,7 @@ def on_this_host(cluster: ClusterSpec) -> Iterator[str]:
 
         yield from LocalStore(str(markers.parent)).lost()
     if Path(cluster.path("images")).exists():
-        from cluster.kubelet.images.store import ImageStore
+        from cluster.engine.images.store import ImageStore
 
         try:
             yield from ImageStore(cluster.path("images")).lost().values()

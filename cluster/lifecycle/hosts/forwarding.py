@@ -119,7 +119,7 @@ def run(
     folder: str, words: Sequence[str], inputs: Mapping[str, bytes], program: str
 ) -> Iterator[Message]:
     """Run a forwarded command in a subprocess, which is terminated if this Ray worker dies."""
-    from cluster.kubelet.runtimes.helpers import linux
+    from cluster.engine.system import linux
 
     own = {"RAYKUBE_HOME": str(Path(folder).parent), "RAYKUBE_NAME": Path(folder).name}
     inherited = {name: value for name, value in os.environ.items() if name not in _OF_WORKERS}

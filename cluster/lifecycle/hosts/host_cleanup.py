@@ -15,6 +15,7 @@ from typing import Any
 from actors import replica
 from actors.process_metrics import open_files
 from cluster.compose import HOME, copies
+from cluster.engine.containers import killing
 from cluster.kubelet.runtimes import reap
 from cluster.lifecycle.directory import clusters
 from cluster.rootless import namespaces, node
@@ -51,7 +52,7 @@ def halt_pods(folder: str, nodes: Iterable[str]) -> None:
     shared = [each for each in data_dirs if each not in apart]
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda data_dir: _end(data_dir, reap.halt, GRACE_S), apart))
-    reap.terminate(shared, GRACE_S)
+    killing.terminate(shared, GRACE_S)
     for data_dir in shared:
         _end(data_dir, reap.halt, 0)
 

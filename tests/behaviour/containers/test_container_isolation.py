@@ -19,16 +19,16 @@ from typing import Any
 import pytest
 from patience import comes_true, seconds
 
-from cluster.kubelet.cgroups import detection
-from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.base import (
+from cluster.engine import records
+from cluster.engine.cgroups import detection
+from cluster.engine.interface.containers import (
     ContainerSpec,
     Mount,
     PodSandbox,
     RuntimeFailure,
     SandboxFailure,
 )
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.runtime import ProcessRuntime
 from cluster.kubelet.runtimes.reap import power_off, reap
 
 pytestmark = pytest.mark.needs("mounts")

@@ -15,8 +15,8 @@ from containerd import IMAGE, Containerd
 from patience import seconds
 
 from actors.seams import system_seams
+from cluster.engine.interface.containers import ContainerSpec, PodSandbox
 from cluster.kubelet.network import availability
-from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox
 from cluster.kubelet.runtimes.cri.runtime import CriRuntime
 from cluster.kubelet.runtimes.reap import reap
 

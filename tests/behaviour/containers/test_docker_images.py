@@ -14,10 +14,10 @@ from dockerd import Dockerd
 from registries import DockerRegistry, docker_registry
 
 from actors.seams import system_seams
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
+from cluster.engine.images import packing
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 from cluster.kubelet.images.collection import Disk, ImageCollector, Thresholds
-from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.docker.runtime import DockerRuntime
 
 pytestmark = pytest.mark.needs("docker", "docker-registry")

@@ -15,7 +15,7 @@ import other_user
 import pytest
 from patience import seconds
 
-from cluster.kubelet.runtimes import records
+from cluster.engine import records
 
 pytestmark = pytest.mark.needs("mounts", "runc", "busybox")
 USER, SUBORDINATE_IDS = 54321, 7_000_000

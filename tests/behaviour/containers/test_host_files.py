@@ -21,9 +21,9 @@ from typing import Any
 import patience
 import pytest
 
-from cluster.kubelet.runtimes import host_system
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount, PodSandbox
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.bundles import host_system
+from cluster.engine.interface.containers import ContainerSpec, Mount, PodSandbox
+from cluster.engine.runtime import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 
 pytestmark = pytest.mark.needs("mounts", "user-namespaces")

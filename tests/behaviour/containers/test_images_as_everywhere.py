@@ -16,9 +16,9 @@ from node_cluster import Cluster
 from patience import eventually
 from registries import docker_registry
 
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 
 PAGE = "the first page"
 AWAY = "127.0.0.1:9"

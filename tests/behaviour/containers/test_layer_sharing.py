@@ -12,10 +12,10 @@ import image_archives
 import pytest
 from unprivileged_runtime import Node, equal, run
 
-from cluster.kubelet.images import documents
-from cluster.kubelet.images.documents import Descriptor
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import documents
+from cluster.engine.images.documents import Descriptor
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
 
 pytestmark = pytest.mark.needs("other-user", "busybox")
 

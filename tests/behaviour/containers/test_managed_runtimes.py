@@ -27,12 +27,11 @@ from registries import PASSWORD, USER, docker_registry
 
 import capabilities
 from actors.seams import system_seams
-from cluster.kubelet.cgroups import detection
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.cgroups import detection
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.containers import (
     Container,
     ContainerSpec,
     Mount,
@@ -42,13 +41,14 @@ from cluster.kubelet.runtimes.base import (
     SandboxFailure,
     Seccomp,
 )
+from cluster.engine.interface.images import Credentials, PullFailed
+from cluster.engine.interface.interactive import StreamOptions
+from cluster.engine.system import linux
+from cluster.engine.system.host import architecture
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
 from cluster.kubelet.runtimes.cri.client import CriClient
 from cluster.kubelet.runtimes.cri.runtime import CriRuntime
 from cluster.kubelet.runtimes.docker.runtime import DockerRuntime
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.images import Credentials, PullFailed
-from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.reap import power_off, reap
 
 Manager = Containerd | Crio | Dockerd

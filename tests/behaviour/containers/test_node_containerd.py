@@ -18,10 +18,10 @@ from node_cluster import pod as any_pod
 from patience import eventually, output_with, seconds, timeout
 from registries import PASSWORD, USER, docker_registry
 
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 
 pytestmark = pytest.mark.needs("kubectl", "cri")
 

@@ -15,10 +15,10 @@ from node_cluster import Cluster, pod
 from patience import eventually, output_with, timeout
 from registries import PASSWORD, USER, DockerRegistry, docker_registry
 
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 
 pytestmark = pytest.mark.needs("kubectl", "mounts", "docker-registry", "busybox")
 

@@ -15,10 +15,11 @@ from node_cluster import Cluster, pod
 from patience import eventually, timeout
 from registries import PASSWORD, USER, OwnRegistry, digest, own_registry
 
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import documents, manager, packing
-from cluster.kubelet.images.roots import Roots
-from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.engine.images import documents, packing
+from cluster.engine.images.roots import Roots
+from cluster.engine.images.store import ImageStore, StoredImage
+from cluster.engine.system.host import architecture
+from cluster.kubelet.images import manager
 
 pytestmark = pytest.mark.needs("kubectl", "containers", "busybox")
 

@@ -16,10 +16,10 @@ import pytest
 from unprivileged_runtime import HOST_ADDRESS, Node, equal, run
 
 from actors import state_files
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes.base import Mount, PodSandbox
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.containers import Mount, PodSandbox
 from cluster.translation.addresses import NodeMap
 from cluster.translation.pod import MAP_FILE
 

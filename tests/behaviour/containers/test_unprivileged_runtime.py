@@ -13,14 +13,14 @@ import server_images
 from patience import comes_true
 from unprivileged_runtime import Node, equal, run
 
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.containers import Mount, RuntimeFailure, Seccomp
+from cluster.engine.interface.interactive import StreamOptions
+from cluster.engine.system import landlock
+from cluster.engine.system.host import architecture
 from cluster.kubelet.eviction import measurements
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes.base import Mount, RuntimeFailure, Seccomp
-from cluster.kubelet.runtimes.helpers import landlock
-from cluster.kubelet.runtimes.interactive import StreamOptions
 
 BUSYBOX = "/bin/busybox"
 IMAGE = "busybox:1"

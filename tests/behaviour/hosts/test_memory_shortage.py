@@ -15,8 +15,8 @@ from profile_hosts import login, profile_hosts
 from ray_machines import Machine, status
 
 from actors.hosts import ray_memory
-from cluster.kubelet.cgroups import detection
-from cluster.kubelet.cgroups.limits import Limits
+from cluster.engine.cgroups import detection
+from cluster.engine.cgroups.limits import Limits
 
 pytestmark = [
     pytest.mark.cluster,

@@ -20,8 +20,8 @@ from patience import eventually, seconds
 from stateful_cluster import SMALL, StatefulCluster, temporary
 
 from cluster.cli.errors import FAILED, NOT_READY
+from cluster.engine.cgroups import detection
 from cluster.handle.cluster import Cluster
-from cluster.kubelet.cgroups import detection
 
 pytestmark = [
     pytest.mark.cluster,

@@ -25,10 +25,11 @@ from patience import seconds
 from actors.injection import Evidence, Fault, Injection
 from actors.injection.inject import HEAL, inject
 from actors.seams import system_seams
-from cluster.kubelet.network import availability, namespaces, node_network
+from cluster.engine.sandboxes import namespaces
+from cluster.engine.sandboxes.pod_networks import PodNetworks, gateway, gateways, release_all
+from cluster.engine.system import linux
+from cluster.kubelet.network import availability, node_network
 from cluster.kubelet.network.node_network import NodeNetwork
-from cluster.kubelet.network.pod_networks import PodNetworks, gateway, gateways, release_all
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.machinery import ip_families, meta
 from cluster.machinery.ip_families import IPV4, IPV6
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route

@@ -16,7 +16,7 @@ mount -t tmpfs tun /dev/net && mknod -m 666 /dev/net/tun c 10 200 && exec "$@"
 """
 SCENARIO = """
 import encodings.idna, json, os, socket, subprocess, sys
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.rootless import outbound
 
 os.setgid(1000), os.setuid(1000), linux.prctl(linux.PR_SET_DUMPABLE, 1)

@@ -12,7 +12,7 @@ from lab import MACHINE, OUTSIDE, Services, bound, endpoints, service, udp_clien
 from patience import eventually, seconds
 
 from capabilities import NOT_APPLICABLE
-from cluster.kubelet.network.pod_networks import gateway
+from cluster.engine.sandboxes.pod_networks import gateway
 from cluster.netfilter import command
 
 SERVICE, NODE_PORT = "10.17.0.5", 30080

@@ -13,7 +13,7 @@ from patience import eventually, timeout
 from suite.rows import real
 from suite.runtimes import Node
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 
 Object = dict[str, Any]
 

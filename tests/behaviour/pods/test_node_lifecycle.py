@@ -13,7 +13,7 @@ from node_cluster import Cluster, pod
 from patience import eventually, timeout
 
 from capabilities import fixture_needs
-from cluster.kubelet.cgroups import detection
+from cluster.engine.cgroups import detection
 
 pytestmark = pytest.mark.needs("kubectl")
 

@@ -18,10 +18,10 @@ from node_cluster import Cluster, pod, web_service
 from patience import eventually, seconds, timeout
 
 from capabilities import fixture_needs
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 from cluster.proxy import modes
 
 pytestmark = pytest.mark.needs("kubectl", "pod-networks")

@@ -16,8 +16,8 @@ import gvisor
 import image_archives
 from patience import Limit, seconds
 
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.host_mounts import mounts
+from cluster.engine.system import linux
+from cluster.engine.system.host_mounts import mounts
 
 IMAGE, PAUSE = "raykube.test/busybox:1", "raykube.test/pause:1"
 ANY = "docker.io/library/any:latest"

@@ -19,9 +19,9 @@ from containerd import IMAGE, PAUSE, remove_directory
 from patience import eventually, seconds
 from registries import DockerRegistry, docker_registry
 
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images import packing
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 from cluster.kubelet.runtimes.cri.client import CriClient
 from cluster.kubelet.runtimes.cri.images import CriImages
 

@@ -16,8 +16,8 @@ import image_archives
 from containerd import ANY, IMAGE, PAUSE, shims
 from patience import Limit, seconds
 
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.host_mounts import mounts
+from cluster.engine.system import linux
+from cluster.engine.system.host_mounts import mounts
 
 DOCKERD = shutil.which("dockerd", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
 

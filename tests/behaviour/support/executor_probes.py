@@ -16,13 +16,12 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from cluster.kubelet.cgroups import detection
-from cluster.kubelet.images import packing, settings
-from cluster.kubelet.images.local import LocalImages
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.network.pod_networks import PodNetworks
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.cgroups import detection
+from cluster.engine.images import packing, settings
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.containers import (
     ContainerSpec,
     Mount,
     PodSandbox,
@@ -30,8 +29,9 @@ from cluster.kubelet.runtimes.base import (
     RuntimeFailure,
     Seccomp,
 )
-from cluster.kubelet.runtimes.interactive import StreamOptions
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.interface.interactive import StreamOptions
+from cluster.engine.runtime import ProcessRuntime
+from cluster.engine.sandboxes.pod_networks import PodNetworks
 from cluster.kubelet.runtimes.reap import reap
 
 BUSYBOX = "/bin/busybox"

@@ -11,10 +11,10 @@ from pathlib import Path
 import image_archives
 import registries
 
+from cluster.engine.images import packing
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
 from cluster.handle.cluster import Cluster
-from cluster.kubelet.host.node_object import architecture
-from cluster.kubelet.images import packing
-from cluster.kubelet.images.store import ImageStore
 from cluster.machinery import local_volumes
 
 SHARED = f"""

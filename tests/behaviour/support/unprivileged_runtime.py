@@ -29,12 +29,12 @@ from typing import Any
 import other_user
 from patience import comes_true, seconds
 
-from cluster.kubelet.images import settings
-from cluster.kubelet.images.local import LocalImages
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes.base import Container, ContainerSpec
-from cluster.kubelet.runtimes.helpers import capabilities, linux, mapped_users, seccomp
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.images import settings
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.containers import Container, ContainerSpec
+from cluster.engine.runtime import ProcessRuntime
+from cluster.engine.system import capabilities, linux, mapped_users, seccomp
 from cluster.kubelet.runtimes.reap import reap
 
 USER = 1000

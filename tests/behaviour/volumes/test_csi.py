@@ -18,8 +18,8 @@ from node_cluster import IDLE
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
+from cluster.engine.system import host_mounts
 from cluster.kubelet import kubelet
-from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.volumes.volume_loop import VolumeLoop
 
 pytestmark = pytest.mark.needs("kubectl", "mounts")

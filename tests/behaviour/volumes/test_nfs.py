@@ -11,7 +11,7 @@ import pytest
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
-from cluster.kubelet.runtimes import host_mounts
+from cluster.engine.system import host_mounts
 
 pytestmark = pytest.mark.needs("kubectl", "nfs")
 

@@ -12,7 +12,7 @@ from node_cluster import IDLE
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
-from cluster.kubelet.runtimes import host_mounts
+from cluster.engine.system import host_mounts
 from cluster.kubelet.volumes import mounting
 
 pytestmark = pytest.mark.needs("kubectl", "mounts", "mkfs.ext4")

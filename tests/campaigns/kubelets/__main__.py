@@ -25,7 +25,7 @@ from campaigns.kubelets.campaign import Kills, Outcome, until
 from campaigns.kubelets.process import KubeletProcess
 from cluster.client import Client, ClientConfig
 from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
-from cluster.kubelet.network.pod_networks import gateway
+from cluster.engine.sandboxes.pod_networks import gateway
 from cluster.kubelet.runtimes.reap import reap
 from cluster.lifecycle.directory import spec_file
 from cluster.pki import Authority, KeyPair

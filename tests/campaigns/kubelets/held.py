@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from pathlib import Path
 
+from cluster.engine.system import linux
 from cluster.kubelet.network import node_network
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.machinery import ip_families
 from cluster.netfilter import host_routes
 

@@ -11,12 +11,12 @@ from dnslib import RCODE
 
 from campaigns.patching import Patch, replace, several
 from cluster.dns.server import UdpServer
-from cluster.kubelet.cgroups.tree import Tree
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.runtime import ProcessRuntime
 from cluster.kubelet.eviction.thresholds import Threshold
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.probing import prober
 from cluster.kubelet.probing.prober import ContainerProber
-from cluster.kubelet.runtimes.process import ProcessRuntime
 
 AT_ONCE = 5
 PROBE_S = 0.2

@@ -14,8 +14,8 @@ from actors.component import ActorSpec, ComponentSpec
 from actors.errors import ComponentFailed
 from actors.hosts.child import ChildGroup
 from actors.injection import Injection
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.records import Process
+from cluster.engine.records import Process
+from cluster.engine.system import linux
 
 COMPONENT = """
 import os

@@ -6,7 +6,7 @@ import pytest
 
 from actors.placement import Machine
 from cluster.cloud.providers.ray import scaling
-from cluster.kubelet.images import catalog
+from cluster.engine.images import catalog
 from cluster.lifecycle.nodes.joined_hosts import next_index
 from cluster.machinery import meta
 

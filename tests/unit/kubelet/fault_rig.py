@@ -19,8 +19,8 @@ from actors.errors import ActorError
 from actors.injection import Evidence, Injection
 from actors.injection.inject import EVIDENCE, HEAL, inject
 from actors.seams import system_seams
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.faults.helpers.serving import NAME
-from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.reap import reap
 
 RUNTIMES = [

@@ -6,7 +6,7 @@ import ctypes
 
 import pytest
 
-from cluster.kubelet.runtimes.helpers.tracing import call_table
+from cluster.engine.tracing import call_table
 
 
 @pytest.mark.needs("runc")  # runc depends on libseccomp.

@@ -15,9 +15,8 @@ from patience import seconds
 
 from actors import state_files
 from capabilities import fixture_needs
-from cluster.kubelet.allocation.resources import Swap, of_container
-from cluster.kubelet.cgroups import allowance, detection, resources
-from cluster.kubelet.cgroups.limits import (
+from cluster.engine.cgroups import allowance, detection
+from cluster.engine.cgroups.limits import (
     UNLIMITED,
     Limits,
     quota_us,
@@ -26,10 +25,13 @@ from cluster.kubelet.cgroups.limits import (
     v2_settings,
     weight,
 )
+from cluster.engine.cgroups.limits import container_limits as limits_of_resources
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import Resources
+from cluster.kubelet.allocation.resources import Swap, of_container
+from cluster.kubelet.cgroups import resources
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.runtimes import reap
-from cluster.kubelet.runtimes.base import Resources
 
 MIB = 1 << 20
 V2 = "/sys/fs/cgroup"
@@ -42,7 +44,7 @@ def pod(*containers: dict[str, Any], uid: str = "u1", **spec: Any) -> dict[str, 
 
 def container_limits(of: dict[str, Any]) -> Limits:
     wanted = of_container(of, of["spec"]["containers"][0], {"memory": "4Gi"})
-    return resources.container_limits(wanted)
+    return limits_of_resources(wanted)
 
 
 def test_shares_quota_and_weight_are_upstreams() -> None:
@@ -99,7 +101,7 @@ def test_burstable_containers_have_a_share_of_the_swap_where_the_node_allows_it(
     assert share(half, priority=2_000_000_000) == 0
     assert share({"requests": {"cpu": "1"}}) == 0
     assert share({"limits": {"memory": "500Mi", "cpu": "1"}}) == 0
-    limits = resources.container_limits(Resources(memory_limit_bytes=9, swap_bytes=5))
+    limits = limits_of_resources(Resources(memory_limit_bytes=9, swap_bytes=5))
     assert {s.file: s.text for s in v2_settings(limits)}["memory.swap.max"] == "5"
 
 

@@ -11,11 +11,11 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
+from cluster.engine.interface.containers import SandboxFailure
 from cluster.kubelet.containers import container_config, downward, environment, logs
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.pods import sandbox, sysctls
-from cluster.kubelet.runtimes.base import SandboxFailure
 from cluster.kubelet.volumes import atomic_writer, payload
 from cluster.kubelet.volumes.atomic_writer import File
 

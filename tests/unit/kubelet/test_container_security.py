@@ -16,8 +16,7 @@ import pytest
 from patience import seconds
 
 from capabilities import fixture_needs
-from cluster.kubelet.runtimes import libseccomp
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.interface.containers import (
     Container,
     ContainerSpec,
     Mount,
@@ -26,8 +25,8 @@ from cluster.kubelet.runtimes.base import (
     RuntimeFailure,
     Seccomp,
 )
-from cluster.kubelet.runtimes.helpers import capabilities, linux, seccomp
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.runtime import ProcessRuntime
+from cluster.engine.system import capabilities, libseccomp, linux, seccomp
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.manager import VolumeManager

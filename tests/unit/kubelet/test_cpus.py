@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from kubelet_rig import Rig, run
 
+from cluster.engine.interface.containers import Container, Resources
 from cluster.kubelet.cpus import allocation, numa
 from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.cpus.manager import CpuManager, topology
 from cluster.kubelet.cpus.settings import CpuSettings
-from cluster.kubelet.runtimes.base import Container, Resources
 
 TWO_SOCKETS = {n: (n % 4 // 2, n % 2) for n in range(8)}
 """Two sockets with two cores of two threads each. CPUs 0 and 4 share a core."""

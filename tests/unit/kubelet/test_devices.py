@@ -8,12 +8,12 @@ from typing import Any, cast
 
 import pytest
 
+from cluster.engine.interface.containers import ContainerSpec, Mount
 from cluster.kubelet.devices import allocations, cdi
 from cluster.kubelet.devices.allocations import Allocation, Step
 from cluster.kubelet.devices.inventory import GRACE_S, Inventory
 from cluster.kubelet.devices.slices import SliceRemoval
 from cluster.kubelet.host.node_paths import NodePaths
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 
 Object = dict[str, Any]
 GPU = "example.com/gpu"

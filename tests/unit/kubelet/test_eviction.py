@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from actors.hosts import ray_memory
+from cluster.engine.interface.containers import Usage
 from cluster.kubelet.eviction import (
     disk,
     local_storage,
@@ -22,7 +23,6 @@ from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.pressure import Pressure
 from cluster.kubelet.eviction.thresholds import SignalValue, Threshold
 from cluster.kubelet.host import host_info, node_object
-from cluster.kubelet.runtimes.base import Usage
 
 MIB = 1 << 20
 

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from cluster.engine.interface.containers import ContainerSpec, Mount
 from cluster.kubelet.allocation import node_gpus
 from cluster.kubelet.allocation.gpu_access import VISIBLE, GpuHost, grant
 from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU
 from cluster.kubelet.devices.nvidia_driver import discover
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 
 SPEC = ContainerSpec("uid", "c", 0, "", [], {VISIBLE: "7"}, "")
 CDI = [f"{NVIDIA_GPU}={name}" for name in ("0", "1", "2", "all")]

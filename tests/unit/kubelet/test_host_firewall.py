@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 from patience import seconds
 
-from cluster.kubelet.network import namespaces, node_network, ray_firewall
+from cluster.engine.sandboxes import namespaces
+from cluster.engine.sandboxes.pod_networks import PodNetworks, release_all
+from cluster.engine.system import linux
+from cluster.kubelet.network import node_network, ray_firewall
 from cluster.kubelet.network.node_network import NodeNetwork
-from cluster.kubelet.network.pod_networks import PodNetworks, release_all
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.netfilter import command
 from cluster.netfilter.families import V4, V6
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink

@@ -14,7 +14,8 @@ from kubelet_rig import Rig, run
 from patience import Limit, comes_true
 
 import capabilities
-from cluster.kubelet.cgroups import detection, resources
+from cluster.engine.cgroups import detection
+from cluster.kubelet.cgroups import resources
 from cluster.kubelet.eviction.thresholds import SignalValue
 
 Object = dict[str, Any]

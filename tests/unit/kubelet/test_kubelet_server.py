@@ -15,7 +15,7 @@ from patience import seconds
 
 from actors import tls
 from actors.seams import system_seams
-from cluster.kubelet.runtimes.base import Container
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.serving.server import KubeletServer, waiting_reason
 from cluster.pki import Authority
 

@@ -21,8 +21,8 @@ from wsproto.connection import ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Ping, Pong
 
 from actors.seams import system_seams
-from cluster.kubelet.runtimes.base import Container, ContainerSpec
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.interface.containers import Container, ContainerSpec
+from cluster.engine.runtime import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.serving.server import KubeletServer
 from cluster.kubelet.streams import remote_command, routes

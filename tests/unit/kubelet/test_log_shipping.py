@@ -11,7 +11,7 @@ import pytest
 from post_collector import PostCollector
 
 from actors.seams import system_seams
-from cluster.kubelet.runtimes.helpers.crilog import LogFile, Stream
+from cluster.engine.shim.crilog import LogFile, Stream
 from cluster.kubelet.shipping import records
 from cluster.kubelet.shipping.posting import Target
 from cluster.kubelet.shipping.records import Source

@@ -11,9 +11,8 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.cgroups import swap
-from cluster.kubelet.pods import user_ranges
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.cgroups import swap
+from cluster.engine.interface.containers import (
     AppArmor,
     ContainerSpec,
     Mount,
@@ -21,6 +20,8 @@ from cluster.kubelet.runtimes.base import (
     Resources,
     RuntimeFailure,
 )
+from cluster.engine.interface.images import Credentials, Image
+from cluster.kubelet.pods import user_ranges
 from cluster.kubelet.runtimes.choice import make
 from cluster.kubelet.runtimes.cri import messages
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
@@ -29,7 +30,6 @@ from cluster.kubelet.runtimes.docker import log_copy
 from cluster.kubelet.runtimes.docker import messages as docker
 from cluster.kubelet.runtimes.docker.images import tagged
 from cluster.kubelet.runtimes.docker.streaming import OutputReader
-from cluster.kubelet.runtimes.images import Credentials, Image
 from cluster.streaming.spdy.session import Opened, Session
 
 IMAGE = Image("i")

@@ -13,7 +13,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import (
 from post_collector import PostCollector
 
 from actors.seams import system_seams
-from cluster.kubelet.runtimes.base import Container, Usage
+from cluster.engine.interface.containers import Container, Usage
 from cluster.kubelet.shipping.metric_shipper import MetricShipper, target
 from cluster.kubelet.stats.node_usage import FileSystem, Interface, NodeUsage, Traffic
 from cluster.kubelet.stats.snapshot import ContainerUsage, PodUsage, Snapshot

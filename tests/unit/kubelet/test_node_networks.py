@@ -18,13 +18,14 @@ from typing import Any
 import pytest
 from patience import eventually, seconds
 
-from cluster.kubelet.network import namespaces, node_network, overlay
+from cluster.engine.interface.containers import ContainerSpec, PodSandbox
+from cluster.engine.runtime import ProcessRuntime
+from cluster.engine.sandboxes import namespaces
+from cluster.engine.sandboxes.pod_networks import PodNetworks, gateways, release_all
+from cluster.engine.system import linux
+from cluster.kubelet.network import node_network, overlay
 from cluster.kubelet.network.node_network import NodeNetwork
-from cluster.kubelet.network.pod_networks import PodNetworks, gateways, release_all
 from cluster.kubelet.runtimes import reap
-from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.netfilter import command, host_routes, interfaces, iptables, neighbours
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.netfilter.iptables import Hook

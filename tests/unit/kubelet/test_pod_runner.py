@@ -10,8 +10,8 @@ import pytest
 from kubelet_rig import Rig, run
 from patience import eventually
 
+from cluster.engine import records
 from cluster.kubelet.pods import pod_status
-from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.reap import reap
 
 IDLE = ("sh", "-c", 'trap "exit 0" TERM; sleep 1000 & wait')

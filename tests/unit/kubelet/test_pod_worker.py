@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.containers import backoff
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import pod_status, pod_worker, recovery
@@ -20,7 +21,6 @@ from cluster.kubelet.pods.pod_worker import (
     StartFailure,
 )
 from cluster.kubelet.probing import prober
-from cluster.kubelet.runtimes.base import Container
 
 NOW_S = 1_767_225_600.0  # 2026-01-01T00:00:00Z
 

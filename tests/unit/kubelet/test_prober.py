@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 from actors.seams import system_seams
 from actors.simulation.loop import VirtualLoop
+from cluster.engine.interface.containers import ExecResult
 from cluster.kubelet.pods.pod_worker import Health
 from cluster.kubelet.probing.handlers import Handlers, Target
 from cluster.kubelet.probing.prober import ContainerProber
-from cluster.kubelet.runtimes.base import ExecResult
 from cluster.kubelet.stats.probe_results import ProbeResults
 
 NEW = Health(started=False, ready=False)

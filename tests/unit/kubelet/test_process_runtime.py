@@ -20,12 +20,19 @@ import pytest
 import uvloop
 from patience import comes_true, seconds
 
-from cluster.kubelet.runtimes import host_mounts, records
-from cluster.kubelet.runtimes.base import Container, ContainerSpec, Mount, Resources, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.interactive import StreamOptions
-from cluster.kubelet.runtimes.process import ProcessRuntime
-from cluster.kubelet.runtimes.reap import kill_container, power_off, reap, terminate
+from cluster.engine import records
+from cluster.engine.containers.killing import kill_container, terminate
+from cluster.engine.interface.containers import (
+    Container,
+    ContainerSpec,
+    Mount,
+    Resources,
+    RuntimeFailure,
+)
+from cluster.engine.interface.interactive import StreamOptions
+from cluster.engine.runtime import ProcessRuntime
+from cluster.engine.system import host_mounts, linux
+from cluster.kubelet.runtimes.reap import power_off, reap
 
 pytestmark = pytest.mark.needs("containers")
 
@@ -430,8 +437,8 @@ def test_a_shutdown_records_the_exit_of_a_container_that_ignores_sigterm(data_di
 KUBELET_THAT_HANGS = """
 import asyncio, sys
 sys.path.insert(0, sys.argv[1])
-from cluster.kubelet.runtimes.base import ContainerSpec
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine.interface.containers import ContainerSpec
+from cluster.engine.runtime import ProcessRuntime
 async def main():
     runtime = ProcessRuntime(sys.argv[2])
     await runtime.start(lambda uid: None)

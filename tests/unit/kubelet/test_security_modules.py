@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.engine.interface.containers import ContainerSpec, Mount
 from cluster.kubelet.containers import security_modules
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 
 ENABLED = {"module/apparmor/parameters/enabled": "Y"}
 LOADED = ENABLED | {"kernel/security/apparmor/profiles": "docker-default (enforce)\n"}

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.runtimes.base import Container
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.simulated import adoption, log_entries
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.heartbeats import Periods

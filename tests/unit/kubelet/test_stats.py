@@ -14,10 +14,10 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import Container, ContainerSpec, Usage
+from cluster.engine.runtime import ProcessRuntime
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.runtimes.base import Container, ContainerSpec, Usage
-from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.stats import disk_io, exposition, node_usage, pressure, snapshot, summary
 from cluster.kubelet.stats.node_usage import FileSystem, Interface, NodeUsage, Traffic

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.engine.system import paths
 from cluster.kubelet.faults.helpers.unsynced import SECTOR_BYTES, UnsyncedWrites
-from cluster.kubelet.runtimes.helpers import paths
 
 
 @pytest.mark.parametrize("torn", [False, True])

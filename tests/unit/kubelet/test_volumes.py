@@ -17,11 +17,12 @@ from bound_claims import BoundClaim, claim_volume
 from patience import eventually
 
 from actors.state_files import DamagedFile
+from cluster.engine.interface.containers import Mount
+from cluster.engine.sandboxes import pod_directories
+from cluster.engine.system import host_mounts
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.pods import tokens
-from cluster.kubelet.runtimes import host_mounts, pod_directories
-from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.volumes import claims, mounting, ownership, projected_files, sub_paths
 from cluster.kubelet.volumes.local_store import LocalStore, detach_all
 from cluster.kubelet.volumes.local_volume_reporter import LocalVolumeReporter

@@ -6,7 +6,7 @@ import errno
 import os
 import time
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.kubelet.volumes import mounting
 
 _APPEARS_S, _LOOK_S = 15.0, 0.2

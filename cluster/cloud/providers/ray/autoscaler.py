@@ -21,7 +21,7 @@ from cluster.compose import MAX_NODES
 from cluster.controllers.framework import Watch
 from cluster.controllers.nodes.node_lifecycle import index_by_node
 from cluster.controllers.storage.volume_protection import CLAIMS, VOLUMES, claims_of
-from cluster.kubelet.images import catalog
+from cluster.engine.images import catalog
 from cluster.lifecycle.hosts import host_cleanup
 from cluster.machinery import meta
 from cluster.machinery.node_matching import ADDED, HELD_FOR, TO_BE_DELETED

@@ -10,9 +10,9 @@ from typing import Any
 
 from actors.backoff import exponential_s
 from actors.placement import Machine, same
+from cluster.engine.images import catalog
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.host import node_object
-from cluster.kubelet.images import catalog
 from cluster.kubelet.pods import admission
 from cluster.machinery import meta, node_matching, node_selector
 from cluster.machinery.meta import Object

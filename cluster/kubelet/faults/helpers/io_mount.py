@@ -10,10 +10,11 @@ import contextlib
 import os
 import socket
 
+from cluster.engine.executors import become
+from cluster.engine.system import linux, paths
 from cluster.kubelet.faults.helpers import io_server, open_files, serving
 from cluster.kubelet.faults.helpers.io_remote import RemoteRules
 from cluster.kubelet.faults.helpers.serving import Rules, Target
-from cluster.kubelet.runtimes.helpers import become, linux, paths
 
 _UMOUNT_NOFOLLOW = 8
 _SERVER_TIMEOUT_S = 10.0

@@ -11,7 +11,7 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
-from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.engine.executors.bundle import Json
 
 _METHODS = """
 lookup getattr setattr readlink mknod mkdir unlink rmdir symlink rename link open read write flush

@@ -21,10 +21,10 @@ import threading
 from importlib.machinery import BuiltinImporter
 from typing import NoReturn
 
+from cluster.engine.system import capabilities, linux
 from cluster.kubelet.faults.helpers import passthrough
 from cluster.kubelet.faults.helpers.io_rules import IoRules
 from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX, Target
-from cluster.kubelet.runtimes.helpers import capabilities, linux
 
 _FILE_CAPABILITIES = (
     "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETUID", "SETGID", "MKNOD", "SETFCAP",

@@ -15,14 +15,14 @@ import socket
 from typing import Any, NoReturn
 
 from actors import syscalls
+from cluster.engine.executors.bundle import Json
+from cluster.engine.system import linux
 from cluster.kubelet.faults.helpers.failed_syncs import FailedSyncs
 from cluster.kubelet.faults.helpers.io_rules import IoRules
 from cluster.kubelet.faults.helpers.passthrough import File, Passthrough, calling_thread
 from cluster.kubelet.faults.helpers.unsynced import UnsyncedWrites
 from cluster.kubelet.faults.helpers.unsynced_names import UnsyncedNames, can_restore
 from cluster.kubelet.faults.helpers.volume_control import NAME_CACHE_S, NAMED_FILES_MAX
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.helpers.bundle import Json
 
 _SENSOR = "/.raykube-sync"
 _WRITEBACK_ERRORS = (errno.EIO, errno.ENOSPC, errno.EDQUOT)

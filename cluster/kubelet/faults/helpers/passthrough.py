@@ -22,9 +22,9 @@ from typing import Any
 os.environ["FUSE_LIBRARY_NAME"] = "fuse3"  # The bindings would prefer libfuse 2.
 import mfusepy
 
+from cluster.engine.system import linux
 from cluster.kubelet.faults.helpers.file_locks import FLOCK, FileLocks
 from cluster.kubelet.faults.helpers.io_rules import NUMBERS, TIMES, IoRules
-from cluster.kubelet.runtimes.helpers import linux
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _libfuse = ctypes.CDLL(ctypes.util.find_library("fuse3"))

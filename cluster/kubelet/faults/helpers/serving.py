@@ -25,8 +25,8 @@ from collections import defaultdict
 from collections.abc import Callable
 
 from actors import syscalls
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.engine.executors.bundle import Json
+from cluster.engine.system import linux
 
 NAME = "raykube-fault"
 MESSAGE_BYTES_MAX = 1 << 17

@@ -15,10 +15,10 @@ import time
 from collections.abc import Callable
 from typing import NoReturn
 
+from cluster.engine.executors.bundle import Json
+from cluster.engine.system import linux
 from cluster.kubelet.faults.helpers import serving
 from cluster.kubelet.faults.helpers.serving import Rules, Target
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.helpers.bundle import Json
 
 _PERIOD_S = 0.1
 _STEP_BYTES = 1 << 18

@@ -12,9 +12,9 @@ import json
 import socket
 from typing import Any
 
+from cluster.engine.executors.bundle import Json
+from cluster.engine.system import linux, paths
 from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX
-from cluster.kubelet.runtimes.helpers import linux, paths
-from cluster.kubelet.runtimes.helpers.bundle import Json
 
 SOCKET, MOUNT = "control", "mount"
 TIMEOUT_S = 20.0

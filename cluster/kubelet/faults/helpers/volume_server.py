@@ -18,11 +18,11 @@ import sys
 import threading
 from typing import NoReturn
 
+from cluster.engine.executors.bundle import Json
+from cluster.engine.system import capabilities, linux
 from cluster.kubelet.faults.helpers import io_server, lossy_files, passthrough, volume_control
 from cluster.kubelet.faults.helpers.io_rules import IoRules
 from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX, Rules
-from cluster.kubelet.runtimes.helpers import capabilities, linux
-from cluster.kubelet.runtimes.helpers.bundle import Json
 
 NAME = "raykube-volume"
 _POLL_S = 5.0

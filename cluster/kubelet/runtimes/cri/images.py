@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from cluster.engine.interface.images import Credentials, Image, PullFailed
 from cluster.kubelet.runtimes.cri import messages
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
 from cluster.kubelet.runtimes.cri.client import CriClient, CriError
-from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 
 class CriImages:

@@ -6,9 +6,8 @@ import os
 import signal
 from typing import Any
 
-from cluster.kubelet.cgroups import swap
-from cluster.kubelet.pods.user_ranges import LENGTH
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.cgroups import swap
+from cluster.engine.interface.containers import (
     Container,
     ContainerSpec,
     PodSandbox,
@@ -16,9 +15,9 @@ from cluster.kubelet.runtimes.base import (
     Usage,
     User,
 )
+from cluster.engine.interface.images import Credentials, Image
+from cluster.kubelet.pods.user_ranges import LENGTH
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
-from cluster.kubelet.runtimes.images import Credentials, Image
-from cluster.kubelet.runtimes.seccomp_profiles import file_of
 
 POD_UID, POD_NAME = "io.kubernetes.pod.uid", "io.kubernetes.pod.name"
 POD_NAMESPACE, CONTAINER_NAME = "io.kubernetes.pod.namespace", "io.kubernetes.container.name"
@@ -213,7 +212,7 @@ def seccomp(spec: ContainerSpec, node_folder: str) -> Any:
     kind = "Unconfined" if spec.privileged else spec.seccomp.kind
     profile = pb.SecurityProfile(profile_type=pb.SecurityProfile.ProfileType.Value(kind))
     if kind == "Localhost":
-        profile.localhost_ref = file_of(spec, node_folder)
+        profile.localhost_ref = spec.seccomp.file(node_folder)
     return profile
 
 

@@ -17,10 +17,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from actors.seams import Seams
-from cluster.kubelet.cgroups import swap
-from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.runtimes import reap
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.cgroups import swap
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import (
     Container,
     ContainerSpec,
     ExecResult,
@@ -30,14 +29,15 @@ from cluster.kubelet.runtimes.base import (
     SandboxFailure,
     Usage,
 )
+from cluster.engine.interface.interactive import Running, StreamOptions
+from cluster.engine.interface.users import refuse_root
+from cluster.kubelet.runtimes import reap
 from cluster.kubelet.runtimes.cri import messages, streaming
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
 from cluster.kubelet.runtimes.cri.client import SANDBOX_TIMEOUT_S, CriClient, CriError
 from cluster.kubelet.runtimes.cri.images import CriImages
 from cluster.kubelet.runtimes.cri.log_files import LogFiles
-from cluster.kubelet.runtimes.interactive import Running, StreamOptions
 from cluster.kubelet.runtimes.managed import ManagedRuntime, unless_sandboxed
-from cluster.kubelet.runtimes.users import refuse_root
 from cluster.kubelet.stats.operations import Relists
 
 log = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ class _ExistingSandbox:
 
 
 class CriRuntime(ManagedRuntime):
-    """The `base.Runtime` implementation for CRI.
+    """The `Runtime` implementation for CRI.
 
     If `on_host` is set, pods use the host network instead of CNI.
     """

@@ -11,10 +11,10 @@ from typing import Any
 from actors.seams.network import Network
 from actors.tasks import Tasks
 from actors.tls import unverified_context
+from cluster.engine.interface.containers import RuntimeFailure
+from cluster.engine.interface.interactive import StreamOptions
 from cluster.http import client
 from cluster.http.client_connection import ConnectionLost
-from cluster.kubelet.runtimes.base import RuntimeFailure
-from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.streaming.link import Link
 from cluster.streaming.spdy.connection import Connection, Stream
 from cluster.streaming.spdy.errors import SpdyError

@@ -11,9 +11,9 @@ import os
 from dataclasses import replace
 
 from actors import state_files
+from cluster.engine.interface.images import Credentials, Image, PullFailed
 from cluster.kubelet.runtimes.docker import messages
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
-from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 
 class DockerImages:

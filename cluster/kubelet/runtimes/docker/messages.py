@@ -6,7 +6,7 @@ import base64
 import json
 from collections.abc import Mapping
 
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.interface.containers import (
     Container,
     ContainerSpec,
     Mount,
@@ -14,6 +14,7 @@ from cluster.kubelet.runtimes.base import (
     Resources,
     Usage,
 )
+from cluster.engine.interface.images import Credentials, Image
 from cluster.kubelet.runtimes.cri.messages import (
     CONTAINER_NAME,
     CPU_PERIOD_US,
@@ -23,8 +24,6 @@ from cluster.kubelet.runtimes.cri.messages import (
     owned,
     signal_of,
 )
-from cluster.kubelet.runtimes.images import Credentials, Image
-from cluster.kubelet.runtimes.seccomp_profiles import file_of
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
@@ -173,7 +172,7 @@ def _security_options(spec: ContainerSpec, node_folder: str) -> list[str]:
     if spec.seccomp.kind == "Unconfined":
         found.append("seccomp=unconfined")
     elif spec.seccomp.kind == "Localhost":
-        with open(file_of(spec, node_folder), encoding="utf-8") as file:
+        with open(spec.seccomp.file(node_folder), encoding="utf-8") as file:
             found.append(f"seccomp={file.read()}")
     return found
 

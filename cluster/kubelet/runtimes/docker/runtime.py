@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any
 
 from actors.seams import Seams
-from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.runtimes import reap
-from cluster.kubelet.runtimes.base import (
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.interface.containers import (
+    CANNOT_START,
     Container,
     ContainerSpec,
     ExecResult,
@@ -28,17 +28,17 @@ from cluster.kubelet.runtimes.base import (
     SandboxFailure,
     Usage,
 )
+from cluster.engine.interface.images import PullFailed
+from cluster.engine.interface.interactive import Running, StreamOptions
+from cluster.engine.interface.users import refuse_root
+from cluster.kubelet.runtimes import reap
 from cluster.kubelet.runtimes.cri.messages import CONTAINER_NAME, POD_UID, owned
 from cluster.kubelet.runtimes.docker import messages
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
 from cluster.kubelet.runtimes.docker.images import DockerImages
 from cluster.kubelet.runtimes.docker.log_copy import LogCopy
 from cluster.kubelet.runtimes.docker.streaming import HijackedStreams
-from cluster.kubelet.runtimes.helpers.session import CANNOT_START
-from cluster.kubelet.runtimes.images import PullFailed
-from cluster.kubelet.runtimes.interactive import Running, StreamOptions
 from cluster.kubelet.runtimes.managed import ManagedRuntime, unless_sandboxed
-from cluster.kubelet.runtimes.users import refuse_root
 from cluster.machinery.meta import Object
 
 log = logging.getLogger(__name__)
@@ -52,7 +52,7 @@ _TIMED_OUT_CODE = -1
 
 
 class DockerRuntime(ManagedRuntime):
-    """The `base.Runtime` implementation that runs containers through a Docker daemon."""
+    """The `Runtime` implementation that runs containers through a Docker daemon."""
 
     name, warning = "docker", ""
     strict_groups = False

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from actors.tasks import Tasks
-from cluster.kubelet.runtimes.interactive import OutputQueue, StreamOptions
+from cluster.engine.interface.interactive import OutputQueue, StreamOptions
 from cluster.streaming.link import SHORT_LINGER_S, Link
 
 STDOUT, STDERR = 1, 2

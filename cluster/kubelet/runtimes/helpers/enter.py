@@ -9,7 +9,8 @@ from __future__ import annotations
 import os
 import signal
 
-from cluster.kubelet.runtimes.helpers import legacy, linux, session
+from cluster.engine.shim import legacy, session
+from cluster.engine.system import linux
 
 
 def main(folder: str, command: list[str]) -> None:

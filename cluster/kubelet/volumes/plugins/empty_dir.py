@@ -7,8 +7,9 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
+from cluster.engine import records
+from cluster.engine.sandboxes import pod_directories
 from cluster.kubelet.containers.environment import ConfigError
-from cluster.kubelet.runtimes import pod_directories, records
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 from cluster.machinery import quantity

@@ -7,9 +7,10 @@ import contextlib
 import os
 import stat
 
+from cluster.engine.system import directories
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.host.node_paths import NodePaths
-from cluster.kubelet.volumes import directories, mounting
+from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 
 from cluster import nfs
+from cluster.engine.system.host import find_program
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
@@ -24,7 +25,7 @@ class Nfs:
         return wanted.source.get("nfs") is not None
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
-        if os.geteuid() != 0 or mounting.find("mount.nfs") is None:
+        if os.geteuid() != 0 or find_program("mount.nfs") is None:
             raise ConfigError("NFS volumes need a node run by root with mount.nfs (nfs-common)")
         uid = wanted.pod["metadata"]["uid"]
         read_only = wanted.read_only or bool(wanted.source["nfs"].get("readOnly"))

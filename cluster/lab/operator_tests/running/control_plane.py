@@ -19,8 +19,8 @@ import numpy.ma  # noqa: F401 - The scheduler would import it in every run.
 import uvloop
 
 from actors.seams.network import SystemNetwork
+from cluster.engine.system import linux
 from cluster.handle.cluster import Cluster
-from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.simulated.nodes import Model
 from cluster.lab.harness.dev import AUDIT_POLICY, DevProcess
 from cluster.lab.harness.dev_server import ELECTION, HOST, DevServer

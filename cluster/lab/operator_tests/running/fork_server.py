@@ -20,7 +20,7 @@ from dataclasses import replace
 from multiprocessing.connection import Connection, Pipe, wait
 from pathlib import Path
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.lab.operator_tests.good_runs import Outcome
 from cluster.lab.operator_tests.request import Impossible, Request
 from cluster.lab.operator_tests.running import isolation, trial

@@ -9,7 +9,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.rootless.init import set_up_loopback
 
 HOSTNAME = "operator-under-test"

@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.engine.system import linux
 from cluster.lab.operator_tests import record, snapshots
 from cluster.lab.operator_tests.comparison import State
 from cluster.lab.operator_tests.definition_file import IgnoreRule

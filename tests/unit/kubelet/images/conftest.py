@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.images.store import ImageStore
+from cluster.engine.images.store import ImageStore
 
 Entry = tuple[str, Any]
 

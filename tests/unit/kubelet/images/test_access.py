@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
+from cluster.engine.interface.images import Credentials, Image, PullFailed, Unreachable
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import DEFAULT, Verification
-from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed, Unreachable
 
 PRIVATE, PUBLIC = "r.example.com/team/app:1", "r.example.com/public:1"
 

@@ -6,11 +6,11 @@ import os
 from pathlib import Path
 from typing import Any
 
-from cluster.kubelet.images import catalog, packing
-from cluster.kubelet.images.catalog import CatalogEntry
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.roots import Roots
-from cluster.kubelet.images.store import ImageStore, StoredImage
+from cluster.engine.images import catalog, packing
+from cluster.engine.images.catalog import CatalogEntry
+from cluster.engine.images.names import parse
+from cluster.engine.images.roots import Roots
+from cluster.engine.images.store import ImageStore, StoredImage
 
 NAME, DIGEST = "docker.io/library/app:1", "sha256:" + "a" * 64
 FUTURE = 2**50

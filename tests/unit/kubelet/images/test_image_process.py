@@ -16,16 +16,23 @@ from typing import Any
 import pytest
 from patience import seconds
 
-from cluster.kubelet.images import packing, settings
-from cluster.kubelet.images.local import LocalImages
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.roots import InUse
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes import image_process, records
-from cluster.kubelet.runtimes.base import ContainerSpec, Mount, PodSandbox, RuntimeFailure, User
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.interactive import StreamOptions
-from cluster.kubelet.runtimes.process import ProcessRuntime
+from cluster.engine import records
+from cluster.engine.bundles import image_process
+from cluster.engine.images import packing, settings
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.names import parse
+from cluster.engine.images.roots import InUse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.containers import (
+    ContainerSpec,
+    Mount,
+    PodSandbox,
+    RuntimeFailure,
+    User,
+)
+from cluster.engine.interface.interactive import StreamOptions
+from cluster.engine.runtime import ProcessRuntime
+from cluster.engine.system import linux
 from cluster.kubelet.runtimes.reap import reap
 
 BUSYBOX = "/bin/busybox"

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from cluster.engine.interface.images import HOST_IMAGE, Credentials, Image, PullFailed
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.host import node_object
 from cluster.kubelet.images import collection
@@ -17,7 +18,6 @@ from cluster.kubelet.images.collection import Disk, ImageCollector, ImageUsage, 
 from cluster.kubelet.images.manager import ImageManager, ImageNotReady, Request, policy_of
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import Verification
-from cluster.kubelet.runtimes.images import HOST_IMAGE, Credentials, Image, PullFailed
 
 HERE = Image("sha256:1", tags=("docker.io/library/app:1",), size_bytes=100)
 

@@ -21,14 +21,15 @@ from registries import (
 )
 
 from actors.seams import system_seams
-from cluster.kubelet.images import credentials, documents, settings
-from cluster.kubelet.images.layers import Bounds
-from cluster.kubelet.images.local import LocalImages
-from cluster.kubelet.images.names import parse
-from cluster.kubelet.images.registry import RETRIES, retry_delay_s
-from cluster.kubelet.images.roots import Roots
-from cluster.kubelet.images.store import ImageStore
-from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
+from cluster.engine.images import documents, settings
+from cluster.engine.images.layers import Bounds
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.names import parse
+from cluster.engine.images.registry import RETRIES, retry_delay_s
+from cluster.engine.images.roots import Roots
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.images import Credentials, Image, PullFailed
+from cluster.kubelet.images import credentials
 from cluster.pki import Authority
 
 KNOWN = Credentials(USER, PASSWORD)

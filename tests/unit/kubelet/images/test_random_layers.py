@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.images.flattening import flatten
-from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
+from cluster.engine.images.documents import BadImage
+from cluster.engine.images.flattening import flatten
+from cluster.engine.images.layers import Bounds, UnpackTotals, unpack
 
 CASES = int(os.environ.get("RAYKUBE_CASES", "300"))
 NAMES = ("a", "b")

@@ -17,13 +17,13 @@ import pytest
 from patience import Limit, seconds
 
 from actors.seams import system_seams
-from cluster.kubelet.images import packing, settings
-from cluster.kubelet.images.documents import BadImage, ManifestSearch
-from cluster.kubelet.images.local import LocalImages
-from cluster.kubelet.images.names import InvalidName, parse
-from cluster.kubelet.images.roots import InUse, Roots
-from cluster.kubelet.images.store import ALL_BLOBS, ImageStore, StoredImage
-from cluster.kubelet.runtimes.images import PullFailed
+from cluster.engine.images import packing, settings
+from cluster.engine.images.documents import BadImage, ManifestSearch
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.names import InvalidName, parse
+from cluster.engine.images.roots import InUse, Roots
+from cluster.engine.images.store import ALL_BLOBS, ImageStore, StoredImage
+from cluster.engine.interface.images import PullFailed
 
 
 def test_names_are_completed_as_docker_does() -> None:

@@ -19,9 +19,9 @@ from hypothesis import strategies as st
 
 import capabilities
 from actors.zstandard import zstd
-from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.images.flattening import flatten
-from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
+from cluster.engine.images.documents import BadImage
+from cluster.engine.images.flattening import flatten
+from cluster.engine.images.layers import Bounds, UnpackTotals, unpack
 
 State = Callable[[], dict[str, bytes]]
 

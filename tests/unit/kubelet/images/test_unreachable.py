@@ -17,15 +17,15 @@ import pytest
 from registries import OwnRegistry, docker_registry, own_registry
 
 from actors.seams import SystemClock, SystemNetwork, system_seams
+from cluster.engine.images import proxies, pulling, settings
+from cluster.engine.images.local import LocalImages
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.images import HOST_IMAGE, HOST_NAME, Image, PullFailed, Unreachable
 from cluster.kubelet.containers.backoff import Limits
-from cluster.kubelet.images import proxies, pulling, settings
 from cluster.kubelet.images.access import ImageAccess
-from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.manager import ImageManager, ImageNotReady, Request
 from cluster.kubelet.images.pull_records import PullRecords
-from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.images.verification import Verification
-from cluster.kubelet.runtimes.images import HOST_IMAGE, HOST_NAME, Image, PullFailed, Unreachable
 from cluster.pki import Authority
 
 NOBODY = "http://127.0.0.1:9"

@@ -1,0 +1,1 @@
+"""Turns a container's spec into an OCI bundle. `writer` is the entry point."""

@@ -1,0 +1,1 @@
+"""Operations on the engine's containers: launching, exec, measuring and killing."""

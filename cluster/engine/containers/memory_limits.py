@@ -1,0 +1,51 @@
+"""Enforces the memory limits of containers that have no cgroup, by measuring their processes.
+
+The limit is in the bundle's `memory.json`, which also records a kill for exceeding it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Awaitable, Callable
+
+from actors import state_files
+from cluster.engine import records
+from cluster.engine.containers import process_usage
+
+PERIOD_S = 1.0
+
+
+def read(folder: str) -> int:
+    """Return a container's limit in bytes, or 0 if it has none."""
+    return int((records.read_json(folder, records.MEMORY) or {}).get("limit_bytes", 0))
+
+
+def write(folder: str, limit_bytes: int, *, is_exceeded: bool = False) -> None:
+    record = {"limit_bytes": limit_bytes, "is_exceeded": is_exceeded}
+    state_files.write_disposable_json(os.path.join(folder, records.MEMORY), record)
+
+
+def excess_usage(folder: str, limit_bytes: int) -> int:
+    """Return a container's usage if that exceeds `limit_bytes`, and otherwise 0. This blocks."""
+    shim = records.process_of(folder)
+    if not limit_bytes or shim is None or not shim.is_alive():
+        return 0
+    # The estimate is quick, but counts file pages, and the pages of a fork once for each process.
+    if process_usage.of_tree(shim.pid).working_set_bytes <= limit_bytes:
+        return 0
+    used_bytes = process_usage.unreclaimable_bytes(shim.pid)
+    return used_bytes if used_bytes > limit_bytes else 0
+
+
+async def enforce(
+    folder: str, wait: Callable[[float], Awaitable[bool]], kill: Callable[[], Awaitable[None]]
+) -> None:
+    """Kill a container once it exceeds its limit. `wait` returns True when it has exited."""
+    while not await wait(PERIOD_S):
+        limit_bytes = read(folder)
+        if await asyncio.to_thread(excess_usage, folder, limit_bytes):
+            with contextlib.suppress(OSError):  # A full disk must not disable the limit.
+                write(folder, limit_bytes, is_exceeded=True)
+            await kill()

@@ -1,0 +1,139 @@
+"""Measures containers' CPU and memory usage from their cgroups, or else from /proc.
+
+Without cgroups, it sums the descendants of the container's shim, including exited ones. Processes
+started by exec are not descendants and are not counted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from cluster.engine import records
+from cluster.engine.cgroups.tree import Tree
+from cluster.engine.containers import launcher
+from cluster.engine.interface.containers import Usage
+
+_TICK_NS = 10**9 // os.sysconf("SC_CLK_TCK")
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+_PROCESSES_MAX = 4096
+"""The maximum number of processes to count per container."""
+
+
+@dataclass(frozen=True)
+class _Process:
+    """One process in /proc. `reaped_ticks` is the CPU time of its reaped children."""
+
+    own_ticks: int
+    reaped_ticks: int
+    page_faults: int
+    major_page_faults: int
+    resident_pages: int
+    shared_pages: int
+
+
+def of_groups(
+    tree: Tree | None, paths: Mapping[str, str], container_ids: Iterable[str]
+) -> dict[str, Usage]:
+    """Return the exact usage of containers with a cgroup, including exec processes."""
+    found = {}
+    for container_id in container_ids:
+        path = paths.get(container_id, "")
+        usage = tree.usage(path) if tree is not None and path else None
+        if usage is not None:
+            found[container_id] = usage
+    return found
+
+
+def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
+    """Return the usage of running containers by ID, measured from /proc.
+
+    `folders` maps each container ID to its bundle directory.
+    """
+    found = {}
+    for container_id, folder in folders.items():
+        shim = records.process_of(folder)
+        if shim is not None and shim.is_alive():
+            found[container_id] = of_tree(shim.pid)
+    return found
+
+
+def of_tree(shim: int) -> Usage:
+    """Sum the usage of a shim's descendants, counting shared pages once as far as possible."""
+    parts = [*filter(None, map(_read, descendants(shim)))]
+    top = _read(shim)
+    return _total(parts, top.reaped_ticks if top else 0)
+
+
+def unreclaimable_bytes(shim: int) -> int:
+    """Sum the anonymous and shared memory of a shim's descendants, counting each page once."""
+    kibibytes = 0
+    for pid in descendants(shim):
+        with contextlib.suppress(OSError):  # An unreadable process must not get a container killed.
+            arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+            if not launcher.is_helper(arguments):
+                rollup = Path(f"/proc/{pid}/smaps_rollup").read_bytes()
+                kibibytes += sum(map(int, re.findall(rb"Pss_(?:Anon|Shmem): +(\d+)", rollup)))
+    return kibibytes << 10
+
+
+def of_process(pid: int) -> Usage:
+    """Sum the usage of a process and its descendants."""
+    return _total([*filter(None, map(_read, [pid, *descendants(pid)]))], 0)
+
+
+def _total(parts: list[_Process], reaped_ticks: int) -> Usage:
+    ticks = sum(p.own_ticks + p.reaped_ticks for p in parts) + reaped_ticks
+    own_pages = sum(p.resident_pages - p.shared_pages for p in parts)
+    shared_pages = max((p.shared_pages for p in parts), default=0)
+    return Usage(
+        cpu_ns=ticks * _TICK_NS,
+        working_set_bytes=(own_pages + shared_pages) * _PAGE_BYTES,
+        rss_bytes=own_pages * _PAGE_BYTES,
+        page_faults=sum(p.page_faults for p in parts),
+        major_page_faults=sum(p.major_page_faults for p in parts),
+        processes=len(parts),
+    )
+
+
+def descendants(root: int) -> list[int]:
+    found: list[int] = []
+    waiting = [root]
+    while waiting and len(found) < _PROCESSES_MAX:
+        children = list(_children(waiting.pop()))
+        found += children
+        waiting += children
+    return found
+
+
+def _children(pid: int) -> Iterator[int]:
+    """Yield the children of all threads of a process."""
+    try:
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with open(f"/proc/{pid}/task/{thread}/children", "rb") as file:
+                yield from map(int, file.read().split())
+    except OSError:  # It has exited in the meantime.
+        return
+
+
+def _read(pid: int) -> _Process | None:
+    """Read a process's usage, or return None if it is gone."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            stat = file.read().rpartition(b")")[2].split()
+        with open(f"/proc/{pid}/statm", "rb") as file:
+            statm = file.read().split()
+    except OSError:
+        return None
+    return _Process(
+        own_ticks=int(stat[11]) + int(stat[12]),
+        reaped_ticks=int(stat[13]) + int(stat[14]),
+        page_faults=int(stat[7]) + int(stat[8]),
+        major_page_faults=int(stat[9]) + int(stat[10]),
+        resident_pages=int(statm[1]),
+        shared_pages=int(statm[2]),
+    )

@@ -1,0 +1,269 @@
+"""A registry client for the "Pull" part of the OCI distribution specification."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import replace
+from email.utils import mktime_tz, parsedate_tz
+from typing import BinaryIO
+from urllib.parse import urlsplit
+
+from actors.backoff import exponential_s
+from actors.seams import Seams
+from cluster.engine.images import challenge, documents, file_locks, http
+from cluster.engine.images.documents import Descriptor
+from cluster.engine.images.http import RequestFailed, StreamedResponse
+from cluster.engine.images.names import Reference, is_digest
+from cluster.engine.images.settings import Endpoint
+from cluster.engine.images.store import ImageStore
+from cluster.engine.interface.images import Credentials
+
+_ACCEPT = ", ".join([*documents.INDEXES, *documents.MANIFESTS])
+_ERROR_SIZE_BYTES_MAX = 64 << 10
+_TOKEN_SIZE_BYTES_MAX = 1 << 20
+_MESSAGE_LENGTH_MAX = 300
+
+RETRIES = 4
+DELAY_S_MAX = 30.0
+"""A longer Retry-After fails the pull, which leaves the waiting to the kubelet's back-off."""
+_FIRST_DELAY_S, _RESUME_DELAY_S = 0.5, 0.1
+_TRANSIENT = (429, 500, 502, 503, 504)
+
+
+class RegistryError(Exception):
+    """The registry rejected a request."""
+
+
+class RepositoryClient:
+    """A client for one repository, endpoint and user. It caches its token."""
+
+    def __init__(
+        self,
+        seams: Seams,
+        at: Endpoint,
+        name: Reference,
+        credentials: Credentials | None,
+        retries: int = RETRIES,
+    ) -> None:
+        self._seams, self._at, self._name = seams, at, name
+        self._credentials, self._retries = credentials, retries
+        self._authorization = ""
+        self._manifests: dict[str, bytes] = {}
+        self.has_responded = False
+        if credentials is not None and credentials.registry_token:
+            self._authorization = f"Bearer {credentials.registry_token}"
+
+    async def resolve(self) -> str:
+        """Return the image's digest, if the registry grants access. Raises RegistryError."""
+        try:
+            return await self._resolve()
+        except http.NotTls:
+            if not (self._at.tls and self._at.is_tls_optional):
+                raise
+        self._at = replace(self._at, tls=False)
+        return await self._resolve()
+
+    async def _resolve(self) -> str:
+        """Prefer HEAD, which Docker Hub does not count as a pull."""
+        target = f"{self._base}/manifests/{self._name.wanted}"
+        async with self._authorized(target, {"accept": _ACCEPT}, "HEAD") as response:
+            digest = self._name.digest or response.headers.get("docker-content-digest", "")
+            if response.status == 200 and is_digest(digest):
+                return digest
+            if response.status in _TRANSIENT:
+                raise await self._error(response)
+        # Some registries lack HEAD or the header, and only the response to a GET explains an error.
+        return documents.digest_of(await self.manifest(self._name.wanted))
+
+    async def manifest(self, wanted: str) -> bytes:
+        """Get a manifest by tag or digest, and verify the digest. Raises RegistryError."""
+        if wanted in self._manifests:
+            return self._manifests[wanted]
+        async with self._get(f"{self._base}/manifests/{wanted}", {"accept": _ACCEPT}) as response:
+            data = await response.body(documents.DOCUMENT_SIZE_BYTES_MAX)
+        digest = documents.digest_of(data)
+        if is_digest(wanted) and digest != wanted:
+            raise RegistryError(f"the manifest {wanted} was received with digest {digest}")
+        self._manifests[digest] = data
+        return data
+
+    async def fetch(
+        self, blob: Descriptor, store: ImageStore, on_read: Callable[[int], None]
+    ) -> None:
+        """Download a blob into the store, resuming any partial download.
+
+        Raises RegistryError or BadImage.
+        """
+        with await file_locks.acquire(store.part_path(blob.digest), self._seams.clock) as part:
+            if store.has(blob.digest):  # Another pull on this host finished first.
+                os.unlink(part.name)
+                on_read(blob.size_bytes)
+                return
+            await self._download(blob, part, on_read)
+            await asyncio.to_thread(store.finish_part, blob)
+
+    async def _download(
+        self, blob: Descriptor, part: BinaryIO, on_read: Callable[[int], None]
+    ) -> None:
+        """Complete a partial download. Only attempts without progress count as retries."""
+        failures, most_bytes = 0, part.seek(0, os.SEEK_END)
+        while True:
+            try:
+                return await self._append(blob, part, on_read)
+            except RequestFailed as error:
+                size_bytes = part.seek(0, os.SEEK_END)
+                failures = 0 if size_bytes > most_bytes else failures + 1
+                most_bytes = max(most_bytes, size_bytes)
+                if failures > self._retries:
+                    raise RegistryError(f"blob {blob.digest}: {error}") from None
+            if failures:
+                await self._seams.clock.sleep(exponential_s(failures, _RESUME_DELAY_S, DELAY_S_MAX))
+
+    async def _append(
+        self, blob: Descriptor, part: BinaryIO, on_read: Callable[[int], None]
+    ) -> None:
+        have = part.seek(0, os.SEEK_END)
+        if have >= blob.size_bytes:
+            return
+        headers = {"range": f"bytes={have}-"} if have else {}
+        async with self._get(f"{self._base}/blobs/{blob.digest}", headers) as response:
+            if response.status == 200 and have:  # The registry ignored the Range header.
+                on_read(-have)
+                have = part.truncate(0)
+            async for chunk in response.chunks():
+                have += len(chunk)
+                if have > blob.size_bytes:
+                    part.truncate(0)
+                    raise RegistryError(f"blob {blob.digest} is longer than announced")
+                part.write(chunk)
+                on_read(len(chunk))
+        part.flush()
+        if have < blob.size_bytes:
+            raise RequestFailed("the blob is shorter than announced")
+
+    @property
+    def _base(self) -> str:
+        return f"{self._at.path}/v2/{self._name.repository}"
+
+    @contextlib.asynccontextmanager
+    async def _get(
+        self, target: str, headers: Mapping[str, str]
+    ) -> AsyncIterator[StreamedResponse]:
+        """Yield a successful response."""
+        async with self._authorized(target, headers, "GET") as response:
+            if response.status not in (200, 206):
+                raise await self._error(response)
+            yield response
+
+    @contextlib.asynccontextmanager
+    async def _authorized(
+        self, target: str, headers: Mapping[str, str], method: str
+    ) -> AsyncIterator[StreamedResponse]:
+        """Yield a response, retrying once with credentials if challenged."""
+        for is_last in (False, True):
+            sent = dict(headers)
+            if self._authorization:
+                sent["authorization"] = self._authorization
+            async with self._request(self._at, target, sent, method) as response:
+                if response.status != 401 or is_last or response.redirected:
+                    yield response
+                    return
+                asked = challenge.parse(response.headers.get("www-authenticate", ""))
+            self._authorization = await self._answer(asked)
+
+    @contextlib.asynccontextmanager
+    async def _request(
+        self, at: Endpoint, target: str, headers: Mapping[str, str], method: str = "GET"
+    ) -> AsyncIterator[StreamedResponse]:
+        """Send a request, and repeat it while the server is throttling or failing."""
+        clock = self._seams.clock
+        for attempt in range(self._retries + 1):
+            async with http.request(self._seams.network, at, target, headers, method) as response:
+                self.has_responded = True
+                retry_after = response.headers.get("retry-after", "")
+                wait_s = retry_delay_s(response.status, retry_after, attempt, clock.wall())
+                if wait_s is None or attempt == self._retries:
+                    yield response
+                    return
+            await clock.sleep(wait_s)
+
+    async def _answer(self, asked: challenge.Challenge) -> str:
+        known = self._credentials
+        if asked.scheme == "basic" and known is not None:
+            return challenge.basic(known)
+        if asked.scheme != "bearer":
+            raise self._denied("no basic auth credentials")
+        try:
+            url = challenge.token_url(asked, f"repository:{self._name.repository}:pull")
+            return "Bearer " + challenge.token(await self._token(url))
+        except ValueError as error:
+            raise RegistryError(f"failed to fetch a token: {error}") from None
+
+    async def _token(self, url: str) -> bytes:
+        parts = urlsplit(url)
+        tls = parts.scheme == "https"
+        if self._at.tls and not tls and self._credentials is not None:
+            raise ValueError("the registry requires sending the password in plain text")
+        port = parts.port or (443 if tls else 80)
+        at = replace(self._at, host=parts.hostname or "", port=port, tls=tls, path="")
+        headers = {"accept": "application/json"}
+        if self._credentials is not None and self._credentials.username:
+            headers["authorization"] = challenge.basic(self._credentials)
+        async with self._request(at, f"{parts.path or '/'}?{parts.query}", headers) as got:
+            if got.status != 200:
+                raise await self._error(got)
+            return await got.body(_TOKEN_SIZE_BYTES_MAX)
+
+    async def _error(self, response: StreamedResponse) -> RegistryError:
+        """Build a pull error with the same wording as other runtimes, which tools parse."""
+        said = ""
+        with contextlib.suppress(RequestFailed):
+            said = _message(await response.body(_ERROR_SIZE_BYTES_MAX))
+        if response.status == 404:
+            return RegistryError(f"{self._name}: not found")
+        if response.status in (401, 403):
+            return self._denied(said or f"the registry returned {response.status}")
+        text = f"{self._at.authority} returned {response.status}"
+        return RegistryError(f"{text}: {said}" if said else text)
+
+    def _denied(self, why: str) -> RegistryError:
+        what = "pull access denied, repository does not exist or may require authorization"
+        return RegistryError(f"{what}: {self._name.name}: {why}")
+
+
+def _message(body: bytes) -> str:
+    """Return the registry's error message, such as a rate limit, on one line, or ""."""
+    try:
+        first = json.loads(body)["errors"][0]
+        text = f"{first.get('code', '')}: {first.get('message', '')}".strip(": ")
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return ""
+    return "".join(each if each.isprintable() else " " for each in text)[:_MESSAGE_LENGTH_MAX]
+
+
+# The following code decides whether and when to retry a request that a registry rejected.
+
+
+def retry_delay_s(status: int, retry_after: str, attempt: int, wall_s: float) -> float | None:
+    """Return the delay before the next request, or None for no retry. `attempt` starts at 0."""
+    if status not in _TRANSIENT:
+        return None
+    requested_s = _requested_s(retry_after.strip(), wall_s)
+    if requested_s is None:
+        return exponential_s(attempt + 1, _FIRST_DELAY_S, DELAY_S_MAX)
+    return max(requested_s, 0.0) if requested_s <= DELAY_S_MAX else None
+
+
+def _requested_s(retry_after: str, wall_s: float) -> float | None:
+    """Parse a Retry-After header, which is a number of seconds or an HTTP date."""
+    if retry_after.isdecimal():
+        return float(retry_after)
+    try:
+        date = parsedate_tz(retry_after)
+        return mktime_tz(date) - wall_s if date else None
+    except (ValueError, OverflowError):
+        return None

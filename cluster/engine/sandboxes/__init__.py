@@ -1,0 +1,1 @@
+"""The namespaces and directories that the containers of a pod share."""

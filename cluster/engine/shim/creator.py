@@ -1,0 +1,87 @@
+"""Starts a container's process from a short-lived child of a shim or an exec session.
+
+Only the child changes its namespaces and seccomp filters. The parent must be a subreaper, so that
+it inherits the container's process.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from cluster.engine.executors import builtin, external, proot_calls, proot_executor, rootfs, traced
+from cluster.engine.executors.bundle import Bundle, Json, StartedProcess
+from cluster.engine.system import linux
+from cluster.translation import translator
+
+_STARTED = b"\0"
+_MESSAGE_BYTES_MAX = 4096
+
+
+class _Executor(Protocol):
+    def start(self, bundle: Bundle, pipes: builtin.Pipes) -> StartedProcess: ...
+
+    def execute(self, bundle: Bundle, process: Json, pipes: builtin.Pipes) -> StartedProcess: ...
+
+
+class Creator:
+    def __init__(
+        self, bundle: Bundle, pipes: Sequence[int | None], process: Json | None = None
+    ) -> None:
+        """Begin to start an exec command's `process`, or by default the container itself."""
+        self._bundle, self._pipes, self._process = bundle, pipes, process
+        translate = translator.start(
+            bundle.folder, proot_calls.handlers(bundle), is_traced="traced" in bundle.record
+        )
+        self._link, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self.pid = os.fork()
+        if self.pid == 0:
+            self._run(theirs, translate)
+        theirs.close()
+
+    def wait(self) -> StartedProcess:
+        """Wait until the process has started. Raises OSError."""
+        os.waitpid(self.pid, 0)
+        with self._link:
+            self._link.setblocking(False)
+            try:
+                message, descriptors, _, _ = socket.recv_fds(self._link, _MESSAGE_BYTES_MAX, 2)
+            except BlockingIOError:
+                message = b""
+        if not message.startswith(_STARTED):
+            raise OSError(message.decode(errors="replace") or "killed while it was being created")
+        has_mounts = self._process is None and self._bundle.is_tracked_by_mounts
+        mounts = descriptors.pop() if has_mounts else None
+        pid, tracer = map(int, message[1:].split())
+        return StartedProcess(pid, descriptors[0] if descriptors else None, mounts, tracer)
+
+    def _run(self, parent: socket.socket, translate: Callable[[], None]) -> None:
+        try:
+            signal.set_wakeup_fd(-1)
+            for number in (signal.SIGCHLD, signal.SIGTERM):
+                signal.signal(number, signal.SIG_DFL)
+            linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
+            translate()
+            pid, master, mounts, tracer = self._start()
+            descriptors = [each for each in (master, mounts) if each is not None]
+            socket.send_fds(parent, [_STARTED + b"%d %d" % (pid, tracer)], descriptors)
+        except BaseException as failure:
+            parent.send(str(failure).encode(errors="replace")[:_MESSAGE_BYTES_MAX])
+        finally:
+            os._exit(0)
+
+    def _start(self) -> StartedProcess:
+        bundle, process = self._bundle, self._process
+        if "proot" in bundle.record:
+            return proot_executor.execute(bundle, process or bundle.config["process"], self._pipes)
+        executor: _Executor = external if bundle.record.get("executor") else builtin
+        if "traced" in bundle.record:
+            executor = traced
+        if process is not None:
+            return executor.execute(bundle, process, self._pipes)
+        if bundle.is_isolated:
+            rootfs.prepare(bundle)
+        return executor.start(bundle, self._pipes)

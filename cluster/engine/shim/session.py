@@ -1,0 +1,165 @@
+"""Runs one command in a container for exec, probes and hooks, from a process outside it.
+
+The request is a JSON object with `command`, the names of the `streams` to connect, `tty`, and
+`merge`, which redirects stderr to stdout. The first response is either STARTED, with the kubelet's
+ends of the streams, or an error message. The second response is the exit code. When the kubelet
+closes its socket, the command and all processes in its session are killed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import select
+import signal
+import socket
+import time
+from collections.abc import Sequence
+
+from actors import syscalls
+from cluster.engine.executors import bundle
+from cluster.engine.shim import legacy, streams
+from cluster.engine.shim.creator import Creator
+from cluster.engine.system import descendants, linux
+
+STARTED = b"\0"
+CANNOT_START = 126
+"""The exit code of a command that could not be executed, as in a shell."""
+_PIPE_BYTES = 256 * 1024
+_HANG_UP_S = 0.3
+_ROUNDS = 20
+
+
+class Command:
+    """A running command."""
+
+    def __init__(
+        self, folder: str, words: list[str], pipes: Sequence[int | None], *, tty: bool
+    ) -> None:
+        container = bundle.load(folder)
+        process = container.config["process"] | {"args": words, "terminal": tty}
+        if words[:1] == ["tar"] and container.record.get("rejects_chown"):
+            # `kubectl cp` runs tar, which fails as root if it cannot restore a file's owner.
+            process["env"] = ["TAR_OPTIONS=--no-same-owner", *process["env"]]
+        self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
+        linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
+        self._lifelines: list[int] = []
+        """With a tracer, the pidfds of the processes that the command must not outlive."""
+        if container.record["isolation"] in ("proot", "traced"):
+            self._lifelines.append(syscalls.pidfd_open(bundle.init_pid(folder)))
+        self._pid, self.terminal, _, self._tracer = Creator(container, pipes, process).wait()
+        if self._tracer:
+            self._lifelines.append(syscalls.pidfd_open(self._tracer))
+
+    def wait(self, cancelled: int) -> int:
+        """Return the exit code. Kill the command if `cancelled` becomes readable first."""
+        exited = syscalls.pidfd_open(self._pid)
+        if exited not in select.select([exited, cancelled, *self._lifelines], [], [])[0]:
+            _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
+        code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+        if self._tracer:  # Without its tracer, the command has not run on the container's files.
+            tracer = os.waitid(os.P_PID, self._tracer, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            code = -tracer.si_status if tracer and tracer.si_code != os.CLD_EXITED else code
+        return code if code >= 0 else 128 - code
+
+    def wait_for_descendants(self) -> None:
+        """Reap the command's tracer and background processes, which the host's init may not do."""
+        if self._lifelines:
+            select.select(self._lifelines, [], [])
+            descendants.kill_all(self._tracer)
+        with contextlib.suppress(ChildProcessError):
+            while True:
+                os.wait()
+
+
+def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
+    """Serve one exec request, and send the command's exit code to the kubelet.
+
+    Raises OSError if the command cannot be started.
+    """
+    with os.fdopen(request_file, "rb") as file:
+        request = json.load(file)
+    try:
+        command = _start(folder, request, kubelet, STARTED)
+    except OSError:
+        descendants.kill_all()
+        raise
+    try:
+        with kubelet:
+            kubelet.send(str(command.wait(kubelet.fileno())).encode())
+    finally:
+        command.wait_for_descendants()
+
+
+def main() -> None:
+    """Serve one exec request for an older kubelet that predates OCI bundles (see `enter`).
+
+    Standard input is a stream socket with a length-prefixed request. The response is JSON.
+    """
+    linux.close_files_except()
+    kubelet, code = socket.socket(fileno=os.dup(0)), CANNOT_START
+    if size := int.from_bytes(kubelet.recv(4, socket.MSG_WAITALL), "big"):
+        old = json.loads(kubelet.recv(size, socket.MSG_WAITALL))
+        names = [name for name in streams.NAMES if old["wanted"][name]]
+        request = old | {"streams": names, "tty": old["wanted"]["tty"], "merge": False}
+        try:
+            legacy.migrate(old["folder"])
+            code = _start(old["folder"], request, kubelet, b'{"error": ""}').wait(kubelet.fileno())
+        except OSError as error:
+            kubelet.send(json.dumps({"error": str(error)}).encode())
+    os._exit(code)
+
+
+def _start(folder: str, request: bundle.Json, kubelet: socket.socket, response: bytes) -> Command:
+    """Start the command, and send `response` with its streams."""
+    pipes = streams.Pipes(() if request["tty"] else request["streams"])
+    for descriptor in pipes.ours.values():
+        with contextlib.suppress(OSError):  # The user's limit for all pipes may be reached.
+            fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    if request["merge"]:
+        pipes.theirs[2] = pipes.theirs[1]
+    command = Command(folder, request["command"], pipes.theirs, tty=request["tty"])
+    pipes.close_theirs()
+    ends = list(pipes.ours.values()) if command.terminal is None else [command.terminal]
+    with contextlib.suppress(OSError):  # If the kubelet is gone, `wait` kills the command.
+        socket.send_fds(kubelet, [response], ends)
+    for descriptor in ends:
+        os.close(descriptor)
+    return command
+
+
+def _kill(pid: int, exited: int, proc: int, *, has_terminal: bool) -> None:
+    """Kill all processes in the command's session.
+
+    A command with a terminal first receives SIGHUP, so that a shell or editor can clean up.
+    """
+    if has_terminal:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(pid, signal.SIGHUP)
+        select.select([exited], [], [], _HANG_UP_S)
+    os.kill(pid, signal.SIGKILL)
+    for _ in range(_ROUNDS):
+        members = _members(proc, pid)
+        for member in members:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(member, signal.SIGKILL)
+        if not members:
+            return
+        time.sleep(0.005)
+
+
+def _members(proc: int, session: int) -> list[int]:
+    """List the host PIDs of the running processes in a session."""
+    found = []
+    for name in filter(str.isdigit, os.listdir(proc)):
+        with contextlib.suppress(OSError):
+            descriptor = os.open(f"{name}/stat", os.O_RDONLY, dir_fd=proc)
+            try:
+                state, _, _, sid = os.read(descriptor, 4096).rpartition(b")")[2].split()[:4]
+            finally:
+                os.close(descriptor)
+            if int(sid) == session and state not in (b"Z", b"X"):
+                found.append(int(name))
+    return found

@@ -1,0 +1,1 @@
+"""Linux system calls and facts about the host."""

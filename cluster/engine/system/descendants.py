@@ -1,0 +1,35 @@
+"""Kills and reaps the descendants of a shim or an exec session, which are subreapers."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import time
+from collections.abc import Iterable
+
+from cluster.engine.system import linux
+
+_TRACER_ROUNDS = 200
+
+
+def kill_all(tracer: int = 0) -> None:
+    """Kill and reap all descendants.
+
+    `tracer` translates paths, and exits by itself after its last tracee. If proot were killed
+    first, the tracees would use the host's paths, and proot's temporary files would remain.
+    """
+    patience = _TRACER_ROUNDS
+    while children := linux.children(os.getpid()):
+        is_spared = tracer in children and patience > 0
+        kill(pid for pid in children if not (is_spared and pid == tracer))
+        with contextlib.suppress(ChildProcessError):
+            if not os.waitpid(-1, os.WNOHANG if is_spared else 0)[0]:
+                patience -= 1
+                time.sleep(0.005)
+
+
+def kill(pids: Iterable[int]) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)

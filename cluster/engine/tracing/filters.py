@@ -1,0 +1,104 @@
+"""Builds the seccomp filters that select the calls for the tracer."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections.abc import Iterable, Mapping
+
+from cluster.engine.system import linux, seccomp
+from cluster.engine.system.seccomp import (
+    ALLOW,
+    ENOSYS,
+    JUMP_EQUAL,
+    JUMP_SET,
+    LOAD,
+    RETURN,
+    SKIP,
+    TRACE,
+    Instruction,
+)
+from cluster.engine.tracing.call_table import AT_EMPTY_PATH, NUMBERS
+
+_Steps = list[Instruction]
+_CHANGING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
+_NETLINK_AUDIT, _PR_CAP_AMBIENT = 9, 47
+_FIRST_UNIFIED = 424
+"""Unlisted calls from this number on may have paths that the tracer does not know."""
+_WITHOUT_PATHS = (
+    "pidfd_send_signal pidfd_open close_range pidfd_getfd process_madvise epoll_pwait2 mseal "
+    "landlock_create_ruleset landlock_add_rule landlock_restrict_self memfd_secret futex_waitv "
+    "cachestat"
+)
+_UNTRANSLATED = "fanotify_mark quotactl uselib"
+_PRIVILEGED = "mount umount2 pivot_root swapon swapoff acct"
+
+
+def for_users(handled: Iterable[str]) -> bytes:
+    """Return the filter of a container that has real mounts."""
+    # Servers open and fstat every file that they send, so these calls run at full speed.
+    rules = _traced(handled) | {
+        "fstat": _return(ALLOW),
+        "newfstatat": _test(3, JUMP_SET, AT_EMPTY_PATH, _return(ALLOW), TRACE),
+        "statx": _test(2, JUMP_SET, AT_EMPTY_PATH, _return(ALLOW), TRACE),
+        "open": _test(1, JUMP_SET, _CHANGING, _return(TRACE)),
+        "openat": _test(2, JUMP_SET, _CHANGING, _return(TRACE)),
+        "access": _test(1, JUMP_SET, os.W_OK, _return(TRACE)),
+        **dict.fromkeys(("faccessat", "faccessat2"), _test(2, JUMP_SET, os.W_OK, _return(TRACE))),
+    }
+    return _assemble(rules, ALLOW, ALLOW)
+
+
+def for_users_and_paths(handled: Iterable[str]) -> bytes:
+    """Return the filter of a container without namespaces. It kills 32-bit programs.
+
+    With ENOSYS, C libraries and language runtimes fall back to the calls that are translated.
+    """
+    rules = _traced(handled)
+    rules |= dict.fromkeys(_WITHOUT_PATHS.split(), _return(ALLOW))
+    rules |= dict.fromkeys(_UNTRANSLATED.split(), _return(ENOSYS))
+    rules |= dict.fromkeys(_PRIVILEGED.split(), _return(SKIP | errno.EPERM))
+    # The tracer could not read the memory of a process that is not dumpable.
+    ignored = linux.PR_SET_DUMPABLE, linux.PR_CAPBSET_DROP, linux.PR_SET_SECUREBITS, _PR_CAP_AMBIENT
+    rules["prctl"] = [_load(0), *seccomp.return_for(ignored, SKIP), *rules["prctl"]]
+    rules["capset"] = _return(SKIP)
+    rules["sendto"] = _test(5, JUMP_EQUAL, 0, _return(ALLOW), TRACE)
+    # PAM accepts a kernel without auditing, but not that root may not write audit records.
+    no_audit = _test(2, JUMP_EQUAL, _NETLINK_AUDIT, _return(SKIP | errno.EPROTONOSUPPORT))
+    rules["socket"] = _test(0, JUMP_EQUAL, socket.AF_NETLINK, no_audit)
+    return _assemble(rules, seccomp.KILL, ENOSYS)
+
+
+def _traced(names: Iterable[str]) -> dict[str, _Steps]:
+    peer_credentials = _test(2, JUMP_EQUAL, socket.SO_PEERCRED, _return(TRACE))
+    return dict.fromkeys(names, _return(TRACE)) | {
+        "prctl": _test(0, JUMP_EQUAL, linux.PR_SET_KEEPCAPS, _return(TRACE)),
+        "getsockopt": _test(1, JUMP_EQUAL, socket.SOL_SOCKET, peer_credentials),
+    }
+
+
+def _assemble(rules: Mapping[str, _Steps], for_32_bits: int, for_new_calls: int) -> bytes:
+    program = [
+        (LOAD, 0, 0, seccomp.ARCHITECTURE_AT),
+        (JUMP_EQUAL, 1, 0, seccomp.native_architecture()[0]),
+        *_return(for_32_bits),
+        (LOAD, 0, 0, seccomp.NUMBER_AT),
+    ]
+    for name, steps in rules.items():
+        if name in NUMBERS:
+            program += [(JUMP_EQUAL, 0, len(steps), NUMBERS[name]), *steps]
+    program += [(seccomp.JUMP_AT_LEAST, 0, 1, _FIRST_UNIFIED), *_return(for_new_calls)]
+    return seccomp.packed([*program, *_return(ALLOW)])
+
+
+def _test(argument: int, test: int, operand: int, then: _Steps, otherwise: int = ALLOW) -> _Steps:
+    return [_load(argument), (test, 0, len(then), operand), *then, *_return(otherwise)]
+
+
+def _load(argument: int) -> Instruction:
+    return LOAD, 0, 0, seccomp.FIRST_ARGUMENT_AT + 8 * argument
+
+
+def _return(action: int) -> _Steps:
+    return [(RETURN, 0, 0, action)]

@@ -1,0 +1,67 @@
+"""Maps paths without links between a container and the host.
+
+A path has no trailing slash, so the root directory is b"".
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Container, Mapping
+from typing import Any
+
+_REMEMBERED_MAX = 4096
+
+
+def _on_host(path: str) -> bytes:
+    return os.fsencode(os.path.realpath(path)).rstrip(b"/")
+
+
+def _longest_prefix(path: bytes, prefixes: Container[bytes]) -> bytes:
+    while path and path not in prefixes:
+        path = path.rpartition(b"/")[0]
+    return path
+
+
+class MountTable:
+    def __init__(self, settings: Mapping[str, Any]) -> None:
+        """`settings` has the `root`, the `bindings` by mount point, and the `writable` sources."""
+        self.root = _on_host(settings["root"])
+        self._writable = tuple(_on_host(each) + b"/" for each in settings["writable"])
+        self.sources = {b"": self.root}
+        for point, source in settings["bindings"].items():
+            self.sources[os.fsencode(point).rstrip(b"/")] = _on_host(source)
+        for point in sorted(self.sources):
+            # A mount inside a volume needs parents that the volume may lack.
+            parent = point.rpartition(b"/")[0]
+            while parent and not os.path.lexists(self.to_host(parent)):
+                self.sources[parent] = self.root + parent
+                parent = parent.rpartition(b"/")[0]
+        self._points = {source: point for point, source in reversed(self.sources.items())}
+        self._entered: dict[bytes, bytes] = {}
+
+    def mount_point(self, inside: bytes) -> bytes:
+        return _longest_prefix(inside, self.sources)
+
+    def to_host(self, inside: bytes) -> bytes:
+        point = _longest_prefix(inside, self.sources)
+        return self.sources[point] + inside[len(point) :]
+
+    def from_host(self, path: bytes) -> bytes | None:
+        """Return a path in the container, or None if the container cannot see the file."""
+        if not path.startswith(b"/"):
+            return None
+        if (path := path.rstrip(b"/")) in self._entered:
+            return self._entered[path]
+        source = _longest_prefix(path, self._points)
+        return self._points[source] + path[len(source) :] if source in self._points else None
+
+    def remember(self, inside: bytes) -> None:
+        """Record the path by which a directory was entered, in case it is mounted twice."""
+        path = self.to_host(inside)
+        if self.from_host(path) != inside:
+            if len(self._entered) >= _REMEMBERED_MAX:
+                del self._entered[next(iter(self._entered))]
+            self._entered[path] = inside
+
+    def is_read_only(self, path: bytes) -> bool:
+        return not (path + b"/").startswith(self._writable) and self.from_host(path) is not None

@@ -1,0 +1,207 @@
+"""Finds the file that a call names, in a container whose root and mounts are emulated."""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import re
+import stat
+import struct
+from collections.abc import Callable
+
+from cluster.engine.tracing.call_table import AT_FDCWD, FILES, NUMBERS, Last
+from cluster.engine.tracing.mount_table import MountTable
+from cluster.engine.tracing.shared_files import SharedFiles
+from cluster.engine.tracing.threads import PATH_BYTES_MAX, Call, Thread, error
+from cluster.engine.tracing.views import Target, View, descriptor_path, real_path
+
+DELETED = b" (deleted)"
+_LINKS_MAX = 40
+_IRREGULAR = re.compile(rb"//|/\.\.?(?:/|\Z)|/\Z|\A/proc/")
+_PROCESS_LINK = re.compile(rb"/proc/(\d+)(?:/task/\d+)?/(exe|cwd|root|(?:fd|ns|map_files)/[^/]+)")
+_SOCKET_LIST = re.compile(rb"/proc/\d+/net/(?:tcp|udp)6?")
+_RESOLVE_NO_SYMLINKS = 4
+_OPEN_HOW = {
+    follows: struct.pack(
+        "3Q", os.O_PATH | (0 if follows else os.O_NOFOLLOW), 0, _RESOLVE_NO_SYMLINKS
+    )
+    for follows in (False, True)
+}
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class TranslatedView(View):
+    translates = True
+
+    def __init__(
+        self,
+        mounts: MountTable,
+        shared: SharedFiles,
+        init_pid: int,
+        socket_list: Callable[[bytes], bytes],
+    ) -> None:
+        """`socket_list` returns the file that replaces one such as /proc/net/tcp."""
+        super().__init__(())
+        self.mounts, self._shared = mounts, shared
+        self._init_pid, self._socket_list = init_pid, socket_list
+
+    def on_exec(self, thread: Thread) -> None:
+        self._init_pid = self._init_pid or thread.id
+
+    def resolve(self, thread: Thread, directory: int, path: bytes, last: Last) -> Target:
+        follows = last is Last.FOLLOW or (last is Last.KEEP and path.endswith(b"/"))
+        if path.startswith(b"/"):
+            start, unchanged = thread.process.root, path
+            if path.startswith(self.mounts.root + b"/"):  # /proc/self/maps shows such paths.
+                start, path = b"", path.removeprefix(self.mounts.root)
+        else:
+            base = _directory_on_host(thread, directory)
+            unchanged, inside = base + b"/" + path, self.mounts.from_host(base)
+            if inside is None or base.endswith(DELETED) or len(unchanged) >= PATH_BYTES_MAX:
+                return super().resolve(thread, directory, path, last)
+            start, path = inside, b"/" + path
+        inside = start + path
+        on_host = self.mounts.to_host(inside)
+        if _IRREGULAR.search(inside) or not _has_no_links(on_host, follows):
+            inside = self._walk(thread, start, path, follows)
+            on_host = self.mounts.to_host(inside) + _suffix(path) or b"/"
+            if _SOCKET_LIST.fullmatch(on_host):
+                on_host = self._socket_list(on_host)
+            elif follows and _PROCESS_LINK.match(on_host):  # Only the kernel can follow this link.
+                return Target(on_host, is_translated=True)
+        return Target(on_host, follows, inside, on_host != unchanged)
+
+    def read_link(self, thread: Thread, path: bytes) -> bytes:
+        """Return the text of a link on the host as the thread should see it. Raises OSError."""
+        if path == b"/proc/self":
+            return b"%d" % thread.process.pid
+        if path == b"/proc/thread-self":
+            return b"%d/task/%d" % (thread.process.pid, thread.id)
+        if link := _PROCESS_LINK.fullmatch(path):
+            text = self._read_process_link(link)
+            return self.shown_path(thread, text) or text
+        return os.readlink(path)
+
+    def shown_path(self, thread: Thread, on_host: bytes) -> bytes | None:
+        inside, root = self.mounts.from_host(on_host), thread.process.root
+        if inside is None:
+            return None
+        return (
+            inside.removeprefix(root) if (inside + b"/").startswith(root + b"/") else inside
+        ) or b"/"
+
+    def is_in_volume(self, target: Target) -> bool:
+        return not (real_path(target) + b"/").startswith(self.mounts.root + b"/")
+
+    def is_shared(self, inode: int) -> bool:
+        return inode in self._shared.inodes
+
+    def on_enter(self, directory: Target) -> None:
+        if directory.inside is not None:
+            self.mounts.remember(directory.inside)
+
+    def check_writable(self, target: Target, status: os.stat_result) -> None:
+        is_stored = stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
+        if is_stored and status.st_nlink and self.mounts.is_read_only(real_path(target)):
+            raise error(errno.EROFS)
+
+    def change(self, call: Call, target: Target, status: os.stat_result) -> Target:
+        self.check_writable(target, status)
+        if not self._shared.contains(status):
+            return target
+        if target.inside is None:  # A descriptor keeps the shared file, even after a first copy.
+            target = Target(real_path(target).removesuffix(DELETED))
+            if (path_at := FILES[call.name].path) is not None:
+                call.replaced[path_at] = target.path
+        self._shared.copy_in_place(target.path)
+        return target
+
+    def check_entry(self, target: Target, source: Target | None = None) -> None:
+        if target.inside is None:
+            return
+        if target.inside in self.mounts.sources:
+            raise error(errno.EBUSY)
+        if source is not None and source.inside is not None:
+            points = {self.mounts.mount_point(each) for each in (source.inside, target.inside)}
+            if len(points) > 1:
+                raise error(errno.EXDEV)
+        if self.mounts.is_read_only(target.path) and target.parent.status():
+            raise error(errno.EROFS)
+
+    def _walk(self, thread: Thread, start: bytes, path: bytes, follows: bool) -> bytes:
+        """Resolve links and `..`. Components that do not exist are kept."""
+        current, waiting, links = start, _components(path), 0
+        while waiting:
+            name = waiting.pop()
+            if name == b"..":
+                os.stat(self.mounts.to_host(current) + b"/.")
+                if current != thread.process.root:
+                    current = current.rpartition(b"/")[0]
+            elif name != b".":
+                if (current, name, waiting[-1:]) == (b"/proc", b"1", [b"fd"]):
+                    name = b"%d" % self._init_pid  # Containers log to /proc/1/fd/1.
+                child = current + b"/" + name
+                link = self._link_at(thread, current, child) if waiting or follows else None
+                if link is None:
+                    current = child
+                elif (links := links + 1) > _LINKS_MAX:
+                    raise error(errno.ELOOP)
+                else:
+                    current = link[0]
+                    waiting += _components(link[1])
+        return current
+
+    def _link_at(self, thread: Thread, parent: bytes, path: bytes) -> tuple[bytes, bytes] | None:
+        """Return the directory from which a link continues, and the rest of its path."""
+        on_host = self.mounts.to_host(path)
+        try:
+            if link := _PROCESS_LINK.fullmatch(on_host):
+                text = self._read_process_link(link)
+                inside = None if text.endswith(DELETED) else self.mounts.from_host(text)
+                # A descriptor can refer to a link, which the kernel must not follow on the host.
+                return None if inside is None or os.path.islink(text) else (inside, b"")
+            text = self.read_link(thread, on_host)
+        except OSError:
+            return None
+        return thread.process.root if text.startswith(b"/") else parent, text
+
+    def _read_process_link(self, link: re.Match[bytes]) -> bytes:
+        """Return the path on the host to which a link in a process's directory should lead."""
+        if owner := self.threads.get(int(link[1])):
+            if link[2] == b"exe" and owner.process.program:
+                return owner.process.program
+            if link[2] == b"root":
+                return self.mounts.to_host(owner.process.root)
+        return os.readlink(link[0])
+
+
+def _directory_on_host(thread: Thread, descriptor: int) -> bytes:
+    try:
+        return os.readlink(descriptor_path(thread, descriptor))
+    except FileNotFoundError:
+        raise error(errno.EBADF) from None
+    except OSError:  # The path is too long.
+        return b""
+
+
+def _has_no_links(path: bytes, follows: bool) -> bool:
+    """Check a whole path with one call. Before Linux 5.6, the result is always False."""
+    how = _OPEN_HOW[follows]
+    descriptor = _libc.syscall(NUMBERS["openat2"], AT_FDCWD, path, how, ctypes.c_size_t(len(how)))
+    if descriptor < 0:
+        return ctypes.get_errno() == errno.ENOENT
+    os.close(descriptor)
+    return True
+
+
+def _components(path: bytes) -> list[bytes]:
+    """Split a path into a stack with the first component on top."""
+    return [name for name in reversed(path.split(b"/")) if name]
+
+
+def _suffix(path: bytes) -> bytes:
+    """Return the ending with which the kernel insists on a directory, or refuses to remove one."""
+    if path.rstrip(b"/").endswith((b"/.", b"/..")):
+        return b"/."
+    return b"/" if path.endswith(b"/") else b""

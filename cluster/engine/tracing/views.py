@@ -1,0 +1,133 @@
+"""Finds the file that a call names, in a container that has real mounts."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from cluster.engine.system import file_owners
+from cluster.engine.tracing.call_table import (
+    AT_EMPTY_PATH,
+    AT_FDCWD,
+    AT_SYMLINK_FOLLOW,
+    AT_SYMLINK_NOFOLLOW,
+    FILES,
+    FileArgument,
+    Last,
+)
+from cluster.engine.tracing.threads import Call, Thread, error
+
+_NULL_IS_DESCRIPTOR = ("utimensat", "futimesat")
+
+
+class Target(NamedTuple):
+    path: bytes
+    """The path with which the tracer reaches the file."""
+    follows: bool = True
+    inside: bytes | None = None
+    """The path in the container, without links, if the tracer has resolved the path."""
+    is_translated: bool = False
+    """Whether the kernel needs `path` instead of the call's own path."""
+
+    @property
+    def parent(self) -> Target:
+        return Target(self.path.rstrip(b"/").rpartition(b"/")[0] + b"/")
+
+    def record(self) -> file_owners.Ownership | None:
+        return file_owners.read(self.path, follows=self.follows)
+
+    def status(self) -> os.stat_result | None:
+        try:
+            return os.stat(self.path, follow_symlinks=self.follows)
+        except OSError:
+            return None
+
+
+def descriptor_path(thread: Thread, descriptor: int) -> bytes:
+    if descriptor == AT_FDCWD:
+        return b"%d/cwd" % thread.id
+    return b"%d/fd/%d" % (thread.id, descriptor)
+
+
+class View:
+    """The files of a container with a mount namespace, where the kernel resolves all paths."""
+
+    translates = False
+
+    def __init__(self, volumes: Iterable[str]) -> None:
+        self._volumes = tuple(os.fsencode(each.rstrip("/") + "/") for each in volumes)
+        self.threads: dict[int, Thread] = {}
+        self.is_ready = self.translates
+
+    def on_exec(self, thread: Thread) -> None:
+        """Enter the container's root, so that no link leads the tracer to the host's files."""
+        if not self.is_ready:
+            os.chroot(b"%d/root" % thread.id)
+            # A mount's destination may have links, such as /var/run.
+            self._volumes = tuple(os.path.realpath(each) + b"/" for each in self._volumes)
+            self.is_ready = True
+
+    def locate(
+        self, call: Call, shape: FileArgument | None = None, last: Last | None = None
+    ) -> Target:
+        """Return the file of a call, and translate the call's path if necessary. Raises OSError."""
+        descriptor_at, path_at, usual_last, flags_at = shape or FILES[call.name]
+        descriptor = AT_FDCWD if descriptor_at is None else call.integer(descriptor_at)
+        flags = 0 if flags_at is None else call.arguments[flags_at]
+        pointer = 0 if path_at is None else call.arguments[path_at]
+        path = call.thread.read_string(pointer) if pointer else b""
+        if path_at is None or not path:
+            is_allowed = flags & AT_EMPTY_PATH or (not pointer and call.name in _NULL_IS_DESCRIPTOR)
+            if path_at is None or is_allowed:
+                return Target(descriptor_path(call.thread, descriptor))
+            raise error(errno.ENOENT if pointer else errno.EFAULT)
+        if flags & (AT_SYMLINK_NOFOLLOW | AT_SYMLINK_FOLLOW):
+            last = Last.KEEP if flags & AT_SYMLINK_NOFOLLOW else Last.FOLLOW
+        target = self.resolve(call.thread, descriptor, path, last or usual_last)
+        if target.is_translated:
+            call.replaced[path_at] = target.path
+        return target
+
+    def resolve(self, thread: Thread, directory: int, path: bytes, last: Last) -> Target:
+        if not path.startswith(b"/"):
+            path = descriptor_path(thread, directory) + b"/" + path
+        elif (number := path.removeprefix(b"/proc/self/fd/")).isdigit():
+            path = descriptor_path(thread, int(number))
+        else:
+            path = b"%d/root%s" % (thread.id, path)
+        return Target(path, last is Last.FOLLOW)
+
+    def is_in_volume(self, target: Target) -> bool:
+        return (real_path(target) + b"/").startswith(self._volumes)
+
+    def is_shared(self, inode: int) -> bool:
+        """Whether a file may be a hard link to an image's layer."""
+        return False
+
+    def on_enter(self, directory: Target) -> None:
+        """Observe that later paths may be relative to a directory."""
+
+    def check_writable(self, target: Target, status: os.stat_result) -> None:
+        """Raise OSError if a file is in a read-only mount that the kernel does not know of."""
+
+    def change(self, call: Call, target: Target, status: os.stat_result) -> Target:
+        """Prepare a call's file for a change, and return the file to change. Raises OSError."""
+        return target
+
+    def check_entry(self, target: Target, source: Target | None = None) -> None:
+        """Raise OSError if the mounts forbid changing a name, or giving it to the file `source`."""
+
+
+def real_path(target: Target) -> bytes:
+    """Return a file's absolute path for the tracer, without links. Raises OSError."""
+    if target.inside is not None:
+        return target.path
+    descriptor = os.open(target.path, os.O_PATH | (0 if target.follows else os.O_NOFOLLOW))
+    try:
+        return os.readlink(b"self/fd/%d" % descriptor)
+    except OSError:  # The path is too long.
+        return b""
+    finally:
+        os.close(descriptor)
