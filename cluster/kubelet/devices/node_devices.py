@@ -127,7 +127,11 @@ class NodeDevices:
         return spec
 
     def cdi_names(self) -> Collection[str]:
-        return cdi.device_names(read_cdi_specs(self._cdi_folders))
+        return cdi.device_names(read_cdi_specs(self._cdi_directories()))
+
+    def _cdi_directories(self) -> list[str]:
+        """Return the host paths to which drivers write CDI specs, also from inside pods."""
+        return [self._paths.on_machine(each) for each in self._cdi_folders]
 
     def apply(
         self, spec: ContainerSpec, hooks: Collection[str]
@@ -140,7 +144,7 @@ class NodeDevices:
         if not spec.cdi_devices:
             return spec, ()
         try:
-            found = cdi.find(read_cdi_specs(self._cdi_folders), spec.cdi_devices)
+            found = cdi.find(read_cdi_specs(self._cdi_directories()), spec.cdi_devices)
         except cdi.UnknownDevices as error:
             folders = " and ".join(self._cdi_folders)
             raise DevicesNotReady(f"{error}: no spec in {folders} has them") from error

@@ -15,6 +15,7 @@ from cluster.client import Client
 from cluster.engine import records
 from cluster.engine.interface.containers import Mount
 from cluster.kubelet.containers.environment import ConfigError, expand
+from cluster.kubelet.host.node_paths import HOST_LOGS
 from cluster.kubelet.stats.snapshot import VolumeUsage
 from cluster.kubelet.volumes import (
     claims,
@@ -287,12 +288,14 @@ class VolumeManager:
             raise ConfigError(f"volume {name!r} of a volumeMount is not in the pod")
         target = os.path.join("/", mount["mountPath"])
         read_only = bool(mount.get("readOnly"))
+        inside: Mapping[str, str] = {}
         if payload.kind_of(volumes[name]) in payload.WRITTEN:
             root, read_only, relabel = self._folder(pod, volumes[name]), True, True
         else:
             placed = self._standing(pod, name)
             root, read_only = placed.path, read_only or placed.read_only
             relabel = se_linux.may_relabel(placed)
+            inside = placed.inside
         directory = self.prepared_directory(pod["metadata"]["uid"], name)
         root = prepared.mount_point(directory) if directory else os.path.realpath(root)
         relabel = relabel and not directory  # FUSE stores no labels.
@@ -302,6 +305,7 @@ class VolumeManager:
         if not text:
             spread = mount.get("mountPropagation") or "None"
             return Mount(root, target, read_only, spread, recursive=recursive, relabel=relabel)
+        root, text = _innermost(root, text, inside)
         place = os.path.join(self._sub_paths(pod["metadata"]["uid"]), container["name"], str(index))
         source = _part(root, text, name, place)
         if source != place and payload.kind_of(volumes[name]) in payload.WRITTEN:
@@ -413,6 +417,19 @@ def _empty(directory: str) -> None:
             records.remove_tree(entry.path)
         else:
             os.unlink(entry.path)
+
+
+def _innermost(root: str, sub_path: str, inside: Mapping[str, str]) -> tuple[str, str]:
+    """Return the directory that has a subPath, and the path from there.
+
+    `inside` has the directories that are mounted inside the volume at `root`.
+    """
+    first, _, rest = sub_path.partition("/")
+    if first in inside:
+        return os.path.realpath(inside[first]), rest or "."
+    if HOST_LOGS in inside and os.path.lexists(os.path.join(inside[HOST_LOGS], first)):
+        return inside[HOST_LOGS], sub_path
+    return root, sub_path
 
 
 def _part(root: str, text: str, name: str, place: str) -> str:

@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
+import logging
 import os
 import stat
+from pathlib import Path
 
 from cluster.engine.system import directories
 from cluster.kubelet.containers.environment import ConfigError
-from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.host.node_paths import HOST_LOGS, NodePaths
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
+
+log = logging.getLogger(__name__)
+
+_CREATING_KINDS = ("", "DirectoryOrCreate", "FileOrCreate")
+_MACHINE_ID = "/etc/machine-id"
+"""Log collectors require this file, which a host that is itself a container often lacks."""
 
 
 class HostPath:
@@ -24,6 +33,7 @@ class HostPath:
 
     def __init__(self, paths: NodePaths) -> None:
         self._paths = paths
+        self._machine_id = os.path.join(paths.substitutes, "machine-id")
 
     def owns(self, wanted: VolumeSpec) -> bool:
         return False
@@ -33,18 +43,43 @@ class HostPath:
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
         uid, path = wanted.pod["metadata"]["uid"], str(wanted.source["hostPath"]["path"])
-        place, read_only = self._paths.of_volume(path)
+        kind = wanted.source["hostPath"].get("type") or ""
+        place, read_only = self._paths.of_volume(path, creates=kind in _CREATING_KINDS)
+        if place == _MACHINE_ID and not os.path.exists(place):
+            place = self._machine_id
         inside = self._paths.below(path)
         return MountedVolume(
             self.name, uid, wanted.name, wanted.identity, place, read_only, inside=inside
         )
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
-        _check(placed.path, wanted.source["hostPath"].get("type") or "")
+        source = wanted.source["hostPath"]
+        if placed.path.startswith(f"{self._paths.substitutes}/"):
+            self._prepare_substitute(source["path"], placed)
+        try:
+            _check(placed.path, source.get("type") or "")
+        except PermissionError:
+            raise ConfigError(
+                f"the node's user may not access hostPath {source['path']}: change its mode, "
+                f"or use another directory with `raykube up --mount DIRECTORY:{source['path']}`"
+            ) from None
         for name, folder in placed.inside.items():
             directories.create(folder)
-            with contextlib.suppress(OSError):  # May be denied on a node without root.
+            try:
                 directories.create(os.path.join(placed.path, name))
+            except OSError as error:  # The rest of the volume is still usable.
+                log.warning("hostPath %s lacks the node's %s: %s", source["path"], name, error)
+
+    def _prepare_substitute(self, path: str, placed: MountedVolume) -> None:
+        log.info("the node cannot create hostPath %s on the host, and uses %s", path, placed.path)
+        directories.create(self._paths.substitutes)
+        directories.create(self._paths.own_logs)
+        if HOST_LOGS in placed.inside:
+            _link_host_logs(placed)
+        if placed.path == self._machine_id and not os.path.exists(placed.path):
+            identifier = hashlib.sha256(f"{os.uname().nodename}:{placed.path}".encode())
+            Path(placed.path).write_text(f"{identifier.hexdigest()[:32]}\n", encoding="ascii")
+            os.chmod(placed.path, 0o444)
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
         return
@@ -106,6 +141,18 @@ class Local:
         return None
 
 
+def _link_host_logs(placed: MountedVolume) -> None:
+    """Show the host's logs in a node's own /var/log. Unlike mounts, links survive a rotation."""
+    names = set(os.listdir(placed.inside[HOST_LOGS])) - placed.inside.keys()
+    for entry in Path(placed.path).iterdir():
+        is_ours = entry.is_symlink() and entry.readlink() == Path(HOST_LOGS, entry.name)
+        if is_ours and entry.name not in names:
+            entry.unlink()
+    for name in names:
+        with contextlib.suppress(FileExistsError):
+            Path(placed.path, name).symlink_to(Path(HOST_LOGS, name))
+
+
 def _is_device(path: str) -> bool:
     return os.path.exists(path) and stat.S_ISBLK(os.stat(path).st_mode)
 
@@ -120,9 +167,10 @@ def _check(path: str, kind: str) -> None:
     if kind == "FileOrCreate" and not os.path.exists(path):
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o644))
         os.chmod(path, 0o644)
-    if not os.path.exists(path):
-        raise ConfigError(f"hostPath {path} does not exist")
-    mode = os.stat(path).st_mode
+    try:
+        mode = os.stat(path).st_mode
+    except (FileNotFoundError, NotADirectoryError):
+        raise ConfigError(f"hostPath {path} does not exist") from None
     for prefix, matches, text in _KINDS:
         if kind.startswith(prefix) and not matches(mode):
             raise ConfigError(f"hostPath type check failed: {path} is not a {text}")
