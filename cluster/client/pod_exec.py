@@ -98,6 +98,7 @@ async def start(
 ) -> AsyncIterator[RemoteCommand]:
     """Start a command, and disconnect from it after the block. Raises ApiError or ClientError."""
     query = {"container": container, "command": command, "stdout": "true", "stderr": "true"}
+    query["killOnDisconnect"] = "true"  # A command must not continue after its caller's timeout.
     if stdin:
         query["stdin"] = "true"
     target = path(resource_of("pods"), namespace, pod, "exec")

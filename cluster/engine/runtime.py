@@ -27,6 +27,7 @@ from actors.version import VERSION
 from cluster.engine import records
 from cluster.engine.bundles import host_system, isolation, proot, root_copies, writer
 from cluster.engine.bundles.oci_config import Placement
+from cluster.engine.cgroups import views
 from cluster.engine.cgroups.limits import UNLIMITED_GROUP, container_limits
 from cluster.engine.cgroups.tree import Tree
 from cluster.engine.containers import commands, executors, killing, memory_limits, process_usage
@@ -156,7 +157,7 @@ class ProcessRuntime:
         layers.
         """
         is_possible = self.isolation == "root" and kernel_version() >= (5, 19)
-        is_possible = is_possible and not self._copies_roots
+        is_possible = is_possible and not self._copies_roots and id_maps.available().is_complete
         return is_possible and not self._installed.get(handler, BUILTIN).command
 
     @property
@@ -445,6 +446,9 @@ class ProcessRuntime:
             record["proot"] = self._proot
         if kind != "plain" and image is None and spec.name != HOLDER:
             record["system"] = await asyncio.to_thread(self._host_files, spec, kind)
+        ids = id_maps.available()
+        is_host_root = kind == "root" and ids.is_complete
+        is_runc_like = bool(executor.command) and executor.shares_host_kernel
         placement = Placement(
             isolation=kind,
             rootfs="/" if kind == "plain" else os.path.join(folder, bundle.ROOTFS),
@@ -453,14 +457,15 @@ class ProcessRuntime:
             shared_memory=pod_ipc.shared_memory(self.data_dir, sandbox) if kind == "root" else "",
             system_directories=record["system"]["folders"] if "system" in record else (),
             shares_host_kernel=executor.shares_host_kernel,
-            has_single_id=kind == "user" or (kind == "root" and id_maps.available().is_single),
+            has_single_id=kind == "user" or (kind == "root" and ids.is_single),
+            is_host_root=is_host_root,
+            has_device_cgroup=is_host_root and is_runc_like and self._groups is not None,
         )
         tree = self._groups if sandbox.cgroup_parent else None
         path = f"{sandbox.cgroup_parent}/{spec.container_id}"
         if tree is not None:
             record["cgroup"] = writer.cgroup_record(tree, path)
-            own = writer.cgroups_path(tree, path), writer.cgroup_mounts(tree, path)
-            placement = replace(placement, cgroups_path=own[0], cgroup_mounts=own[1])
+        placement = writer.with_cgroups(placement, folder, spec, tree, path)
         await asyncio.to_thread(writer.write, folder, spec, image, placement, record, self.data_dir)
         try:
             if tree is not None:
@@ -508,10 +513,11 @@ class ProcessRuntime:
             self._check_new_limit(container_id, limit, usage.working_set_bytes)
             self._groups.limit(path, container_limits(wanted))
         elif folder := self._folders.get(container_id):
-            used = await asyncio.to_thread(memory_limits.excess_usage, folder, limit)
+            used = await asyncio.to_thread(memory_limits.measure, folder, limit)
             self._check_new_limit(container_id, limit, used)
             had_limit = memory_limits.read(folder)
             memory_limits.write(folder, limit)
+            views.write_memory(folder, limit, used)
             if not had_limit:
                 self._limit_memory(container_id, folder)
 

@@ -74,6 +74,8 @@ async def _to_container(call: Call, kind: str, options: Object) -> Response | No
     container = choose_container(pod, options.get("container", ""))
     query = [("command", word) for word in options.get("command") or ()]
     query += [(theirs, "1") for ours, theirs in STREAMS if options.get(ours)]
+    if call.request.flag("killOnDisconnect"):  # Only raykube has this option.
+        query.append(("killOnDisconnect", "1"))
     return await _to_kubelet(call, pod, kind, container, query)
 
 

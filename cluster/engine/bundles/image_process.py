@@ -19,7 +19,9 @@ def of(spec: ContainerSpec, image: UnpackedImage | None) -> dict[str, Any]:
 
     `image` is None for a container that runs on the host's files. Raises RuntimeFailure.
     """
-    refuse_root(spec, image.config.user.partition(":")[0] if image is not None else "")
+    # Upstream's kubelet passes on only the user of `USER user:group`, so the group has no effect.
+    user = image.config.user.partition(":")[0] if image is not None else ""
+    refuse_root(spec, user)
     if image is None:
         return _on_host(spec)
     config = image.config
@@ -33,16 +35,23 @@ def of(spec: ContainerSpec, image: UnpackedImage | None) -> dict[str, Any]:
         "image_lock": image.lock_path,
         "image_id": image.reference,
         "command": words,
-        "env": {"PATH": _PATH, "HOSTNAME": spec.hostname} | own | dict(spec.env),
+        "env": _default_environment(spec) | own | dict(spec.env),
         "cwd": spec.working_dir or config.working_dir,
-        "user": config.user,
+        "user": user,
         "stop_signal": stop_signal(config.stop_signal),
     }
 
 
+def _default_environment(spec: ContainerSpec) -> dict[str, str]:
+    environment = {"PATH": _PATH, "HOSTNAME": spec.hostname}
+    if spec.tty:
+        environment["TERM"] = "xterm"
+    return environment
+
+
 def volumes(spec: ContainerSpec, image: UnpackedImage | None) -> list[str]:
-    """Return the VOLUME paths of an image that would otherwise be on a read-only root."""
-    if image is None or not spec.read_only_root:
+    """Return the VOLUME paths of an image that are not inside a volume of the pod."""
+    if image is None:
         return []
     covered = tuple(f"{mount.target.rstrip('/')}/" for mount in spec.mounts)
     paths = {os.path.normpath(f"/{each.lstrip('/')}") for each in image.config.volumes} - {"/"}
@@ -74,6 +83,6 @@ def _on_host(spec: ContainerSpec) -> dict[str, Any]:
     home = "/" if spec.uid else "/root"
     return {
         "command": [*spec.command, *spec.args],
-        "env": {"PATH": path, "HOSTNAME": spec.hostname, "HOME": home} | dict(spec.env),
+        "env": _default_environment(spec) | {"PATH": path, "HOME": home} | dict(spec.env),
         "cwd": spec.working_dir,
     }

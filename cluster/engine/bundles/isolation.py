@@ -31,8 +31,11 @@ def network_defaults() -> dict[str, str]:
 
     Docker and containerd 2 set the same defaults.
     """
-    ping = {"net.ipv4.ping_group_range": "0 2147483647"} if id_maps.available().is_complete else {}
-    return {"net.ipv4.ip_unprivileged_port_start": "0", **ping}
+    last_group = min(id_maps.available().last_gid, 2**31 - 1)
+    return {
+        "net.ipv4.ip_unprivileged_port_start": "0",
+        "net.ipv4.ping_group_range": f"0 {last_group}",
+    }
 
 
 def capabilities_of(spec: ContainerSpec) -> frozenset[str]:

@@ -10,13 +10,14 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.engine.bundles.isolation import capabilities_of
+from cluster.engine.cgroups import views
 from cluster.engine.executors.bundle import Json
 from cluster.engine.interface.containers import ContainerSpec, Mount
 from cluster.engine.sandboxes.pod_ipc import SHM_OPTIONS
 from cluster.engine.system import mapped_users, sysctl
+from cluster.engine.system.devices import Device
 
 VERSION = "1.0.2"
-CGROUPS = "/sys/fs/cgroup"
 _MASKED = (
     "/proc/acpi",
     "/proc/asound",
@@ -87,11 +88,17 @@ class Placement:
     """Separate mounts of the root, for a container on the host's files."""
     cgroups_path: str = ""
     cgroup_mounts: Mapping[str, str] = field(default_factory=dict)
-    """The container's own cgroup directories, by their path in the container."""
+    """The container's view of /sys/fs/cgroup (see `cgroups.views`), or empty for the host's."""
+    devices: Sequence[Device] = ()
+    """The host's devices that the container gets besides the standard ones."""
     shares_host_kernel: bool = True
     has_single_id: bool = False
     """Whether the container is in a user namespace that maps only one ID."""
     emulates_ids: bool = False
+    is_host_root: bool = False
+    """Whether the executor runs as the host's root, outside any user namespace."""
+    has_device_cgroup: bool = False
+    """Whether the executor denies devices with a cgroup. Otherwise, mounts need `nodev`."""
 
     @property
     def has_mounts(self) -> bool:
@@ -125,6 +132,7 @@ def build(
         **_namespaces(placement, process),
         **_protected_paths(spec, placement),
         "resources": {"devices": _device_rules(spec, volumes)},
+        "devices": [_device(each) for each in placement.devices],
         "sysctl": {},
     }
     if spec.sandbox is not None and "ipc" in placement.namespaces:
@@ -139,7 +147,7 @@ def build(
         "root": {"path": placement.rootfs, "readonly": spec.read_only_root},
         "hostname": spec.hostname,
         "process": process,
-        "mounts": [*system, *(_volume(each, spec.privileged) for each in volumes)],
+        "mounts": [*system, *(_volume(each, spec, placement) for each in volumes)],
         "hooks": _hooks(spec),
         "annotations": {},
         "linux": linux,
@@ -177,6 +185,18 @@ def _protected_paths(spec: ContainerSpec, placement: Placement) -> Json:
     return {"maskedPaths": masked, "readonlyPaths": read_only}
 
 
+def _device(device: Device) -> Json:
+    return {
+        "path": device.path,
+        "type": device.kind,
+        "major": device.major,
+        "minor": device.minor,
+        "fileMode": device.mode,
+        "uid": device.uid,
+        "gid": device.gid,
+    }
+
+
 def _device_rules(spec: ContainerSpec, volumes: Sequence[Volume]) -> list[Json]:
     """Return device cgroup rules that deny all devices except those of the volumes.
 
@@ -189,7 +209,8 @@ def _device_rules(spec: ContainerSpec, volumes: Sequence[Volume]) -> list[Json]:
 def _system_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
     pts = ("nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620")
     shm = placement.shared_memory
-    queues = [_new("mqueue", "/dev/mqueue", *_SAFE)] if "ipc" in placement.namespaces else []
+    owns_queues = "ipc" in placement.namespaces or placement.is_host_root
+    queues = [_new("mqueue", "/dev/mqueue", *_SAFE)] if owns_queues else []
     return [
         _new("proc", "/proc", *_SAFE),
         _new("tmpfs", "/dev", "nosuid", "mode=755", "size=65536k"),
@@ -207,27 +228,39 @@ def _sys_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
     """
     new_options = _SAFE if spec.privileged else (*_SAFE, "ro")
     bind_options = _SAFE if spec.privileged else (*_SAFE, "ro", "rro")
-    own = {} if spec.privileged else placement.cgroup_mounts
     sysfs = _new("sysfs", "/sys", *new_options)
     if not placement.shares_host_kernel:
         return [sysfs]
-    if not own and "network" not in placement.namespaces:
-        # A user namespace may only mount sysfs for a network namespace that it owns.
-        return [_bind("/sys", "/sys", *bind_options)]
-    if not own:
-        return [sysfs, _bind(CGROUPS, CGROUPS, *bind_options)]
-    hierarchies = [] if CGROUPS in own else [_new("tmpfs", CGROUPS, *new_options, "mode=755")]
-    return [sysfs, *hierarchies, *(_bind(own[path], path, *new_options) for path in own)]
+    # A user namespace may only mount sysfs for a network namespace that it owns.
+    has_cgroup = placement.isolation == "root" and bool(placement.cgroups_path)
+    is_new = "network" in placement.namespaces or has_cgroup
+    mounts = [sysfs if is_new else _bind("/sys", "/sys", *bind_options)]
+    view = placement.cgroup_mounts
+    if not view:
+        return [*mounts, _bind(views.TOP, views.TOP, *bind_options)] if is_new else mounts
+    if has_cgroup and placement.has_device_cgroup and views.TOP not in view:
+        # With cgroup v1, only the executor knows its cgroups in the other hierarchies.
+        return [*mounts, _new("cgroup", views.TOP, *new_options)]
+    if views.TOP not in view:
+        mounts.append(_new("tmpfs", views.TOP, *new_options, "mode=755"))
+    # The cgroups that a container inherits are not its own to change, even if it is privileged.
+    options = new_options if placement.cgroups_path else (*_SAFE, "ro")
+    return mounts + [_bind(source, path, *options) for path, source in view.items()]
 
 
-def _volume(volume: Volume, privileged: bool) -> Json:
+def needs_nodev(spec: ContainerSpec, placement: Placement) -> bool:
+    """Return whether only mount flags keep a container from using device nodes that it creates."""
+    return not (spec.privileged or placement.has_device_cgroup)
+
+
+def _volume(volume: Volume, spec: ContainerSpec, placement: Placement) -> Json:
     mount, options = volume.mount, list(volume.flags)
     # A device can be written through a read-only mount, but its mode cannot be changed.
-    if mount.read_only or (mount.is_device and not privileged):
+    if mount.read_only or (mount.is_device and not spec.privileged):
         options.append("ro")
     if mount.recursive:
         options.append("rro")
-    if not privileged and not volume.devices:
+    if needs_nodev(spec, placement) and not volume.devices:
         options.append("nodev")
     propagation = _PROPAGATION[mount.propagation]
     return _bind(volume.source, mount.target, *options, propagation=propagation)

@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator, Sequence
 
 from cluster.engine.bundles import isolation, root_copies
+from cluster.engine.cgroups import views
 from cluster.engine.executors import filesystem, rootfs
 from cluster.engine.executors.bundle import ROOTFS, Json
 from cluster.engine.interface.containers import ContainerSpec, Mount
@@ -46,11 +47,13 @@ def create(
         writable = [
             root + _create_mount_point(descriptor, Mount(root, each)) for each in image_volumes
         ]
+    writable.append(f"{root}/dev")  # With namespaces, it is a mount of its own.
     writable += [each.source for each in bindings.values() if not each.read_only]
     return {
         "root": root,
         "bindings": {target: mount.source for target, mount in bindings.items()},
         "writable": writable if spec.read_only_root else [root, *writable],
+        "read_only": [target for target, mount in bindings.items() if mount.read_only],
         "shared_inodes": sorted(shared_inodes),
         "capabilities": sorted(isolation.capabilities_of(spec)),
         "aliases": os.path.dirname(pod_directories.shared_memory(pod_folder)),
@@ -77,6 +80,8 @@ def _create_device_links(root: int) -> None:
 
 def _create_mount_point(root: int, mount: Mount) -> str:
     """Create a mount point in the container's root, and return its path without links."""
+    if mount.source.startswith(f"{views.TOP}/") and mount.target.startswith(views.TOP):
+        return mount.target  # The container's cgroup is created after its bundle.
     if not os.path.exists(mount.source):
         raise OSError(
             f'error mounting "{mount.source}" to rootfs at "{mount.target}": no such file'

@@ -8,10 +8,9 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
-import stat
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 
 from actors import state_files
 from cluster.engine import records
@@ -24,14 +23,15 @@ from cluster.engine.bundles import (
     seccomp_profiles,
     traced_root,
 )
-from cluster.engine.bundles.oci_config import CGROUPS, Limits, Placement, Program, Volume
+from cluster.engine.bundles.oci_config import Limits, Placement, Program, Volume
+from cluster.engine.cgroups import detection, views
 from cluster.engine.cgroups.tree import Tree
 from cluster.engine.executors import bundle, users
 from cluster.engine.executors.bundle import Json
 from cluster.engine.images import layer_stack
 from cluster.engine.images.local import UnpackedImage
 from cluster.engine.interface.containers import ContainerSpec, Mount, RuntimeFailure
-from cluster.engine.system import capabilities, directories, id_maps
+from cluster.engine.system import capabilities, devices, directories, id_maps
 from cluster.engine.system.host import kernel_version
 from cluster.engine.tracing import availability
 
@@ -40,6 +40,8 @@ _OPEN_FILES = 1 << 20
 _SUDO = ("/usr/bin/sudo", "/usr/bin/doas", "/bin/sudo")
 _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 _REMOVAL_RETRIES = 3
+_OWN_DEVICES = ("pts", "ptmx", "console", "shm", "mqueue", ".lxc", ".lxd-mounts", ".udev")
+"""The entries of the host's /dev that even a privileged container does not get."""
 
 
 def write(
@@ -61,13 +63,22 @@ def write(
     if placement.has_single_id and image is not None and _may_change_ids(spec, program, image):
         placement = replace(placement, emulates_ids=not record["executor"])
     program = _adapt(program, placement, folder)
+    if placement.isolation == "root" and not placement.has_single_id:
+        _check_ids(program, placement)
+    if spec.privileged and placement.shares_host_kernel:
+        placement = replace(placement, devices=list(devices.find("/dev", _OWN_DEVICES)))
     remove(folder)
     try:
         os.makedirs(folder)
+        if spec.resources.memory_limit_bytes and "cgroup" not in record:
+            views.write_memory(folder, spec.resources.memory_limit_bytes, 0)
         image_volumes = image_process.volumes(spec, image)
         if placement.isolation in ("traced", "proot"):
             pod_folder = os.path.join(data_dir, "pods", spec.pod_uid)
-            root = traced_root.create(folder, pod_folder, spec, record, image_volumes, program.cwd)
+            with_system = replace(spec, mounts=[*_traced_mounts(placement), *spec.mounts])
+            root = traced_root.create(
+                folder, pod_folder, with_system, record, image_volumes, program.cwd
+            )
             record[placement.isolation] = record.get("proot", {}) | root
             if placement.isolation == "proot":
                 proot.adapt_root(root)
@@ -94,6 +105,7 @@ def write(
         "isolation": placement.isolation,
         "first_user": placement.first_user,
         "emulates_ids": placement.emulates_ids,
+        "root_has_devices": not oci_config.needs_nodev(spec, placement),
         "rejects_chown": placement.has_single_id and not placement.emulates_ids,
         "staged": [each.__dict__ | {"at": f"staged/{at}"} for at, each in staged.items()],
         "stdin": spec.stdin,
@@ -128,6 +140,27 @@ def _create_root(
         root_copies.create(folder, record["layers"])
     mounts = root_copies.create_volumes(folder, record["layers"], volumes)
     return replace(spec, mounts=[*mounts, *spec.mounts])
+
+
+def _traced_mounts(placement: Placement) -> list[Mount]:
+    """Return the cgroups and devices of a container without namespaces."""
+    cgroups = placement.cgroup_mounts.items()
+    mounts = [Mount(source, target, read_only=True) for target, source in cgroups]
+    return mounts + [Mount(each.path, each.path) for each in placement.devices]
+
+
+def _check_ids(program: Program, placement: Placement) -> None:
+    """Refuse IDs that the user namespace lacks, for which runc reports only "invalid argument"."""
+    maps = id_maps.available()
+    missing = [] if maps.has_uid(program.uid) else [f"user {program.uid}"]
+    missing += [f"group {gid}" for gid in program.groups if not maps.has_gid(gid)]
+    if missing and not placement.first_user:
+        last = max(first + length - 1 for first, _, length in maps.uids)
+        raise RuntimeFailure(
+            "CreateContainerError",
+            f"failed to run as {' and '.join(missing)}: the user namespace maps only the IDs 0 to "
+            f"{last}. Use lower IDs, or extend the user's ranges in /etc/subuid and /etc/subgid",
+        )
 
 
 def _adapt(program: Program, placement: Placement, folder: str) -> Program:
@@ -209,10 +242,10 @@ def _volume(mount: Mount, source: str) -> Volume:
         mount = replace(mount, recursive="")
     try:
         host_flags = os.statvfs(mount.source).f_flag
-        devices = list(_device_rules(mount))
+        rules = list(_device_rules(mount))
     except OSError:  # The executor reports a missing source, with the mount point.
         return Volume(mount, source)
-    return Volume(mount, source, [name for name in _FLAGS if host_flags & _FLAGS[name]], devices)
+    return Volume(mount, source, [name for name in _FLAGS if host_flags & _FLAGS[name]], rules)
 
 
 def _device_rules(mount: Mount) -> Iterator[Json]:
@@ -222,18 +255,12 @@ def _device_rules(mount: Mount) -> Iterator[Json]:
     may have been created by a container and then mounted with `subPath`.
     """
     is_in_dev = f"{mount.source}/".startswith("/dev/") and not mount.source.startswith("/dev/shm")
-    names = [mount.source] if mount.is_device or is_in_dev else []
-    if is_in_dev:
-        for directory, children, files in os.walk(mount.source):
-            children[:] = [child for child in children if child != "shm"]
-            names += [os.path.join(directory, name) for name in files]
+    if not (mount.is_device or is_in_dev):
+        return
     access = "r" if mount.is_device and mount.read_only else "rw"
-    for name in filter(os.path.exists, names):
-        status = os.stat(name)
-        kind = {stat.S_IFCHR: "c", stat.S_IFBLK: "b"}.get(stat.S_IFMT(status.st_mode))
-        if kind:
-            numbers = {"major": os.major(status.st_rdev), "minor": os.minor(status.st_rdev)}
-            yield {"allow": True, "type": kind, **numbers, "access": access}
+    for device in devices.find(os.path.realpath(mount.source), skipped=["shm"], follows_links=True):
+        numbers = {"major": device.major, "minor": device.minor}
+        yield {"allow": True, "type": device.kind, **numbers, "access": access}
 
 
 def cgroup_record(tree: Tree, path: str) -> Json:
@@ -243,22 +270,48 @@ def cgroup_record(tree: Tree, path: str) -> Json:
     return record | {"parents": parents}
 
 
-def cgroups_path(tree: Tree, path: str) -> str:
+def _cgroups_path(tree: Tree, path: str) -> str:
     """Return the `cgroupsPath` for an OCI runtime.
 
     With cgroup v1 the path is relative, because each hierarchy may have a different prefix.
     """
     if tree.version == 1:
         return os.path.basename(path)
-    return tree.folders(path)[0].removeprefix(CGROUPS)
+    return tree.folders(path)[0].removeprefix(views.TOP)
 
 
-def cgroup_mounts(tree: Tree, path: str) -> Mapping[str, str]:
-    folders = [folder for folder in tree.folders(path) if folder.startswith(f"{CGROUPS}/")]
-    if tree.version == 2:
-        return {CGROUPS: folders[0]} if folders else {}
-    found: dict[str, str] = {}
-    for folder in folders:
-        hierarchy = folder.removeprefix(f"{CGROUPS}/").partition("/")[0]  # Such as cpu,cpuacct.
-        found |= {f"{CGROUPS}/{name}": folder for name in (hierarchy, *hierarchy.split(","))}
-    return found
+def with_cgroups(
+    placement: Placement, folder: str, spec: ContainerSpec, tree: Tree | None, path: str
+) -> Placement:
+    """Add the container's cgroup, which is `path` in `tree`, and its view of /sys/fs/cgroup."""
+    if tree is not None:
+        placement = replace(placement, cgroups_path=_cgroups_path(tree, path))
+        if spec.privileged and tree.version == 2:  # As with containerd, it sees all cgroups.
+            return placement
+        # A JVM ignores all limits if a hierarchy is missing, even one that the node does not use.
+        others = _own_cgroups().directories.values() if tree.version == 1 else ()
+        view = views.of_cgroups(tree.version, [*others, *tree.folders(path)])
+        if not placement.has_mounts:  # /proc/self/cgroup has the host's paths, which must work too.
+            view |= {directory: directory for directory in view.values()}
+        has_namespace = tree.version == 2
+    elif spec.resources.memory_limit_bytes:
+        view = views.with_generated_files(folder, _own_cgroups(), has_mounts=placement.has_mounts)
+        has_namespace = True
+    else:
+        return placement
+    namespaces = dict(placement.namespaces)
+    if has_namespace and view and placement.has_mounts and placement.shares_host_kernel:
+        namespaces["cgroup"] = ""  # It makes the path in /proc/self/cgroup match the view.
+    return replace(placement, cgroup_mounts=view, namespaces=namespaces)
+
+
+def _own_cgroups() -> detection.OwnCgroups:
+    with contextlib.suppress(FileNotFoundError), open("/proc/self/cgroup", "rb") as file:
+        return _cached_cgroups(file.read())
+    return _cached_cgroups(b"")
+
+
+@lru_cache(maxsize=1)
+def _cached_cgroups(_membership: bytes) -> detection.OwnCgroups:
+    """Read the mount table, which grows with the pods, only after this process has been moved."""
+    return detection.own_cgroups()

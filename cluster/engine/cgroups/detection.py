@@ -11,6 +11,7 @@ import hashlib
 import logging
 import os
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from actors import state_files
 from cluster.engine.cgroups.tree import CONTROLLERS, Tree
@@ -138,6 +139,30 @@ def detect(name: str, mounts: str = _MOUNTS, own: str = _OWN) -> Tree | None:
 
 Mounted = tuple[str, str, str, frozenset[str]]
 """(mount point, mounted subdirectory of the hierarchy, file system type, options)"""
+
+
+class OwnCgroups(NamedTuple):
+    version: int
+    """The version that has the memory controller."""
+    directories: dict[str, str]
+    """This process's cgroup in each hierarchy, by the hierarchy's mount point."""
+
+
+def own_cgroups(mounts: str = _MOUNTS, own: str = _OWN) -> OwnCgroups:
+    """Return the cgroups that a child process inherits."""
+    try:
+        mounted, paths = _read_hierarchies(mounts, own)
+    except FileNotFoundError:  # The kernel has no cgroups.
+        return OwnCgroups(2, {})
+    version = 1 if "memory" in paths else 2
+    directories = {}
+    for mount, shown, kind, options in mounted:
+        if (kind == "cgroup") != (version == 1):
+            continue
+        controller = min(options & paths.keys(), default="")
+        if directory := next(_candidates(mount, shown, paths.get(controller, "/")), ""):
+            directories[mount] = directory
+    return OwnCgroups(version, directories)
 
 
 def _read_hierarchies(mounts: str, own: str) -> tuple[list[Mounted], dict[str, str]]:

@@ -6,7 +6,7 @@ performs no I/O.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.engine.interface.containers import Resources
 
@@ -32,11 +32,13 @@ class Limits:
     """On OOM, kill all processes of the cgroup instead of one (v2 only)."""
     swap_bytes: int = 0
     """The swap limit, which is set together with the memory limit (v2 only)."""
+    includes_swap: bool = False
+    """Whether swapped pages count towards the memory limit (v1 only)."""
     cpus: str = ""
     """A CPU list such as 0-3,8, or "" to keep the current one."""
 
 
-UNLIMITED_GROUP = Limits(cpu_quota_us=UNLIMITED, memory_bytes=UNLIMITED)
+UNLIMITED_GROUP = Limits(cpu_quota_us=UNLIMITED, memory_bytes=UNLIMITED, includes_swap=True)
 """No limits. The limits of ancestor cgroups still apply."""
 
 
@@ -74,7 +76,13 @@ def v1_settings(limits: Limits) -> list[Setting]:
         found.append(Setting("cpu", "cpu.cfs_quota_us", str(limits.cpu_quota_us)))
     if limits.memory_bytes is not None:
         text = str(limits.memory_bytes)
-        found.append(Setting("memory", "memory.limit_in_bytes", text))
+        memory = Setting("memory", "memory.limit_in_bytes", text)
+        if limits.includes_swap:
+            # The limit of memory plus swap can never be the lower one, so it is lifted first.
+            with_swap = Setting("memory", "memory.memsw.limit_in_bytes", text)
+            found += [replace(with_swap, text=str(UNLIMITED)), memory, with_swap]
+        else:
+            found.append(memory)
     if limits.pids is not None:
         found.append(Setting("pids", "pids.max", _or_max(limits.pids)))
     return found + _processors(limits)
@@ -111,6 +119,7 @@ def container_limits(resources: Resources) -> Limits:
         cpu_quota_us=quota_us(resources.cpu_limit_milli),
         memory_bytes=resources.memory_limit_bytes or UNLIMITED,
         kill_together=True,
+        includes_swap=True,
         swap_bytes=resources.swap_bytes,
         cpus=resources.cpus,
     )

@@ -98,8 +98,8 @@ class Tree:
         file = os.path.join(_join(self.roots[setting.controller], path), setting.file)
         try:
             _write(file, setting.text)
-        except FileNotFoundError:
-            if os.path.isdir(os.path.dirname(file)):
+        except (FileNotFoundError, PermissionError):  # Creating a file in a cgroup is denied.
+            if os.path.isdir(os.path.dirname(file)) and not os.path.exists(file):
                 return  # This kernel was built without the feature.
             raise
         except OSError as error:

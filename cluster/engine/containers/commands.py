@@ -26,10 +26,11 @@ _KILLED_CODE = 137
 
 
 class Command:
-    """A command that runs in a container through `shim.session`. Closing `link` kills it."""
+    """A command that runs in a container through `shim.session`."""
 
     def __init__(self, link: socket.socket, wanted: StreamOptions, ends: Sequence[int]) -> None:
         self._link = link
+        self._outlives_client = wanted.outlives_client
         self._master: int | None = None
         self.stdin: Sink | None = None
         self.stdout: Source | None = None
@@ -71,7 +72,8 @@ class Command:
         try:
             with contextlib.suppress(OSError):  # TimeoutError included.
                 self._link.shutdown(socket.SHUT_WR)
-                await wait_for(self._exited.wait(), _END_TIMEOUT_S)
+                if not self._outlives_client:
+                    await wait_for(self._exited.wait(), _END_TIMEOUT_S)
         finally:
             asyncio.get_running_loop().remove_reader(self._link.fileno())
             self._link.close()
@@ -94,6 +96,7 @@ async def start(
     """Start a command in the container of a bundle. Raises RuntimeFailure."""
     names = [name for name in streams.NAMES if getattr(wanted, name)]
     request = {"command": list(command), "streams": names, "tty": wanted.tty, "merge": merge}
+    request["outlives_client"] = wanted.outlives_client
     with contextlib.ExitStack() as on_failure:
         try:
             async with asyncio.timeout(_START_TIMEOUT_S):

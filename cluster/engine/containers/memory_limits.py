@@ -1,6 +1,7 @@
 """Enforces the memory limits of containers that have no cgroup, by measuring their processes.
 
-The limit is in the bundle's `memory.json`, which also records a kill for exceeding it.
+The limit is in the bundle's `memory.json`, which also records a kill for exceeding it. The
+container reads its limit and usage in the files of `cgroups.views`.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Awaitable, Callable
 
 from actors import state_files
 from cluster.engine import records
+from cluster.engine.cgroups import views
 from cluster.engine.containers import process_usage
 
 PERIOD_S = 1.0
@@ -27,16 +29,16 @@ def write(folder: str, limit_bytes: int, *, is_exceeded: bool = False) -> None:
     state_files.write_disposable_json(os.path.join(folder, records.MEMORY), record)
 
 
-def excess_usage(folder: str, limit_bytes: int) -> int:
-    """Return a container's usage if that exceeds `limit_bytes`, and otherwise 0. This blocks."""
+def measure(folder: str, limit_bytes: int) -> int:
+    """Return a container's usage, which is exact from half of `limit_bytes`. This blocks."""
     shim = records.process_of(folder)
-    if not limit_bytes or shim is None or not shim.is_alive():
+    if shim is None or not shim.is_alive():
         return 0
     # The estimate is quick, but counts file pages, and the pages of a fork once for each process.
-    if process_usage.of_tree(shim.pid).working_set_bytes <= limit_bytes:
-        return 0
-    used_bytes = process_usage.unreclaimable_bytes(shim.pid)
-    return used_bytes if used_bytes > limit_bytes else 0
+    estimate_bytes = process_usage.of_tree(shim.pid).working_set_bytes
+    if not limit_bytes or estimate_bytes <= limit_bytes // 2:
+        return estimate_bytes
+    return process_usage.unreclaimable_bytes(shim.pid)
 
 
 async def enforce(
@@ -45,7 +47,13 @@ async def enforce(
     """Kill a container once it exceeds its limit. `wait` returns True when it has exited."""
     while not await wait(PERIOD_S):
         limit_bytes = read(folder)
-        if await asyncio.to_thread(excess_usage, folder, limit_bytes):
-            with contextlib.suppress(OSError):  # A full disk must not disable the limit.
+        used_bytes = await asyncio.to_thread(measure, folder, limit_bytes)
+        if limit_bytes != read(folder):  # The container was resized during the measurement.
+            continue
+        is_exceeded = 0 < limit_bytes < used_bytes
+        with contextlib.suppress(OSError):  # A full disk must not disable the limit.
+            if is_exceeded:
                 write(folder, limit_bytes, is_exceeded=True)
+            views.write_memory(folder, limit_bytes, used_bytes)
+        if is_exceeded:
             await kill()

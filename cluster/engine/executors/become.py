@@ -38,6 +38,8 @@ class HostHandles(NamedTuple):
     proc: int
     may_set_groups: bool
     tracer_filter: bytes = b""
+    cgroup_namespace: int | None = None
+    """The namespace of the container's first process, for an exec command."""
 
 
 def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
@@ -152,6 +154,11 @@ def drop_privileges(
     if profile := process.get("apparmorProfile"):
         _confine(host.proc, profile)
     apply_limits(process, host)  # This is late, so that the setup is not charged to the container.
+    # A new namespace has the current cgroup as its root, so the process must have joined that.
+    if host.cgroup_namespace is not None:
+        linux.enter_namespace(host.cgroup_namespace, "cgroup")
+    elif "cgroup" in bundle.namespaces:
+        linux.unshare(linux.CLONE_NEWCGROUP)
     linux.new_session_keyring()
     is_root = os.geteuid() == 0
     if host.user_namespace is not None:

@@ -25,7 +25,7 @@ _NEW = {
     "uts": linux.CLONE_NEWUTS,
     "pid": linux.CLONE_NEWPID,
 }
-"""The caller is already in a new mount namespace, and the user namespace is entered last."""
+"""The caller is already in a new mount namespace, and `become` enters the other two last."""
 _MOUNTED, _TERMINAL, _ERROR = b"m", b"t", b"e"
 _NO_TRACER = (
     b"raykube: this container cannot change users, because the host forbids ptrace: "
@@ -64,8 +64,10 @@ def execute(bundle: Bundle, process: Json, pipes: Pipes) -> StartedProcess:
     kinds = ["net", *(("ipc", "uts", "pid", "mnt") if bundle.is_isolated else ())]
     namespaces = {kind: _open_if_other(inside, kind) for kind in kinds}
     users = _open_if_other(inside, "user") if "user" in bundle.namespaces else None
+    cgroups = _open_if_other(inside, "cgroup") if "cgroup" in bundle.namespaces else None
     init_pid(bundle.folder)  # The PID may have been reused before the namespaces were opened.
     host = become.emulate_ids(bundle, become.open_handles(bundle, users))
+    host = host._replace(cgroup_namespace=cgroups)
     become.seal()
     for kind, descriptor in namespaces.items():
         if descriptor is not None:

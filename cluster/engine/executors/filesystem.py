@@ -10,7 +10,7 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from cluster.engine.executors.bundle import Json
 from cluster.engine.system import linux, paths
@@ -74,6 +74,7 @@ def attach_all(root: int, config: Json, trees: list[int]) -> None:
                 _apply_bind_options(tree, mount)
             elif mount["destination"] == "/dev":
                 _populate_dev(root, tree)
+                _add_devices(root, tree, config["linux"].get("devices", ()))
                 if not all_devices:
                     linux.add_mount_flags(tree, linux.MS_NODEV)
     for mount, tree in zip(config["mounts"], trees, strict=True):
@@ -145,6 +146,23 @@ def _populate_dev(root: int, dev: int) -> None:
         os.symlink(target, name, dir_fd=dev)
     if os.path.exists("/proc/kcore"):
         os.symlink("/proc/kcore", "core", dir_fd=dev)
+
+
+def _add_devices(root: int, dev: int, devices: Iterable[Json]) -> None:
+    """Give a privileged container the host's devices. `dev` is its new /dev, without volumes."""
+    for device in devices:
+        path = linux.path_of(dev) + device["path"].removeprefix("/dev")
+        if os.path.lexists(path):
+            continue
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        kind = stat.S_IFBLK if device["type"] == "b" else stat.S_IFCHR
+        try:
+            os.mknod(path, kind, os.makedev(device["major"], device["minor"]))
+            os.chmod(path, device["fileMode"])
+            os.chown(path, device["uid"], device["gid"])
+        except PermissionError:  # A user namespace can only use the host's own nodes.
+            with contextlib.suppress(FileNotFoundError):  # The device was just unplugged.
+                _bind(root, device["path"], device["path"])
 
 
 def _bind(root: int, source: str, destination: str) -> None:

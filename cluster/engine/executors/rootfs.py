@@ -39,14 +39,15 @@ def prepare(bundle: Bundle) -> None:
         _attach(tree, path)
     if record["is_pause"]:
         return
+    flags = 0 if record.get("root_has_devices") else linux.MS_NODEV
     if record.get("copies_root"):
-        _attach(linux.clone_mount(ROOTFS), ROOTFS, linux.MS_NODEV)
+        _attach(linux.clone_mount(ROOTFS), ROOTFS, flags)
     elif "system" in record:
         os.makedirs("bare", exist_ok=True)
         _overlay("bare", "root", ROOTFS)
     else:
         # During an upgrade, the previous release's kubelet still names a single directory.
-        _mount_image(record.get("layers") or [record["root"]], users)
+        _mount_image(record.get("layers") or [record["root"]], users, flags)
         if users is not None:
             os.chown(ROOTFS, record["first_user"], record["first_user"])
     if system := record.get("system"):
@@ -89,7 +90,7 @@ def _attach(tree: int, path: str, flags: int = 0) -> None:
     os.close(tree)
 
 
-def _mount_image(layers: list[str], users: int | None) -> None:
+def _mount_image(layers: list[str], users: int | None, flags: int) -> None:
     # The mount options must fit into one page, so each layer gets a short name.
     names = [f"lower/{index}" for index in range(len(layers))]
     os.mkdir("lower")
@@ -100,10 +101,10 @@ def _mount_image(layers: list[str], users: int | None) -> None:
             tree = linux.clone_mount(layer)
             linux.map_owners(tree, users)
             _attach(tree, name)
-    _overlay(":".join(names), "root", ROOTFS)
+    _overlay(":".join(names), "root", ROOTFS, flags)
 
 
-def _overlay(lower: str, layer: str, target: str) -> None:
+def _overlay(lower: str, layer: str, target: str, flags: int = linux.MS_NODEV) -> None:
     for name in (f"upper/{layer}", f"work/{layer}"):
         os.makedirs(name, exist_ok=True)
     os.chmod(f"upper/{layer}", 0o755)
@@ -111,7 +112,7 @@ def _overlay(lower: str, layer: str, target: str) -> None:
     if not id_maps.available().is_complete:
         # Without `volatile`, unmounting each of the many host overlays syncs the whole disk.
         options += ",userxattr" if layer == "root" else ",userxattr,volatile"
-    linux.mount("overlay", target, "overlay", linux.MS_NODEV, options)
+    linux.mount("overlay", target, "overlay", flags, options)
     if os.statvfs(target).f_flag & os.ST_RDONLY:  # The kernel falls back to this without an error.
         raise OSError(errno.EROFS, "the node's directory cannot be the upper layer of an overlay")
 

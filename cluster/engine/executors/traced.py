@@ -24,6 +24,7 @@ from cluster.engine.tracing.socket_calls import SocketCalls
 from cluster.engine.tracing.threads import SCRATCH_BYTES
 from cluster.engine.tracing.translated_view import TranslatedView
 from cluster.translation import socket_lists
+from cluster.translation.pod import place_of
 
 
 def start(bundle: Bundle, pipes: builtin.Pipes) -> StartedProcess:
@@ -54,7 +55,9 @@ def _run(bundle: Bundle, process: Json, pipes: builtin.Pipes, init: int) -> Star
     address = ctypes.addressof(ctypes.c_char.from_buffer(scratch))
     if not (tracer_pid := tracer.trace_next_child(process, view, handlers, address)):
         raise OSError("failed to trace the container: the host forbids ptrace")
-    host, code = become.open_handles(bundle, None), filters.for_users_and_paths(handlers)
+    host = become.open_handles(bundle, None)
+    has_translator = place_of(bundle.folder) is not None
+    code = filters.for_users_and_paths(handlers, has_translator=has_translator)
     started = builtin.fork(partial(_become, bundle, process, pipes, host, code))
     return started._replace(tracer=tracer_pid)
 

@@ -20,6 +20,8 @@ class StreamOptions:
     stdout: bool = False
     stderr: bool = False
     tty: bool = False
+    outlives_client: bool = False
+    """Whether a command keeps running after `close`. With CRI and Docker, it always does."""
 
 
 class Output(Protocol):
@@ -79,7 +81,7 @@ class Running(Protocol):
         ...
 
     async def close(self) -> None:
-        """Close the streams. A command that is still running is killed, along with its session."""
+        """Close the streams. Unless a command `outlives_client`, its session is killed."""
         ...
 
 

@@ -55,6 +55,7 @@ def _reset_signals() -> None:
     """
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD}:
         signal.signal(number, signal.SIG_DFL)
+    linux.stop_ignoring_reserved_signals()
     # A handler, unlike SIG_IGN, is reset by exec.
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, lambda *_: None)

@@ -3,7 +3,8 @@
 The request is a JSON object with `command`, the names of the `streams` to connect, `tty`, and
 `merge`, which redirects stderr to stdout. The first response is either STARTED, with the kubelet's
 ends of the streams, or an error message. The second response is the exit code. When the kubelet
-closes its socket, the command and all processes in its session are killed.
+closes its socket, the command and all processes in its session are killed. With `outlives_client`
+they keep running, as with containerd, and their output is discarded.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ CANNOT_START = 126
 _PIPE_BYTES = 256 * 1024
 _HANG_UP_S = 0.3
 _ROUNDS = 20
+_DISCARD_PAUSE_S = 0.01
 
 
 class Command:
@@ -40,11 +42,16 @@ class Command:
     ) -> None:
         container = bundle.load(folder)
         process = container.config["process"] | {"args": words, "terminal": tty}
+        if tty:  # containerd overrides even the container's own value.
+            others = [each for each in process["env"] if not each.startswith("TERM=")]
+            process["env"] = [*others, "TERM=xterm"]
         if words[:1] == ["tar"] and container.record.get("rejects_chown"):
             # `kubectl cp` runs tar, which fails as root if it cannot restore a file's owner.
             process["env"] = ["TAR_OPTIONS=--no-same-owner", *process["env"]]
         self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
         linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
+        self.outputs: list[int] | None = None
+        """Set if the command outlives its client. Closing them would cause SIGPIPE or SIGHUP."""
         self._lifelines: list[int] = []
         """With a tracer, the pidfds of the processes that the command must not outlive."""
         if container.record["isolation"] in ("proot", "traced"):
@@ -54,9 +61,15 @@ class Command:
             self._lifelines.append(syscalls.pidfd_open(self._tracer))
 
     def wait(self, cancelled: int) -> int:
-        """Return the exit code. Kill the command if `cancelled` becomes readable first."""
+        """Return the exit code. `cancelled` becomes readable when the client has disconnected."""
         exited = syscalls.pidfd_open(self._pid)
-        if exited not in select.select([exited, cancelled, *self._lifelines], [], [])[0]:
+        ready = select.select([exited, cancelled, *self._lifelines], [], [])[0]
+        if self.outputs is not None:
+            if ready == [cancelled]:
+                ready = _discard(self.outputs, until=[exited, *self._lifelines])
+            for descriptor in self.outputs:
+                os.close(descriptor)
+        if exited not in ready:
             _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
         code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
         if self._tracer:  # Without its tracer, the command has not run on the container's files.
@@ -123,11 +136,32 @@ def _start(folder: str, request: bundle.Json, kubelet: socket.socket, response: 
     command = Command(folder, request["command"], pipes.theirs, tty=request["tty"])
     pipes.close_theirs()
     ends = list(pipes.ours.values()) if command.terminal is None else [command.terminal]
-    with contextlib.suppress(OSError):  # If the kubelet is gone, `wait` kills the command.
+    if request.get("outlives_client"):
+        command.outputs = [os.dup(each) for each in ends if each != pipes.ours.get("stdin")]
+    with contextlib.suppress(OSError):  # If the kubelet is gone, `wait` notices that.
         socket.send_fds(kubelet, [response], ends)
     for descriptor in ends:
         os.close(descriptor)
     return command
+
+
+def _discard(outputs: Sequence[int], until: Sequence[int]) -> list[int]:
+    """Discard output until a descriptor of `until` is readable, and return the readable ones."""
+    open_outputs = set(outputs)
+    while True:
+        ready = select.select([*open_outputs, *until], [], [])[0]
+        if not open_outputs.issuperset(ready):
+            return ready
+        for descriptor in ready:
+            try:
+                if not os.read(descriptor, _PIPE_BYTES):
+                    open_outputs.remove(descriptor)
+            except BlockingIOError:
+                pass
+            except OSError:  # The last process has closed the terminal.
+                open_outputs.remove(descriptor)
+        # An abandoned `yes` must not occupy a CPU of the node, outside the container's limits.
+        time.sleep(_DISCARD_PAUSE_S)
 
 
 def _kill(pid: int, exited: int, proc: int, *, has_terminal: bool) -> None:

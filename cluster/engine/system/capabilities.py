@@ -29,10 +29,11 @@ def kept(add: Iterable[str], drop: Iterable[str], *, privileged: bool) -> frozen
     if privileged:
         return frozenset(NAMES)
     plus, minus = _names(add), _names(drop)
-    base = frozenset() if "ALL" in minus else DEFAULT
-    if "ALL" in plus:
-        base = frozenset(NAMES)
-    return (base - minus) | (plus - {"ALL"})
+    # This is containerd's order: add ALL, drop ALL, add the named ones, and drop the named ones.
+    base = frozenset(NAMES) if "ALL" in plus else DEFAULT
+    if "ALL" in minus:
+        base = frozenset()
+    return (base | plus) - minus - {"ALL"}
 
 
 def _names(texts: Iterable[str]) -> frozenset[str]:

@@ -23,6 +23,10 @@ class IdMaps(NamedTuple):
     def is_single(self) -> bool:
         return sum(length for _, _, length in self.uids) == 1
 
+    @property
+    def last_gid(self) -> int:
+        return max(first + length - 1 for first, _, length in self.gids)
+
     def has_uid(self, uid: int) -> bool:
         return _contains(self.uids, uid)
 

@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterable
 
 CLONE_NEWNS = 0x00020000
+CLONE_NEWCGROUP = 0x02000000
 CLONE_NEWUTS = 0x04000000
 CLONE_NEWIPC = 0x08000000
 CLONE_NEWUSER = 0x10000000
@@ -203,6 +204,18 @@ def pivot_root(new_root: str, put_old: str) -> None:
     number = {"x86_64": 155, "aarch64": 41}[os.uname().machine]
     result = _libc.syscall(ctypes.c_long(number), os.fsencode(new_root), os.fsencode(put_old))
     _check(result, "pivot_root")
+
+
+def stop_ignoring_reserved_signals() -> None:
+    """Restore the two signals that glibc's posix_spawn ignores, and that its sigaction refuses."""
+    call = ctypes.c_long({"x86_64": 13, "aarch64": 134}[os.uname().machine])
+    action_type = ctypes.c_ulong * 4  # The first field is the handler, where 1 means SIG_IGN.
+    mask_bytes = ctypes.c_size_t(8)
+    for number in (32, 33):
+        current = action_type()
+        _libc.syscall(call, number, None, current, mask_bytes)
+        if current[0] == 1:
+            _libc.syscall(call, number, action_type(), None, mask_bytes)
 
 
 def set_hostname(name: str) -> None:

@@ -37,6 +37,7 @@ BY_ARCHITECTURE = {
     "execve": (59, 221), "execveat": (322, 281),
     "socket": (41, 198), "bind": (49, 200), "listen": (50, 201), "connect": (42, 203),
     "getsockname": (51, 204), "getpeername": (52, 205), "sendto": (44, 206),
+    "sendmsg": (46, 211), "sendmmsg": (307, 269),
     "getsockopt": (55, 209), "name_to_handle_at": (303, 264), "fanotify_mark": (301, 263),
     "quotactl": (179, 60), "uselib": (134, -1), "mount": (165, 40), "umount2": (166, 39),
     "pivot_root": (155, 41), "swapon": (167, 224), "swapoff": (168, 225), "acct": (163, 89),

@@ -20,6 +20,7 @@ from cluster.engine.system.seccomp import (
     Instruction,
 )
 from cluster.engine.tracing.call_table import AT_EMPTY_PATH, NUMBERS
+from cluster.translation.seccomp_filter import UNIX_DESCRIPTORS
 
 _Steps = list[Instruction]
 _CHANGING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
@@ -50,7 +51,7 @@ def for_users(handled: Iterable[str]) -> bytes:
     return _assemble(rules, ALLOW, ALLOW)
 
 
-def for_users_and_paths(handled: Iterable[str]) -> bytes:
+def for_users_and_paths(handled: Iterable[str], *, has_translator: bool) -> bytes:
     """Return the filter of a container without namespaces. It kills 32-bit programs.
 
     With ENOSYS, C libraries and language runtimes fall back to the calls that are translated.
@@ -64,6 +65,10 @@ def for_users_and_paths(handled: Iterable[str]) -> bytes:
     rules["prctl"] = [_load(0), *seccomp.return_for(ignored, SKIP), *rules["prctl"]]
     rules["capset"] = _return(SKIP)
     rules["sendto"] = _test(5, JUMP_EQUAL, 0, _return(ALLOW), TRACE)
+    if has_translator:
+        # The translator gives Unix sockets high numbers, so most TCP sockets can skip the tracer.
+        is_high = _test(0, seccomp.JUMP_AT_LEAST, UNIX_DESCRIPTORS[0].start, _return(TRACE))
+        rules |= dict.fromkeys(("sendmsg", "sendmmsg"), is_high)
     # PAM accepts a kernel without auditing, but not that root may not write audit records.
     no_audit = _test(2, JUMP_EQUAL, _NETLINK_AUDIT, _return(SKIP | errno.EPROTONOSUPPORT))
     rules["socket"] = _test(0, JUMP_EQUAL, socket.AF_NETLINK, no_audit)

@@ -63,7 +63,9 @@ def execute(view: TranslatedView, call: Call) -> None:
         if not isinstance(linker := _inspect(target), elf.Program):
             raise error(errno.ELIBBAD)
         plan = plan._replace(linker=linker)
-    call.replaced[arguments_at - 1] = call.push(os.path.join(b"/proc", target.path))
+    # Leading slashes leave room to overwrite the kernel's copy of this path with the name.
+    padded_path = os.path.join(b"/proc", target.path).rjust(len(name), b"/")
+    call.replaced[arguments_at - 1] = call.push(padded_path)
     if scripts:
         original = call.arguments[arguments_at]
         rest = [*takewhile(bool, _read_words(thread, original))][1:] if original else []
@@ -126,7 +128,7 @@ class _Loader:
         thread.process.scratch = scratch
         thread.write(scratch, plan.name + b"\0" + plan.path + b"\0")
         yield from self._call("prctl", linux.PR_SET_NAME, scratch + plan.name.rfind(b"/") + 1)
-        vector = {_AT_EXECFN: scratch}
+        vector: dict[int, int] = {}
         if plan.linker is not None:
             base = yield from self._map_program(scratch + len(plan.name) + 1)
             vector |= {
@@ -196,5 +198,9 @@ class _Loader:
             address += 8 * (len([*takewhile(bool, words)]) + 1)
         vector = []
         while key := next(words):
-            vector += [key, values.get(key, next(words))]
+            value = next(words)
+            if key == _AT_EXECFN:
+                # The vector in /proc/self/auxv cannot be changed, but points to the same string.
+                self._thread.write(value, self._plan.name + b"\0")
+            vector += [key, values.get(key, value)]
         self._thread.write(address, struct.pack(f"{len(vector)}Q", *vector))

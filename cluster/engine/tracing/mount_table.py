@@ -27,6 +27,7 @@ class MountTable:
         """`settings` has the `root`, the `bindings` by mount point, and the `writable` sources."""
         self.root = _on_host(settings["root"])
         self._writable = tuple(_on_host(each) + b"/" for each in settings["writable"])
+        self.read_only_points = {os.fsencode(each) for each in settings.get("read_only", ())}
         self.sources = {b"": self.root}
         for point, source in settings["bindings"].items():
             self.sources[os.fsencode(point).rstrip(b"/")] = _on_host(source)

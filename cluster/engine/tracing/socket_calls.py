@@ -18,6 +18,12 @@ from cluster.translation.seccomp_filter import MARK, MARK_ARGUMENT
 _UNIX = struct.pack("H", socket.AF_UNIX)
 _PATH_BYTES_MAX = 107
 _ADDRESS_BYTES = 110
+_HEADER_BYTES = 56
+"""The size of `struct msghdr`."""
+_RECIPIENT = struct.Struct("QI")
+"""The first fields of the header: the address and its length."""
+_SENT_BYTES = 4
+"""The size of the count that follows each header of `sendmmsg`."""
 
 
 class SocketCalls:
@@ -29,24 +35,49 @@ class SocketCalls:
         passing: dict[str, Handler] = dict.fromkeys(
             ("bind", "connect", "sendto"), self._pass_address
         )
+        passing |= dict.fromkeys(("sendmsg", "sendmmsg"), self._pass_message)
         return passing | dict.fromkeys(("getsockname", "getpeername"), self._return_address)
 
     def _pass_address(self, call: Call) -> None:
         index = 4 if call.name == "sendto" else 1
-        pointer, size = call.arguments[index], call.integer(index + 1)
-        is_possible = pointer and len(_UNIX) <= size <= _ADDRESS_BYTES
-        address = call.thread.read(pointer, size) if is_possible else b""
+        address = _read_address(call, call.arguments[index], call.integer(index + 1))
         if not address.startswith(_UNIX):
             if call.name != "sendto":
                 call.replaced[MARK_ARGUMENT] = MARK
-        elif path := _path_in(address):
-            last = Last.ENTRY if call.name == "bind" else Last.FOLLOW
-            target = self._view.resolve(call.thread, AT_FDCWD, path, last)
-            if last is Last.ENTRY:
-                self._view.check_entry(target)
-            if target.is_translated:
-                address = _UNIX + self._shorten(target.path)
-                call.replaced |= {index: address, index + 1: len(address) + 1}
+        elif translated := self._translate(call, address):
+            call.replaced |= {index: translated, index + 1: len(translated) + 1}
+
+    def _pass_message(self, call: Call) -> None:
+        is_batch = call.name == "sendmmsg"
+        if is_batch and not call.integer(2):
+            return
+        thread = call.thread
+        header = thread.read(call.arguments[1], _HEADER_BYTES)
+        address = _read_address(call, *_RECIPIENT.unpack_from(header))
+        translated = self._translate(call, address) if address.startswith(_UNIX) else b""
+        if not translated:
+            return
+        recipient = _RECIPIENT.pack(call.push(translated), len(translated) + 1)
+        copy = call.push(recipient + header[_RECIPIENT.size :] + bytes(_SENT_BYTES))
+        call.replaced[1] = copy
+
+        def report_sent_bytes(_result: int) -> None:
+            sent = thread.read(copy + _HEADER_BYTES, _SENT_BYTES)
+            thread.write(call.arguments[1] + _HEADER_BYTES, sent)
+
+        if is_batch:  # The call may send fewer messages than it was given, so it sends the first.
+            call.replaced[2] = 1
+            call.on_success = report_sent_bytes
+
+    def _translate(self, call: Call, address: bytes) -> bytes:
+        """Return the host's address of a Unix socket, or b"" if the address needs no change."""
+        if not (path := _path_in(address)):
+            return b""
+        last = Last.ENTRY if call.name == "bind" else Last.FOLLOW
+        target = self._view.resolve(call.thread, AT_FDCWD, path, last)
+        if last is Last.ENTRY:
+            self._view.check_entry(target)
+        return _UNIX + self._shorten(target.path) if target.is_translated else b""
 
     def _shorten(self, path: bytes) -> bytes:
         if len(path) > _PATH_BYTES_MAX:
@@ -80,6 +111,12 @@ class SocketCalls:
             thread.write(size_pointer, struct.pack("I", len(address)))
 
         call.on_success = correct
+
+
+def _read_address(call: Call, pointer: int, size: int) -> bytes:
+    """Read a socket address, or return b"" if it cannot be that of a Unix socket."""
+    is_possible = pointer and len(_UNIX) <= size <= _ADDRESS_BYTES
+    return call.thread.read(pointer, size) if is_possible else b""
 
 
 def _path_in(address: bytes) -> bytes:

@@ -51,6 +51,7 @@ class TranslatedView(View):
 
     def resolve(self, thread: Thread, directory: int, path: bytes, last: Last) -> Target:
         follows = last is Last.FOLLOW or (last is Last.KEEP and path.endswith(b"/"))
+        names_its_mount = path.startswith(b"/") and not path.startswith((b"/proc/", b"/dev/fd/"))
         if path.startswith(b"/"):
             start, unchanged = thread.process.root, path
             if path.startswith(self.mounts.root + b"/"):  # /proc/self/maps shows such paths.
@@ -70,7 +71,7 @@ class TranslatedView(View):
                 on_host = self._socket_list(on_host)
             elif follows and _PROCESS_LINK.match(on_host):  # Only the kernel can follow this link.
                 return Target(on_host, is_translated=True)
-        return Target(on_host, follows, inside, on_host != unchanged)
+        return Target(on_host, follows, inside, on_host != unchanged, names_its_mount)
 
     def read_link(self, thread: Thread, path: bytes) -> bytes:
         """Return the text of a link on the host as the thread should see it. Raises OSError."""
@@ -103,7 +104,7 @@ class TranslatedView(View):
 
     def check_writable(self, target: Target, status: os.stat_result) -> None:
         is_stored = stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
-        if is_stored and status.st_nlink and self.mounts.is_read_only(real_path(target)):
+        if is_stored and status.st_nlink and self._is_read_only(target, real_path(target)):
             raise error(errno.EROFS)
 
     def change(self, call: Call, target: Target, status: os.stat_result) -> Target:
@@ -126,8 +127,16 @@ class TranslatedView(View):
             points = {self.mounts.mount_point(each) for each in (source.inside, target.inside)}
             if len(points) > 1:
                 raise error(errno.EXDEV)
-        if self.mounts.is_read_only(target.path) and target.parent.status():
+        if self._is_read_only(target, target.path) and target.parent.status():
             raise error(errno.EROFS)
+
+    def _is_read_only(self, target: Target, on_host: bytes) -> bool:
+        if self.mounts.is_read_only(on_host):
+            return True
+        # The file has a writable mount, but the path may lead through a second, read-only one.
+        if target.inside is None or not target.names_its_mount:
+            return False
+        return self.mounts.mount_point(target.inside) in self.mounts.read_only_points
 
     def _walk(self, thread: Thread, start: bytes, path: bytes, follows: bool) -> bytes:
         """Resolve links and `..`. Components that do not exist are kept."""

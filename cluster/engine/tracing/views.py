@@ -30,6 +30,8 @@ class Target(NamedTuple):
     """The path in the container, without links, if the tracer has resolved the path."""
     is_translated: bool = False
     """Whether the kernel needs `path` instead of the call's own path."""
+    names_its_mount: bool = False
+    """Whether `inside` is certain. A descriptor does not show by which mount it was opened."""
 
     @property
     def parent(self) -> Target:

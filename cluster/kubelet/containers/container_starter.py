@@ -196,10 +196,16 @@ class ContainerStarter:
 
     async def _run(self, pod: Object, spec: ContainerSpec) -> Container:
         runtime, name = self._node.runtime, spec.name
-        self._tell("Normal", "Created", "Container created", name)
+        report_creation = partial(self._tell, "Normal", "Created", "Container created", name)
         self._resizer.first(pod)
-        with self._node.operations.runtime.timed("start_container"):
-            started = await runtime.run(spec)
+        try:
+            with self._node.operations.runtime.timed("start_container"):
+                started = await runtime.run(spec)
+        except RuntimeFailure as failure:
+            if failure.reason == "RunContainerError":  # With other reasons, the creation failed.
+                report_creation()
+            raise
+        report_creation()
         self._resizer.started(name)
         log_links.tidy(self._node.data_dir, pod)
         log_links.add(self._node.data_dir, pod, name, started.container_id, started.log_path)

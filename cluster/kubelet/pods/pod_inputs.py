@@ -93,5 +93,7 @@ class PodInputs:
         target = container.get("terminationMessagePath") or "/dev/termination-log"
         mounts = self._node.volumes.mounts(pod, container, env)
         taken = {mount.target for mount in mounts}
-        own = [*self._node.sandboxes.mounts(pod), Mount(message, target, relabel=True)]
+        read_only = bool((container.get("securityContext") or {}).get("readOnlyRootFilesystem"))
+        network_files = self._node.sandboxes.mounts(pod, read_only_root=read_only)
+        own = [*network_files, Mount(message, target, relabel=True)]
         return [*(mount for mount in own if mount.target not in taken), *mounts]

@@ -232,8 +232,6 @@ def _state(pod: Object, container: Container | None, runtime: str) -> Object:
         "finishedAt": meta.format_time(container.finished_at_s),
         "containerID": f"{runtime}://{container.container_id}",
     }
-    if container.signal:
-        ended["signal"] = container.signal
     if container.message:
         size_bytes = _MESSAGES_BYTES_MAX // len(all_containers(pod))
         ended["message"] = container.message.encode()[:size_bytes].decode(errors="ignore")

@@ -138,10 +138,14 @@ class Sandboxes:
         """Return a pod's host name. See `kernel_hostname`."""
         return kernel_hostname(pod, self._domain)
 
-    def mounts(self, pod: Object) -> Sequence[Mount]:
+    def mounts(self, pod: Object, *, read_only_root: bool = False) -> Sequence[Mount]:
         folder = os.path.join(self._folder, pod["metadata"]["uid"], "etc")
-        names = ("hosts", "hostname", "resolv.conf")
-        return [Mount(os.path.join(folder, name), f"/etc/{name}", relabel=True) for name in names]
+        # Upstream's /etc/hosts is always writable, because the kubelet mounts it, not the runtime.
+        read_only = {"hosts": False, "hostname": read_only_root, "resolv.conf": read_only_root}
+        return [
+            Mount(os.path.join(folder, name), f"/etc/{name}", read_only[name], relabel=True)
+            for name in read_only
+        ]
 
     def _write_files(self, pod: Object, ips: Sequence[str], folder: str) -> None:
         resolver = usable_resolver([_host_file(path) for path in self._resolvers])

@@ -254,13 +254,19 @@ async def _forward(forward: SpdyPortForward) -> None:
 
 
 def wanted_streams(values: Mapping[str, list[str]]) -> StreamOptions:
-    """Parse `input`, `output`, `error` and `tty`. A terminal has no separate stderr."""
+    """Parse the options of exec and attach. A terminal has no separate stderr."""
 
     def flag(name: str) -> bool:
         return values.get(name, ["0"])[-1].lower() in ("1", "t", "true")
 
     tty = flag("tty")
-    return StreamOptions(flag("input"), flag("output"), flag("error") and not tty, tty)
+    return StreamOptions(
+        stdin=flag("input"),
+        stdout=flag("output"),
+        stderr=flag("error") and not tty,
+        tty=tty,
+        outlives_client=not flag("killOnDisconnect"),
+    )
 
 
 def spdy_protocol(headers: Mapping[str, str], supported: Sequence[str]) -> str:

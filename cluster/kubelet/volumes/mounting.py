@@ -50,7 +50,7 @@ def bind(source: str, target: str) -> None:
 
 def tmpfs(target: str, size_bytes: int | None) -> None:
     options = "mode=1777" + (f",size={size_bytes}" if size_bytes is not None else "")
-    linux.mount("tmpfs", target, "tmpfs", linux.MS_NOSUID | linux.MS_NODEV, options)
+    linux.mount("tmpfs", target, "tmpfs", options=options)
 
 
 def run(*command: str, good: Sequence[int] = (0,)) -> str:

@@ -24,9 +24,11 @@ def bring_up_to_date(
     """
     os.makedirs(folder, exist_ok=True)
     # Files on disk are from an earlier release. A running container still uses that directory.
-    if _is_sensitive(volume) and _is_empty_directory(folder) and mounting.can_mount():
-        mounting.tmpfs(folder, None)
-    os.chmod(folder, 0o755)
+    if _is_empty_directory(folder):
+        if _is_sensitive(volume) and mounting.can_mount():
+            mounting.tmpfs(folder, None)
+        # These are upstream's modes. Containers always mount the directory read-only.
+        os.chmod(folder, 0o1777 if _is_sensitive(volume) else 0o777)
     files = payload.files(pod, volume, objects, allocatable)
     group, _ = ownership.applicable_group(pod)
     ids = id_maps.available()

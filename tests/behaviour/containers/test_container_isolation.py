@@ -95,7 +95,7 @@ def node(request: pytest.FixtureRequest, folder: Path) -> Node:
 def test_a_working_directory_in_proc_stays_inside_the_container(node: Node) -> None:
     """Invariant: A pod's working directory and mount points are inside its container's root.
 
-    Implemented in `helpers.paths`. See also
+    Implemented in `system.paths`. See also
     `test_probes_give_the_same_results_under_runc_and_the_built_in_executor`.
     """
 

@@ -174,7 +174,7 @@ def test_a_pod_sees_system_files_but_not_the_users_files(
     """Invariant: A container on the host's files cannot read its owner's keys, home directory or
     cluster directories.
 
-    Implemented in `runtimes.host_system`, `helpers.rootfs`.
+    Implemented in `bundles.host_system`, `executors.rootfs`.
     """
     seen = outcome(person, disk, kind, **more)
     assert seen["found"] == []

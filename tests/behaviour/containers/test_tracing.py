@@ -71,6 +71,10 @@ def write(path, text="", mode=0o644):
     file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
     os.write(file, text.encode())
     os.close(file)
+def send_to_a_unix_path():
+    receiver, sender = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in "ab")
+    receiver.bind("/tmp/notify")
+    assert sender.sendmsg([b"a", b"b"], [], 0, "/tmp/notify") == 2 and receiver.recv(9) == b"ab"
 """
 OWNERS = """
 assert (owner("/home"), owner("/bin/sudo")) == ("999:998:755", "0:0:4755")
@@ -138,6 +142,11 @@ os.mkdir(directory := "/tmp/" + "d" * 90)
 server = socket.create_server(directory + "/socket", family=socket.AF_UNIX)
 socket.socket(socket.AF_UNIX).connect(server.getsockname())
 assert server.getsockname() == directory + "/socket"
+send_to_a_unix_path()
+import ctypes
+vector = dict(struct.iter_unpack("QQ", open("/proc/self/auxv", "rb").read()))
+assert ctypes.string_at(vector[31]).decode() == os.readlink("/proc/self/exe")  # AT_EXECFN
+assert fails(write, "/read-only/new") == fails(os.mkdir, "/read-only/new") == "EROFS"
 
 for name in "abcdefg":
     status = os.stat(f"/etc/{name}")
@@ -154,6 +163,7 @@ assert os.getcwd() == "/" and os.path.exists("/passwd")
 
 async def use_paths(node: Node) -> None:
     volumes = [Mount(f"{node.home}/volume", "/v"), Mount(f"{node.home}/volume/sub", "/twice")]
+    volumes.append(Mount(f"{node.home}/volume", "/read-only", read_only=True))
     for _ in range(2):  # The second container must not see the changes of the first.
         await run_python(node, PATHS, mounts=[*SYSTEM, *volumes])
     if node.host == "restricted":
@@ -187,6 +197,7 @@ for host in (address[0], "127.240.1.2"):
     assert socket.create_connection((host, 9333)).getpeername() == (host, 9333)
     socket.socket(type=socket.SOCK_DGRAM).sendto(b"a", (host, 9333))
     assert datagrams.recv(1) == b"a"
+send_to_a_unix_path()
 assert " 0201F07F:2475 " in open("/proc/net/tcp").read()
 assert fails(socket.create_server, ("192.0.2.2", 80)) == "EADDRNOTAVAIL"
 print("listening", flush=True)

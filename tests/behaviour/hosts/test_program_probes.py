@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import json
 import shutil
-import subprocess
-from pathlib import Path
 from typing import Any
 
 import debian_image
 import pytest
 from patience import eventually, seconds
-from profile_hosts import login, profile_hosts
+from profile_hosts import login, mount_cgroups, profile_hosts
 from ray_machines import Machine
 
 from cluster.lab.harness.host_profiles import EXTERNAL
@@ -37,15 +35,6 @@ MODES = {
     "no-namespaces": ("restricted", "auto", "not_loopback"),
     "proot": ("restricted", "proot", PROOT_FAILS),
 }
-
-
-def mount_cgroups(hosts: Hosts) -> None:
-    """Give an emulated host the real host's cgroups, without which runc does not start."""
-    for line in Path("/proc/self/mounts").read_text().splitlines():
-        source, target, kind, options, *_ = line.split()
-        if target.startswith("/sys/fs/cgroup"):
-            mount = ["mount", "--mkdir", "-t", kind, "-o", f"{options},rw", source, target]
-            subprocess.run([*hosts.as_root(1), *mount], check=True)
 
 
 def up(hosts: Hosts, executor: str) -> Machine:

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 import uvloop
-from node_cluster import Cluster, pod
+from node_cluster import Cluster, pod, tasks_of_streams
 from patience import eventually, output_with, seconds, timeout
 
 from cluster.kubelet.streams import remote_command
@@ -185,24 +185,20 @@ def _ask(master: int, question: bytes) -> bytes:
     return os.read(master, 65536)
 
 
-def test_a_killed_client_leaves_no_process_behind(
-    streams: Streams, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Invariant: When a client or an API server disappears, its streams leave no process or task
-    behind.
+def test_a_command_outlives_its_killed_client(streams: Streams) -> None:
+    """Invariant: When a client or an API server disappears, its streams leave no task behind.
 
-    Implemented in `helpers.session`, `routes.Streams._upgrade`, `remote_command._pings`. See also
+    Implemented in `shim.session`, `routes.Streams._upgrade`, `remote_command._pings`. See also
     `test_streams_are_cleaned_up_when_their_api_server_is_killed`.
     """
-    monkeypatch.setattr(remote_command, "UPLOAD_S", 0.5)
-    mark = f"78{os.getpid()}.5"
-    script = f"sleep {mark} & sleep {mark}"
-    with streams.start(
-        "exec", "-i", "box", "-c", "main", "--", "sh", "-c", script, stdin=subprocess.PIPE
-    ) as client:
-        eventually(lambda: len(processes(f"^sleep {mark}")) == 2)
-        client.kill()
-    eventually(lambda: not processes(f"^sleep {mark}"))
+    # The output exceeds a pipe's capacity, and the command writes it after the disconnect.
+    script = "mkfifo /tmp/go; echo up; read line </tmp/go; seq 200000 && rm /tmp/go"
+    in_box = ("exec", "box", "-c", "main", "--", "sh", "-c")
+    with killed(streams.start(*in_box, script, stdout=subprocess.PIPE)) as client:
+        assert client.stdout.readline() == b"up\n"
+    eventually(lambda: not tasks_of_streams(streams.cluster))
+    finish = "echo >/tmp/go; while [ -e /tmp/go ]; do sleep 0.05; done"
+    assert streams.run(*in_box, finish).returncode == 0
 
 
 def test_a_killed_client_with_unread_input_is_noticed(
@@ -210,7 +206,7 @@ def test_a_killed_client_with_unread_input_is_noticed(
 ) -> None:
     monkeypatch.setattr(remote_command, "PING_S", 0.5)
     monkeypatch.setattr(remote_command, "UPLOAD_S", 0.5)
-    mark = f"79{os.getpid()}.5"
+    mark = f"79{os.getpid()}.{time.monotonic_ns()}"
     with (
         open("/dev/zero", "rb") as zeros,
         streams.start(
@@ -219,8 +215,9 @@ def test_a_killed_client_with_unread_input_is_noticed(
     ):
         eventually(lambda: len(processes(f"^sleep {mark}")) == 1)
         time.sleep(1)
+        assert tasks_of_streams(streams.cluster)
         client.kill()
-    eventually(lambda: not processes(f"^sleep {mark}"))
+    eventually(lambda: not tasks_of_streams(streams.cluster))
 
 
 def test_files_are_copied_both_ways_unchanged(streams: Streams, tmp_path: Path) -> None:

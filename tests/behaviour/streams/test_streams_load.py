@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import http.client
 import os
@@ -14,7 +13,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from node_cluster import Cluster, pod
+from node_cluster import Cluster, pod, tasks_of_streams
 from patience import eventually, seconds
 from web_cluster import web_cluster
 
@@ -111,15 +110,6 @@ def test_a_stalled_attach_client_is_dropped_and_the_container_continues(
     cluster.kubectl("delete", "pod", "talker", "--grace-period=0", "--force")
 
 
-def tasks_of_streams(cluster: Cluster) -> list[str]:
-    async def find() -> list[str]:
-        shown = (repr(task) for task in asyncio.all_tasks())
-        parts = ("kubelet/streams", "streaming/link.py", "runtimes/commands.py", "proxying/")
-        return [text for text in shown if any(part in text for part in parts)]
-
-    return list(cluster._call(find()))
-
-
 def test_streams_are_cleaned_up_when_their_api_server_is_killed(cluster: Cluster) -> None:
     mark = f"77{os.getpid()}.25"
 
@@ -141,8 +131,8 @@ def test_streams_are_cleaned_up_when_their_api_server_is_killed(cluster: Cluster
                 answer += more
             eventually(lambda: len(running(mark)) == 1)
             cluster._call(_cut(cluster))
-            eventually(lambda: not running(mark))
             eventually(lambda: not tasks_of_streams(cluster))
+            assert len(running(mark)) == 1  # As with containerd, the command outlives its client.
             assert a.wait(seconds()) != 0
             assert select.select([held], [], [], seconds())[0]
             held.close()

@@ -225,6 +225,15 @@ class Cluster:
         self.kubectl("wait", f"--for={what}", f"pod/{pod}", timeout())
 
 
+def tasks_of_streams(cluster: Cluster) -> list[str]:
+    async def find() -> list[str]:
+        shown = (repr(task) for task in asyncio.all_tasks())
+        parts = ("kubelet/streams", "streaming/link.py", "containers/commands.py", "proxying/")
+        return [text for text in shown if any(part in text for part in parts)]
+
+    return list(cluster._call(find()))
+
+
 def pod(name: str, *command: str, container: Any = None, **spec: Any) -> dict[str, Any]:
     main = {"name": "main", "image": "any", "imagePullPolicy": "IfNotPresent"}
     main |= {"command": list(command)} | (container or {})

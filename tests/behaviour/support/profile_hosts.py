@@ -59,6 +59,15 @@ def login(hosts: Hosts, number: int = 1) -> Machine:
     return Machine(hosts, f"{hosts.home}/.raykube", number, f"{hosts.home}/.kube/config")
 
 
+def mount_cgroups(hosts: Hosts) -> None:
+    """Give an emulated host the real host's cgroups, without which runc does not start."""
+    for line in Path("/proc/self/mounts").read_text().splitlines():
+        source, target, kind, options, *_ = line.split()
+        if target.startswith("/sys/fs/cgroup"):
+            mount = ["mount", "--mkdir", "-t", kind, "-o", f"{options},rw", source, target]
+            subprocess.run([*hosts.as_root(1), *mount], check=True)
+
+
 def hide(hosts: Hosts, number: int, *programs_or_files: str | Path) -> None:
     """Make programs and libraries unusable on one host, until it restarts."""
     for path in {Path(shutil.which(each) or each).resolve() for each in programs_or_files}:

@@ -124,7 +124,7 @@ def test_a_container_has_the_default_and_requested_capabilities(boxed: Any) -> N
 def test_exec_has_no_more_privileges_than_the_container(boxed: Any) -> None:
     """Invariant: A command executed in a container has no more privileges than the container.
 
-    Implemented in `helpers.become`.
+    Implemented in `executors.become`.
     """
 
     async def test(box: Box) -> None:

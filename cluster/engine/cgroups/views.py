@@ -1,0 +1,93 @@
+"""Shows a container its limits in /sys/fs/cgroup, where JVMs, Node.js, Dask and others look.
+
+A view maps paths in the container to their sources on the host. A container without a cgroup of
+its own gets generated memory files on top of the cgroup that it inherits. The real cgroup stays
+underneath, because some programs first check the mount table or the type of the file system.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+
+from cluster.engine.cgroups.detection import OwnCgroups
+from cluster.engine.system import directories
+
+TOP = "/sys/fs/cgroup"
+_GENERATED = "cgroup"
+"""The directory of generated files in a bundle."""
+_UNLIMITED_V1 = 9223372036854771712
+_CONSTANT_FILES: dict[str, object] = {
+    "cgroup.controllers": "memory",
+    "memory.high": "max",
+    "memory.soft_limit_in_bytes": _UNLIMITED_V1,
+}
+"""Programs ignore a limit if these files are missing."""
+View = dict[str, str]
+
+
+def of_cgroups(version: int, cgroups: Iterable[str]) -> View:
+    """Put each cgroup directory at the top of its hierarchy. A later cgroup takes precedence."""
+    view = {}
+    for directory in cgroups:
+        if not f"{directory}/".startswith(f"{TOP}/"):
+            continue
+        if version == 2:
+            view[TOP] = directory
+            continue
+        hierarchy = directory.removeprefix(f"{TOP}/").partition("/")[0]  # Such as cpu,cpuacct.
+        for name in (hierarchy, *hierarchy.split(",")):
+            view[f"{TOP}/{name}"] = directory
+    return view
+
+
+def with_generated_files(bundle: str, own: OwnCgroups, *, has_mounts: bool) -> View:
+    """Return the view of a container without a cgroup. Call `write_memory` before mounting it."""
+    generated = os.path.join(bundle, _GENERATED)
+    hierarchy = TOP if own.version == 2 else f"{TOP}/memory"
+    inherited = own.directories.get(hierarchy, hierarchy)
+    names = _memory_files(0, 0)[own.version]
+    files = {f"{hierarchy}/{name}": f"{generated}/{name}" for name in names}
+    if not has_mounts:
+        # Such a container reads the host's path in /proc/self/cgroup, and looks there too.
+        return files | {f"{inherited}/{name}": f"{generated}/{name}" for name in names}
+    view = of_cgroups(own.version, own.directories.values())
+    if all(os.path.exists(f"{inherited}/{name}") for name in names):
+        return view | files
+    return view | {hierarchy: generated}  # A mount point cannot be created in a cgroup.
+
+
+def write_memory(bundle: str, limit_bytes: int, used_bytes: int) -> None:
+    """Create or update a bundle's generated files. A limit of 0 means none. Raises OSError."""
+    directory = os.path.join(bundle, _GENERATED)
+    if not os.path.isdir(bundle):  # The container has been removed.
+        return
+    directories.create(directory)
+    by_version = _memory_files(limit_bytes, used_bytes)
+    for name, value in (by_version[1] | by_version[2] | _CONSTANT_FILES).items():
+        # The file is a mount's source, so it cannot be replaced, and readers must not see it empty.
+        descriptor = os.open(os.path.join(directory, name), os.O_RDWR | os.O_CREAT)
+        with open(descriptor, "r+b", buffering=0) as file:
+            content = f"{value}\n".encode()
+            if file.read() != content:
+                os.fchmod(descriptor, 0o644)
+                os.pwrite(descriptor, content, 0)
+                file.truncate(len(content))
+
+
+def _memory_files(limit_bytes: int, used_bytes: int) -> dict[int, dict[str, object]]:
+    """Return the contents of the generated files, by cgroup version and name."""
+    # Programs subtract the page cache from the usage, which does not include any here.
+    caches = "file cache active_file inactive_file total_active_file total_inactive_file"
+    statistics = dict.fromkeys(caches.split(), 0)
+    statistics |= dict.fromkeys(("anon", "rss", "total_rss"), used_bytes)
+    statistics["hierarchical_memory_limit"] = limit_bytes or _UNLIMITED_V1
+    stat = "\n".join(f"{name} {value}" for name, value in statistics.items())
+    return {
+        1: {
+            "memory.limit_in_bytes": limit_bytes or _UNLIMITED_V1,
+            "memory.usage_in_bytes": used_bytes,
+            "memory.stat": stat,
+        },
+        2: {"memory.max": limit_bytes or "max", "memory.current": used_bytes, "memory.stat": stat},
+    }
