@@ -156,7 +156,7 @@ def test_init_containers_and_overhead_count_for_a_pod() -> None:
 def test_limits_of_a_container_and_those_of_the_pod_as_a_whole() -> None:
     own = pod({"requests": {"cpu": "250m"}, "limits": {"cpu": "1", "memory": "32Mi"}})
     found = container_limits(own)
-    assert found == Limits(256, 100_000, 32 * MIB, None, kill_together=True)
+    assert found == Limits(256, 100_000, 32 * MIB, None, kill_together=True, includes_swap=True)
     whole = {"requests": {"cpu": "1"}, "limits": {"cpu": "2", "memory": "64Mi"}}
     shared = pod({}, {}, resources=whole)
     assert resources.pod_limits(shared) == Limits(1024, 200_000, 64 * MIB, UNLIMITED)
