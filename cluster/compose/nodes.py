@@ -23,6 +23,7 @@ from cluster.compose.layout import (
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.machinery import ip_families
+from cluster.machinery.host_features import HostFeatures
 
 
 def _extended(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
@@ -73,6 +74,7 @@ def node_actor(
         "node_ip": address,
         "tunnel_endpoint": _tunnel_endpoint(builder, index, node),
         "host_limitations": builder.cluster.host_limitations.get(node.machine.address),
+        "host_features": _host_features(builder.cluster, index, node).encode(),
         "port": own_port(builder.layout.nodes, node, KUBELET_PORT),
         "client": kubelet_client,
         "data_dir": builder.cluster.node_folder(node.name),
@@ -148,6 +150,17 @@ def node_actor(
         files += ingress_files
     spec = _with_namespaces(builder, builder.spec(node, "node", components, files))
     return translation.with_router(builder, spec, kubelet, proxy_client)
+
+
+def _host_features(cluster: ClusterSpec, index: int, node: Instance) -> HostFeatures:
+    """Return the features that a node's kubelet cannot observe by itself."""
+    limitations = cluster.host_limitations.get(node.machine.address) or ()
+    lacks_nftables = any(each["reason"] == "NoNftables" for each in limitations)
+    return HostFeatures(
+        pod_networks=cluster.pod_networks,
+        network_policies="policies" in cluster.tables(index) and not lacks_nftables,
+        published_ports=tuple((each.node_port, each.protocol) for each in cluster.port_mappings),
+    )
 
 
 def _with_namespaces(builder: ActorSpecBuilder, node: ActorSpec) -> ActorSpec:

@@ -28,7 +28,7 @@ from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.eviction import thresholds
 from cluster.kubelet.faults.catalogue import PodFaults
-from cluster.kubelet.host import host_info, node_object
+from cluster.kubelet.host import feature_probe, host_info, node_object
 from cluster.kubelet.host.node_agent import NodeAgent, NodeFacts
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.host.plugin_registry import PluginRegistry
@@ -356,6 +356,7 @@ class Kubelet:
             is_external=config["cloud_provider"] == "external",
             tunnel_endpoint=config["tunnel_endpoint"],
             limitations=config["host_limitations"],
+            host_features=lambda: feature_probe.probe(config, self._runtime).encode(),
         )
         agent = NodeAgent(
             client,

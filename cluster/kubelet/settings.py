@@ -70,6 +70,8 @@ class KubeletSettings:
     """The host's `ADDRESS:PORT` for pod traffic, if the node has its own network namespace."""
     host_limitations: Sequence[Section] | None = None
     """What the condition `HostLimited` reports: each entry's `reason`, `message` and `remedy`."""
+    host_features: str = "{}"
+    """The part of the annotation `raykube.dev/host-features` that the cluster's options decide."""
     image_store: str = ""
     """The image directory, which nodes may share. The default is `images` in `data_dir`."""
     image_size_bytes_max: int = 128 << 30

@@ -19,6 +19,7 @@ from cluster.apiserver.admission import (
 )
 from cluster.apiserver.admission.chain import About, Chain, Plugin
 from cluster.apiserver.admission.event_limits import EventLimits
+from cluster.apiserver.admission.host_warnings import plugin as host_warnings
 from cluster.apiserver.admission.image_policy import ImagePolicy
 from cluster.apiserver.admission.limit_ranger import LimitRanger
 from cluster.apiserver.admission.mutating_policies import MutatingPolicies
@@ -177,6 +178,7 @@ def chain(
                 _parts(dependencies, selection, "ValidatingAdmissionWebhook"),
             ),
         ),
+        ("HostWarnings", _host_warnings(dependencies)),
     ]
     field_checks: list[Plugin] = [
         registrations.check,
@@ -235,6 +237,15 @@ def _pod_security(dependencies: AdmissionDependencies, selection: Selection) -> 
         selection.of("PodSecurity"),
         dependencies.pod_security,
     )
+
+
+def _host_warnings(dependencies: AdmissionDependencies) -> Plugin:
+    plugin = host_warnings.HostWarnings(
+        dependencies.cache("v1/nodes"),
+        dependencies.cache("v1/persistentvolumes"),
+        lambda: dependencies.list("storage.k8s.io/v1/storageclasses"),
+    )
+    return About(plugin, *host_warnings.PLURALS)
 
 
 def _validating(dependencies: AdmissionDependencies) -> list[Named]:

@@ -23,9 +23,9 @@ DEFAULT_ON = (
     "RuntimeClass", "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction",
     "DefaultIngressClass", "MutatingAdmissionPolicy", "MutatingAdmissionWebhook",
     "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook", "ResourceQuota",
-    "PodTopologyLabels", "NodeDeclaredFeatureValidator", "PodResizeValidator",
+    "PodTopologyLabels", "NodeDeclaredFeatureValidator", "PodResizeValidator", "HostWarnings",
 )  # fmt: skip
-"""Upstream's defaults, plus NodeRestriction, which kubeadm also enables."""
+"""Upstream's defaults, plus NodeRestriction, which kubeadm also enables, and our HostWarnings."""
 OPTIONAL = (
     "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
     "ImagePolicyWebhook", "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision",

@@ -31,7 +31,6 @@ STANDARD_CLASS = "standard"
 """The name of the default class in kind, minikube and GKE."""
 STANDARD_AFTER_S = 10.0
 """The time for a user's own class or volume to arrive, if it is applied together with the claim."""
-_SINGLE_NODE = {"ReadWriteOnce", "ReadWriteOncePod"}
 
 
 class LocalVolumeProvisioner(Provisioner):
@@ -105,11 +104,8 @@ class LocalVolumeProvisioner(Provisioner):
     async def make(
         self, name: str, claim: Object, storage_class: Object, node: str
     ) -> ProvisionedVolume:
-        modes = set(claim["spec"].get("accessModes") or ())
-        if not modes <= _SINGLE_NODE:
-            text = ", ".join(sorted(modes - _SINGLE_NODE))
-            hint = "use a class with shared storage, such as one with provisioner raykube.io/nfs"
-            raise _never(f"volumes of one node cannot be {text}: {hint}")
+        if problem := local_volumes.check_access_modes(claim["spec"]):
+            raise _never(f"{problem}: {local_volumes.SHARING_REMEDY}")
         if claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef"):
             raise _never("volumes of this class do not support a dataSource")
         if claim["spec"].get("selector"):

@@ -18,9 +18,10 @@ from cluster.controllers.storage.provisioner import (
     Provisioner,
     ProvisioningError,
 )
+from cluster.machinery import local_volumes
 from cluster.machinery.meta import Object
 
-PROVISIONER = "raykube.io/nfs"
+PROVISIONER = local_volumes.NFS_PROVISIONER
 _REMOVAL_S = 60.0
 _LATER_S = 300.0
 """The retry delay for errors that a user has to fix."""

@@ -12,6 +12,7 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
 from cluster.kubelet.host import host_info, node_object
+from cluster.machinery import host_features
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -46,6 +47,8 @@ class NodeFacts:
     """Whether a cloud controller manager initializes the node."""
     tunnel_endpoint: str = ""
     limitations: Sequence[Mapping[str, str]] | None = None
+    host_features: Callable[[], str] = lambda: ""
+    """Returns the current value of the annotation with the host's features."""
 
 
 class NodeAgent:
@@ -176,6 +179,7 @@ class NodeAgent:
         desired = {
             node_object.PROVIDED_IP: facts.ips[0] if is_first and facts.is_external else "",
             node_object.TUNNEL_ENDPOINT: facts.tunnel_endpoint,
+            host_features.ANNOTATION: facts.host_features(),
         }
         if changed := {key: new for key, new in desired.items() if new and new != present.get(key)}:
             patch.setdefault("metadata", {})["annotations"] = changed

@@ -1,0 +1,79 @@
+"""Finds out which features this node's host can provide, for the API servers' warnings."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from actors.component import Config
+from cluster.kubelet.host import host_info
+from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.runtimes.base import Runtime
+from cluster.kubelet.runtimes.helpers import id_maps
+from cluster.kubelet.volumes import mounting
+from cluster.machinery import host_features
+from cluster.machinery.host_features import HostFeatures
+
+
+def probe(config: Config, runtime: Runtime) -> HostFeatures:
+    """Add the host's current facts to those that follow from the cluster's settings.
+
+    This runs before every status update, so it must not start processes.
+    """
+    ids = id_maps.available()
+    features = replace(
+        host_features.decode(config["host_features"]),
+        user_namespaces=any(map(runtime.maps_users, runtime.handlers)),
+        block_volumes=mounting.can_loop(),
+        nfs=ids.is_complete and mounting.find("mount.nfs") is not None,
+        missing_paths=tuple(_missing_paths(NodePaths(config["data_dir"], config["mounts"]))),
+        network_id=_network_id(),
+    )
+    if config["runtime"] != "process":
+        return features  # A daemon's containers do not depend on the kubelet's privileges.
+    if not os.access("/proc/sys/vm/max_map_count", os.W_OK):
+        features = replace(features, sets_sysctls=False, sysctl_limits=tuple(_sysctl_limits()))
+    if not ids.is_complete:
+        features = replace(features, user_namespaces=False)
+    if not ids.is_single:  # With a single ID, all users are emulated.
+        features = replace(features, highest_uid=_highest(ids.uids), highest_gid=_highest(ids.gids))
+    return features
+
+
+def _highest(ranges: id_maps.Ranges) -> int:
+    return max(first + length - 1 for first, _, length in ranges)
+
+
+def _network_id() -> str:
+    """Identify this process's network namespace among those of all hosts, or return ""."""
+    try:
+        return f"{host_info.info()['bootID']}/{os.stat('/proc/self/ns/net').st_ino}"
+    except OSError:
+        return ""
+
+
+def _sysctl_limits() -> Iterator[tuple[str, int]]:
+    for name in host_features.SYSCTL_LIMITS:
+        with contextlib.suppress(OSError, ValueError):
+            yield name, int(Path("/proc/sys", *name.split(".")).read_bytes())
+
+
+def _missing_paths(paths: NodePaths) -> Iterator[str]:
+    for path in host_features.RUNTIME_SOCKETS:
+        # `--mount` may have mapped either of the socket's two names.
+        if not any(_may_be_socket(paths.of_volume(name)[0]) for name in (path, f"/var{path}")):
+            yield path
+    for path in host_features.HOST_FILES:
+        if not os.path.exists(paths.of_volume(path)[0]):
+            yield path
+
+
+def _may_be_socket(path: str) -> bool:
+    try:
+        return stat.S_ISSOCK(os.stat(path).st_mode)
+    except OSError as error:
+        return isinstance(error, PermissionError)
