@@ -102,8 +102,8 @@ def cli() -> None:
               help="Let hostPath and local volumes find HOST_PATH at NODE_PATH.")  # fmt: skip
 @click.option("-p", "--publish", "published_ports", type=NodeOption("PortMapping"), multiple=True,
               metavar="[ADDRESS:]HOST_PORT:NODE_PORT[/udp][@NODE]",
-              help="Forward a port of localhost to an Ingress (8080:80), a pod's hostPort or a "
-              "NodePort.")  # fmt: skip
+              help="Forward a port of localhost to an Ingress or a load balancer (8080:80), a "
+              "pod's hostPort or a NodePort.")  # fmt: skip
 @click.option("--local-registry", type=click.IntRange(0, 65535), default=0, metavar="PORT",
               help="Run an image registry at localhost:PORT, from which nodes pull.")  # fmt: skip
 @click.option("--host-grace-period", "--machine-grace-period", cls=groups.RenamedOption,

@@ -156,10 +156,13 @@ def _host_features(cluster: ClusterSpec, index: int, node: Instance) -> HostFeat
     """Return the features that a node's kubelet cannot observe by itself."""
     limitations = cluster.host_limitations.get(node.machine.address) or ()
     lacks_nftables = any(each["reason"] == "NoNftables" for each in limitations)
+    published = [each for each in cluster.port_mappings if each.protocol == "TCP"]
     return HostFeatures(
         pod_networks=cluster.pod_networks,
         network_policies="policies" in cluster.tables(index) and not lacks_nftables,
-        published_ports=tuple((each.node_port, each.protocol) for each in cluster.port_mappings),
+        published_ports=tuple(each.node_port for each in published),
+        # The kubelet replaces the usual limit with its host's.
+        lowest_balancer_port=1024 if cluster.cloud_provider in ("local", "ray") else 0,
     )
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from cluster.compose import translation
-from cluster.compose.actor_spec_builder import ActorSpecBuilder, network_to_pods
+from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files, network_to_pods
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.control import manager_actor, scheduler_actor
 from cluster.compose.keys import Keys, new_keys
@@ -88,10 +88,10 @@ def _host_services(builder: ActorSpecBuilder) -> Iterator[ActorSpec]:
     """
     cluster, placed = builder.cluster, builder.layout
 
-    def actor(name: str, class_path: str, config: dict[str, Any]) -> ActorSpec:
+    def actor(name: str, class_path: str, config: dict[str, Any], files: Files = ()) -> ActorSpec:
         component = ComponentSpec(f"cluster.compose.{class_path}", config)
         return ActorSpec(
-            name, name, (component,), cluster.home, (), log(name), network_to_pods(cluster)
+            name, name, (component,), cluster.home, files, log(name), network_to_pods(cluster)
         )
 
     def log(name: str) -> str:
@@ -99,12 +99,13 @@ def _host_services(builder: ActorSpecBuilder) -> Iterator[ActorSpec]:
 
     if cluster.published_ports and not cluster.in_namespaces:
         nodes = {node.name: node_ip(cluster, node) for node in placed.nodes}
-        config = {"mappings": cluster.published_ports, "nodes": nodes}
+        client, files = builder.client(PUBLISHED_PORTS, "system:kube-proxy")
+        config = {"mappings": cluster.published_ports, "nodes": nodes, "client": client}
         if cluster.translated_network:
             config["gateways"] = {
                 f"node-{index}": gateway(cluster.pod_range(index)) for index in cluster.node_indices
             }
-        spec = actor(PUBLISHED_PORTS, "published_ports:PublishedPorts", config)
+        spec = actor(PUBLISHED_PORTS, "published_ports:PublishedPorts", config, files)
         yield translation.with_access(builder, spec)
     if port := cluster.local_registry:
         settings = {"port": port, "directory": cluster.path("registry"), "log": log(REGISTRY)}

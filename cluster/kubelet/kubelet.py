@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from actors import process_names
@@ -146,6 +147,7 @@ class Kubelet:
         tls = _with_current(config["tls"] or {}, serving)
         await self._server.start(config["node_ip"], config["port"], tls)
         self.address = f"{config['node_ip']}:{self._server.port}"
+        self._host_features = await feature_probe.probe_at_start(seams, config)
         self._watch_resources(seams, config, data_dir)
         for shipper in wiring.shippers(seams.on_host(), config, data_dir, stats):
             shipper.start()
@@ -338,6 +340,7 @@ class Kubelet:
         return self._own_node.get(self._name) or own
 
     def _start_agent(self, seams: Seams, config: Config, client: Client) -> NodeAgent:
+        probe_host = partial(feature_probe.probe, self._host_features, config, self._runtime)
         facts = NodeFacts(
             name=self._name,
             ips=wiring.node_ips(config),
@@ -356,7 +359,7 @@ class Kubelet:
             is_external=config["cloud_provider"] == "external",
             tunnel_endpoint=config["tunnel_endpoint"],
             limitations=config["host_limitations"],
-            host_features=lambda: feature_probe.probe(config, self._runtime).encode(),
+            host_features=lambda: probe_host().encode(),
         )
         agent = NodeAgent(
             client,

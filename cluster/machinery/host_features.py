@@ -52,8 +52,8 @@ class HostFeatures:
     network_policies: bool = True
     lowest_balancer_port: int = 0
     """The lowest port on which a load balancer can listen for clients outside the cluster."""
-    published_ports: tuple[tuple[int, str], ...] = ()
-    """The target port and protocol of each `--publish` option."""
+    published_ports: tuple[int, ...] = ()
+    """The TCP ports to which `--publish` forwards."""
     network_id: str = field(default="", compare=False)
     """Equal on nodes whose `hostNetwork` pods compete for ports, and otherwise unique or ""."""
 

@@ -37,7 +37,8 @@ class Balancer:
             if now_s - last_s > self.rule.affinity_s:
                 first += 1  # The hash would keep the client on the same backend forever.
         start = first % len(backends) if backends else 0
-        return [*backends[start:], *backends[:start]]
+        fallback = self.rule.fallback.backends_of(client) if self.rule.fallback else ()
+        return [*backends[start:], *backends[:start], *fallback]
 
     def connected(self, client: str, backend: Backend, now_s: float) -> None:
         """Record a client's backend for session affinity."""

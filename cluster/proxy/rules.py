@@ -75,6 +75,8 @@ class Rule:
     """For an external address with the `Local` policy: the backends for in-cluster clients, which
     are not limited to this node.
     """
+    fallback: Rule | None = None
+    """For a published TCP port: the backends to try, in their order, if all others refuse."""
     precedence: tuple[Claim, tuple[str, ...]] = field(default=(Claim.ALLOCATED, ()), compare=False)
     """The claim and the owner's age. Of two rules for one frontend, the lower one applies."""
 

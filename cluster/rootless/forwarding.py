@@ -67,7 +67,7 @@ def service_rules(
         return
     rule = partial(Rule, meta.key(service), shared=False)
     host = LOCALHOST if is_private and proxy_rules.is_ingress(service) else ALL_ADDRESSES
-    sources = tuple(map(str.strip, service["spec"].get("loadBalancerSourceRanges") or ()))
+    sources = published_ports.source_ranges(service)
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol", "TCP")
         if number := port.get("nodePort"):
@@ -106,11 +106,11 @@ def take(address: str) -> socket.socket | None:
     return taken
 
 
-def host_rules(settings: UplinkSettings, services: Iterable[Any], nodes: Iterable[Any]) -> Rules:
+def host_rules(settings: UplinkSettings, services: Sequence[Any], nodes: Iterable[Any]) -> Rules:
     """Return all rules of an uplink. Fixed ports win a conflict, and are bound first."""
     addresses = node_addresses(nodes)
     mappings = [PortMapping(**each) for each in settings.published_ports]
-    rules = published_ports.rules(mappings, addresses) | {
+    rules = published_ports.rules(mappings, addresses, services=services) | {
         Frontend(host, port, "TCP"): Rule(f"port {port}", (Backend(host, port),), shared=False)
         for host, port in settings.same_addresses
     }
@@ -184,7 +184,8 @@ class Forwarder:
         for frontend, error in failed.items():
             text = f"failed to listen on {frontend.host}:{frontend.port} of the host: {error}"
             if isinstance(error, PermissionError):
-                text += "; without root, use a port from 1024 or the NodePort"
+                text += "; without root, use a port from 1024, the NodePort, or `up --publish`"
+                text += ", which reaches the oldest load balancer with that TCP port"
             if frontend not in self._failed:
                 log.warning("%s: %s", rules[frontend].owner, text)
             if service := self._services.get(rules[frontend].owner):

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import bisect
 import contextlib
 import os
+import socket
 import stat
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from actors.component import Config
+from actors.seams import Seams
+from actors.seams.network import SystemNetwork
 from cluster.kubelet.host import host_info
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.runtimes.base import Runtime
@@ -18,15 +24,45 @@ from cluster.kubelet.volumes import mounting
 from cluster.machinery import host_features
 from cluster.machinery.host_features import HostFeatures
 
+_LOCALHOST = "127.0.0.1"
+_UPLINK_TIMEOUT_S = 10.0
 
-def probe(config: Config, runtime: Runtime) -> HostFeatures:
-    """Add the host's current facts to those that follow from the cluster's settings.
+
+async def probe_at_start(seams: Seams, config: Config) -> HostFeatures:
+    """Return the facts that follow from the cluster's options and from the host's network."""
+    features = host_features.decode(config["host_features"])
+    network = seams.on_host().network
+    if not features.lowest_balancer_port or not isinstance(network, SystemNetwork):
+        return features
+    # A node in its own namespaces cannot read the host's ip_unprivileged_port_start.
+    with contextlib.suppress(OSError):
+        async with asyncio.timeout(_UPLINK_TIMEOUT_S):
+            host_socket = await network.socket_for(_LOCALHOST, 0)
+        with host_socket:
+            host_socket.bind((_LOCALHOST, 0))
+            may_bind = partial(_may_bind, host_socket)
+            lowest = bisect.bisect_left(range(1 << 16), True, lo=1, key=may_bind)
+        features = replace(features, lowest_balancer_port=lowest)
+    return features
+
+
+def _may_bind(bound: socket.socket, port: int) -> bool:
+    """Test a port without taking it. Linux checks the permission before it refuses to rebind."""
+    try:
+        bound.bind((_LOCALHOST, port))
+    except OSError as error:
+        return not isinstance(error, PermissionError)
+    return True
+
+
+def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatures:
+    """Add the host's current facts to the result of `probe_at_start`.
 
     This runs before every status update, so it must not start processes.
     """
     ids = id_maps.available()
     features = replace(
-        host_features.decode(config["host_features"]),
+        at_start,
         user_namespaces=any(map(runtime.maps_users, runtime.handlers)),
         block_volumes=mounting.can_loop(),
         nfs=ids.is_complete and mounting.find("mount.nfs") is not None,

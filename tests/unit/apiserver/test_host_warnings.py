@@ -206,7 +206,7 @@ def test_replicas_compete_for_ports_only_on_nodes_that_share_them(api: Any) -> N
 
 
 def test_a_low_port_of_a_load_balancer_must_be_published(api: Any) -> None:
-    set_nodes(api, replace(USER, published_ports=((443, "TCP"),)))
+    set_nodes(api, replace(USER, published_ports=(443,)))
     ports = [{"name": f"p{number}", "port": number} for number in (80, 443, 1024)]
     spec = {"type": "LoadBalancer", "ports": ports}
     assert "`-p 8080:80`" in dry_run(api, f"{CORE}/services", spec)

@@ -13,6 +13,8 @@ from cluster.compose.node_options import Label, Mount, PortMapping, Taint
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.lifecycle.errors import LifecycleError
 from cluster.lifecycle.nodes import real_nodes
+from cluster.machinery.meta import Object
+from cluster.proxy.balancer import Balancer
 
 CLUSTER = ClusterSpec("one", "/var/lib/one", 16, members=1, nodes=4, pod_networks=True)
 HOSTS = [Machine(f"192.0.2.{number}", "", str(number), {}) for number in (1, 2, 3)]
@@ -88,3 +90,30 @@ def test_volumes_see_the_innermost_mount_of_their_own_node() -> None:
     assert second.of_volume("/data/in/x") == ("/b/x", True)
     assert second.of_volume("/database") == ("/database", False)
     assert second.of_volume("/var/lib/kubelet/plugins") == ("/node/plugins", False)
+
+
+def balancer(year: int, **spec: object) -> Object:
+    created = f"20{year}-01-01T00:00:00Z"
+    metadata = {"name": f"s{year}", "namespace": "default", "creationTimestamp": created}
+    usual = {"type": "LoadBalancer", "clusterIP": f"10.17.0.{year}", "ports": [{"port": 80}]}
+    return {"metadata": metadata, "spec": usual | spec}
+
+
+def attempts(text: str, *services: Object, client: str = "127.0.0.1") -> list[str]:
+    (rule,) = published_ports.rules([PortMapping.parse(text)], NODES, services=services).values()
+    return [each.host for each in Balancer(rule).order(client, 0.0)]
+
+
+def test_a_published_tcp_port_tries_the_oldest_load_balancer_after_the_nodes() -> None:
+    others = balancer(10, type="NodePort"), balancer(11, loadBalancerClass="example.org/other")
+    services = balancer(21), balancer(20), *others
+    assert attempts("8080:80", *services) == [*NODES.values(), "10.17.0.20"]
+    assert attempts("8081:81", *services) == [*NODES.values()]
+    assert attempts("8080:80/udp", *services) == ["10.16.1.1"]
+
+
+@pytest.mark.parametrize("cidr", ["192.0.2.0/24", " 192.0.2.7/24", "192.000.2.0/24"])
+def test_a_published_port_respects_a_load_balancers_source_ranges(cidr: str) -> None:
+    service = balancer(20, loadBalancerSourceRanges=[cidr])
+    assert "10.17.0.20" in attempts("0.0.0.0:8080:80", service, client="192.0.2.9")
+    assert "10.17.0.20" not in attempts("0.0.0.0:8080:80", service, client="198.51.100.1")

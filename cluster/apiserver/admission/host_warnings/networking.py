@@ -17,21 +17,23 @@ def check_service(spec: Object, host: HostFeatures) -> Iterator[Gap]:
     """Yield a gap if a load balancer has ports that no client outside the cluster can reach."""
     if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
         return
-    numbers, options = [], []
+    closed: list[str] = []
+    options: list[str] = []
     for port in spec.get("ports") or ():
-        number, protocol = port["port"], port.get("protocol", "TCP")
-        is_open = number >= host.lowest_balancer_port or (number, protocol) in host.published_ports
-        if not is_open and protocol != "SCTP":
-            suffix = "/udp" if protocol == "UDP" else ""
-            numbers.append(f"{number}{suffix}")
-            options.append(f"-p {number + _SUGGESTED_PORT_OFFSET}:{number}{suffix}")
-    if numbers:
-        yield Gap(
-            "ports",
-            f"without root, the load balancer cannot open port {', '.join(numbers)} on the host",
-            f"use a port from {host.lowest_balancer_port} or the NodePort, "
-            f"or restart the cluster with `{' '.join(options)}`",
-        )
+        number = port["port"]
+        is_tcp = port.get("protocol", "TCP") == "TCP"
+        if number >= host.lowest_balancer_port or (is_tcp and number in host.published_ports):
+            continue
+        closed.append(str(number) if is_tcp else f"{number}/{port['protocol']}")
+        if is_tcp:
+            options.append(f"-p {number + _SUGGESTED_PORT_OFFSET}:{number}")
+    if not closed:
+        return
+    problem = f"without root, the load balancer cannot open port {' or '.join(closed)} on the host"
+    remedy = f"use the NodePort or a port from {host.lowest_balancer_port}"
+    if options:
+        remedy += f", or restart the cluster with `{' '.join(options)}`"
+    yield Gap("ports", problem, remedy)
 
 
 def check_policy(host: HostFeatures) -> Iterator[Gap]:
