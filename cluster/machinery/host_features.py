@@ -47,6 +47,8 @@ class HostFeatures:
     nfs: bool = True
     missing_paths: tuple[str, ...] = ()
     """The `RUNTIME_SOCKETS` and `HOST_FILES` that a hostPath volume would not find."""
+    root_propagates: bool = True
+    """Whether `/` is a shared or slave mount, which `mountPropagation` requires."""
     pod_networks: bool = True
     """Whether each pod has a network namespace."""
     network_policies: bool = True

@@ -22,6 +22,7 @@ _SET_FLAGS, _UP = 0x8914, 1
 def main() -> None:
     set_up_loopback()
     _keep_half_closed_connections()
+    _share_mounts()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # Reap orphans automatically.
     print("ready", flush=True)
     os.dup2(os.open(os.devnull, os.O_RDWR), 1)
@@ -35,6 +36,14 @@ def main() -> None:
 def set_up_loopback() -> None:
     with socket.socket() as any_socket:
         fcntl.ioctl(any_socket, _SET_FLAGS, struct.pack("16sh", b"lo", _UP))
+
+
+def _share_mounts() -> None:
+    """Allow volumes with `mountPropagation`, even if the host's own mounts are private.
+
+    unshare has made all mounts slaves, so nothing propagates back to the host.
+    """
+    os.spawnlp(os.P_WAIT, "mount", "mount", "--no-mtab", "--make-rshared", "/")
 
 
 def _keep_half_closed_connections() -> None:

@@ -16,10 +16,10 @@ from pathlib import Path
 from actors.component import Config
 from actors.seams import Seams
 from actors.seams.network import SystemNetwork
+from cluster.engine.interface.containers import Runtime
+from cluster.engine.system import id_maps
 from cluster.kubelet.host import host_info
 from cluster.kubelet.host.node_paths import NodePaths
-from cluster.kubelet.runtimes.base import Runtime
-from cluster.kubelet.runtimes.helpers import id_maps
 from cluster.kubelet.volumes import mounting
 from cluster.machinery import host_features
 from cluster.machinery.host_features import HostFeatures
@@ -73,6 +73,8 @@ def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatu
         return features  # A daemon's containers do not depend on the kubelet's privileges.
     if not os.access("/proc/sys/vm/max_map_count", os.W_OK):
         features = replace(features, sets_sysctls=False, sysctl_limits=tuple(_sysctl_limits()))
+    if features.pod_networks:  # Without namespaces, volumes are not mounts.
+        features = replace(features, root_propagates=_root_propagates())
     if not ids.is_complete:
         features = replace(features, user_namespaces=False)
     if not ids.is_single:  # With a single ID, all users are emulated.
@@ -90,6 +92,14 @@ def _network_id() -> str:
         return f"{host_info.info()['bootID']}/{os.stat('/proc/self/ns/net').st_ino}"
     except OSError:
         return ""
+
+
+def _root_propagates() -> bool:
+    with contextlib.suppress(OSError):
+        for line in reversed(Path("/proc/self/mountinfo").read_bytes().splitlines()):
+            if line.split()[4] == b"/":
+                return b" shared:" in line or b" master:" in line
+    return True
 
 
 def _sysctl_limits() -> Iterator[tuple[str, int]]:

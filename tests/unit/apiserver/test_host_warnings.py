@@ -26,11 +26,13 @@ USER = HostFeatures(
     user_namespaces=False,
     block_volumes=False,
     nfs=False,
+    root_propagates=False,
     missing_paths=("/run/docker.sock", "/etc/machine-id"),
     lowest_balancer_port=1024,
     network_id="laptop",
 )
 LABELS = {"app": "a"}
+PROPAGATING = {"name": "v", "mountPath": "/host", "mountPropagation": "HostToContainer"}
 SHARE = {"server": "nfs.example.org", "path": "/"}
 
 
@@ -102,6 +104,7 @@ def claim(mode: str = "ReadWriteOnce", **fields: Any) -> Object:
         (pod({"securityContext": {"runAsUser": 65_536}}), "[0].securityContext.runAsUser"),
         (pod(securityContext={"fsGroup": 1_000_680_000}), "use an ID up to 65535"),
         (pod(securityContext={"supplementalGroups": [1, 70_000]}), "ID 70000"),
+        (host_path("/") | pod({"volumeMounts": [PROPAGATING]}), "--make-rshared"),
         (pod(hostUsers=False), "spec.hostUsers"),
         (pod(volumes=[{"name": "v", "nfs": SHARE}]), "spec.volumes[0].nfs"),
         (host_path("/var/run/docker.sock"), "no container runtime at /var/run/docker.sock"),

@@ -73,9 +73,27 @@ def _check_host_path(source: Object, host: HostFeatures) -> Iterator[Gap]:
         yield Gap("hostPath", problem, f"remove the volume, or {mount}")
 
 
+def _check_propagation(spec: Object, host: HostFeatures) -> Iterator[Gap]:
+    if host.root_propagates:
+        return
+    volumes = spec.get("volumes") or ()
+    roots = {each["name"] for each in volumes if (each.get("hostPath") or {}).get("path") == "/"}
+    if not roots:
+        return  # Other paths may be on other mounts.
+    for path, container in containers(spec):
+        for index, mount in enumerate(container.get("volumeMounts") or ()):
+            if mount["name"] in roots and mount.get("mountPropagation") not in (None, "None"):
+                yield Gap(
+                    f"{path}.volumeMounts[{index}].mountPropagation",
+                    "the container cannot start, because the node's / is a private mount",
+                    "remove this field, or run `mount --make-rshared /` on the host",
+                )
+
+
 CHECKS: Sequence[Callable[[Object, HostFeatures], Iterator[Gap]]] = (
     sysctls.check,
     _check_ids,
     _check_user_namespace,
     _check_volumes,
+    _check_propagation,
 )

@@ -21,7 +21,7 @@ _REDIRECTION = re.compile(
 )
 _NAMESPACED = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 _WORKAROUNDS = {
-    "vm.max_map_count": " (Elasticsearch and OpenSearch then need node.store.allow_mmap=false)",
+    "vm.max_map_count": "give Elasticsearch or OpenSearch node.store.allow_mmap=false",
 }
 
 
@@ -56,8 +56,10 @@ def _choose_remedy(script: str, name: str, value: int | None, host: HostFeatures
     current = dict(host.sysctl_limits).get(name)
     if current is None or value is None or current < value:
         setting = name if value is None else f"{name}={value}"
-        remedy = f"disable the container{_WORKAROUNDS.get(name, '')}"
-        return f"{remedy}, or also ask an administrator to set {setting} on the host"
+        request = f"ask an administrator to set {setting}"
+        if name in _WORKAROUNDS:
+            return f"disable the container, and either {_WORKAROUNDS[name]} or {request}"
+        return f"disable the container, and {request} if the program needs that"
     reads_first = f"sysctl -n {name}" in script or "cat /proc/sys/" in script
     if reads_first or "||" in script:
         return ""
