@@ -179,7 +179,7 @@ class NodeAgent:
         desired = {
             node_object.PROVIDED_IP: facts.ips[0] if is_first and facts.is_external else "",
             node_object.TUNNEL_ENDPOINT: facts.tunnel_endpoint,
-            host_features.ANNOTATION: facts.host_features(),
+            host_features.ANNOTATION: self._probe_host(),
         }
         if changed := {key: new for key, new in desired.items() if new and new != present.get(key)}:
             patch.setdefault("metadata", {})["annotations"] = changed
@@ -188,6 +188,13 @@ class NodeAgent:
         if patch:
             node = await self._client.patch("nodes", facts.name, patch)
         return node
+
+    def _probe_host(self) -> str:
+        try:
+            return self._facts.host_features()
+        except Exception:  # The features only serve warnings, and must not keep a node NotReady.
+            log.exception("failed to probe the host features of node %s", self._facts.name)
+            return ""
 
     async def _renew_lease(self) -> None:
         await self.registered.wait()
