@@ -227,6 +227,14 @@ _FEATURES = {
         "run scripts/setup dev,dashboard", lambda: bool(importlib.util.find_spec("aiohttp_cors"))
     ),
     "ray-disk-storage": Feature("use a newer release of Ray", _has_ray_disk_storage),
+    "charts": Feature(
+        "set RAYKUBE_CHARTS to a directory with the charts of docs/internals/chart-tests.md",
+        lambda: bool(os.environ.get("RAYKUBE_CHARTS")),
+    ),
+    "chart-programs": Feature(
+        "put npm and kube-scheduler on PATH",
+        _succeeds("command -v npm && command -v kube-scheduler"),
+    ),
     "published-histories": Feature(
         "set RAYKUBE_HISTORIES, as test_published_histories.py describes",
         lambda: bool(os.environ.get("RAYKUBE_HISTORIES")),

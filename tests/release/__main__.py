@@ -40,6 +40,7 @@ _DIRECTORY = click.Path(exists=True, file_okay=False, resolve_path=True)
 @click.option("--go-test", "go_tests", type=_FILE, multiple=True,
               help="A Go test executable that uses envtest. It runs in its directory.")  # fmt: skip
 @click.option("--histories", type=_DIRECTORY, help="Has checkouts of porcupine, elle and elle-cli.")
+@click.option("--charts", type=_DIRECTORY, help="Has the charts of docs/internals/chart-tests.md.")
 @OUTPUT
 def main(
     names: tuple[str, ...], *, status: bool, publish: bool, again: bool, results: Path, output: str,

@@ -25,6 +25,9 @@ _PROFILE_TESTS = [
     for name in ("host_profiles", "real_images", "first_use", "gpus_and_volumes", "shared_home")
 ]
 _POWER_CUTS = "tests/behaviour/lifecycle/test_power_cuts.py"
+_CHART_TESTS = [
+    f"tests/behaviour/charts/test_{name}.py" for name in ("popular_charts", "real_programs")
+]
 _UPGRADE_TESTS = [
     "tests/behaviour/lifecycle/test_old_releases.py",
     "tests/resilience/test_store_upgrade.py",
@@ -44,6 +47,7 @@ class Inputs:
     api_peer: str | None = None
     node_tests: str | None = None
     registries: str | None = None
+    charts: str | None = None
 
 
 def stages(inputs: Inputs, commit: str) -> list[Stage]:
@@ -85,6 +89,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
             [_benchmark(each, peer) for each in BENCHMARKS],
             needs_root or needs_peer,
         ),
+        _charts(inputs.charts, needs_root),
         *_upstream(inputs, needs_root),
     ]
 
@@ -163,6 +168,13 @@ def _versions() -> list[Stage]:
 
 def _needs_python(version: str) -> str:
     return "" if shutil.which(f"python{version}") else f"needs python{version} on the PATH"
+
+
+def _charts(directory: str | None, needs_root: str) -> Stage:
+    variables = f"RAYKUBE_CHARTS={quote(directory or '')} "
+    # Each worker would start a cluster of its own.
+    steps = [_test(f"-n 0 {path}", variables) for path in _CHART_TESTS]
+    return Stage("charts", steps, needs_root if directory else "needs --charts")
 
 
 def _upstream(inputs: Inputs, needs_root: str) -> list[Stage]:
