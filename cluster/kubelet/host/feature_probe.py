@@ -18,6 +18,7 @@ from actors.seams import Seams
 from actors.seams.network import SystemNetwork
 from cluster.engine.interface.containers import Runtime
 from cluster.engine.system import id_maps
+from cluster.engine.system.host import find_program
 from cluster.kubelet.host import host_info
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.volumes import mounting
@@ -65,7 +66,7 @@ def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatu
         at_start,
         user_namespaces=any(map(runtime.maps_users, runtime.handlers)),
         block_volumes=mounting.can_loop(),
-        nfs=ids.is_complete and mounting.find("mount.nfs") is not None,
+        nfs=ids.is_complete and find_program("mount.nfs") is not None,
         missing_paths=tuple(_missing_paths(NodePaths(config["data_dir"], config["mounts"]))),
         network_id=_network_id(),
     )
