@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from actors import process_names
@@ -32,7 +33,7 @@ from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.eviction import thresholds
 from cluster.kubelet.faults.catalogue import PodFaults
-from cluster.kubelet.host import host_info, node_object
+from cluster.kubelet.host import feature_probe, host_info, node_object
 from cluster.kubelet.host.node_agent import NodeAgent, NodeFacts
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.host.plugin_registry import PluginRegistry
@@ -147,6 +148,7 @@ class Kubelet:
         tls = _with_current(config["tls"] or {}, serving)
         await self._server.start(config["node_ip"], config["port"], tls)
         self.address = f"{config['node_ip']}:{self._server.port}"
+        self._host_features = await feature_probe.probe_at_start(seams, config)
         self._watch_resources(seams, config, data_dir)
         for shipper in wiring.shippers(seams.on_host(), config, data_dir, stats):
             shipper.start()
@@ -339,6 +341,7 @@ class Kubelet:
         return self._own_node.get(self._name) or own
 
     def _start_agent(self, seams: Seams, config: Config, client: Client) -> NodeAgent:
+        probe_host = partial(feature_probe.probe, self._host_features, config, self._runtime)
         facts = NodeFacts(
             name=self._name,
             ips=wiring.node_ips(config),
@@ -357,6 +360,7 @@ class Kubelet:
             is_external=config["cloud_provider"] == "external",
             tunnel_endpoint=config["tunnel_endpoint"],
             limitations=config["host_limitations"],
+            host_features=lambda: probe_host().encode(),
         )
         agent = NodeAgent(
             client,
