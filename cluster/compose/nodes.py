@@ -106,6 +106,7 @@ def node_actor(
             each.node_path: {"path": each.host_path, "read_only": each.read_only} for each in mounts
         }
     tables = builder.cluster.tables(index)
+    kubelet["policy_table"] = tables.get("policies", "")
     kubelet |= builder.cluster.kubelet_network(
         _overlay_number(builder),
         tables.values(),

@@ -40,6 +40,7 @@ from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import pod_worker, static_pods
 from cluster.kubelet.pods.admission import Refusal, amounts
+from cluster.kubelet.pods.network_isolation import NetworkIsolation
 from cluster.kubelet.pods.pod_admission import PodAdmission
 from cluster.kubelet.pods.pod_runner import PodRunner
 from cluster.kubelet.pods.references import References
@@ -233,6 +234,15 @@ class Kubelet:
             resolvers=wiring.resolvers(config),
         )
         sandboxes.load()
+        network_isolation = None
+        if table := config["policy_table"]:
+            network_isolation = NetworkIsolation(
+                table,
+                seams.clock,
+                sandboxes,
+                self._find_pod,
+                chooses_addresses=config["pod_network"] == "own",
+            )
         events = EventRecorder(client, seams, "kubelet", self._name)
         events.start()
         statuses = StatusManager(client, seams)
@@ -257,6 +267,7 @@ class Kubelet:
             seams=seams,
             runtime=self._runtime,
             sandboxes=sandboxes,
+            network_isolation=network_isolation,
             volumes=self._make_volumes(
                 client, data_dir, capacity, volume_images, config["mounts"], events
             ),
@@ -279,6 +290,13 @@ class Kubelet:
             groups=wiring.pod_groups(groups, for_all_pods, config, cpus),
             unsafe_sysctls=config["unsafe_sysctls"],
         )
+
+    def _find_pod(self, uid: str) -> Object | None:
+        runner = self._runners.get(uid)
+        # An orphan's runner has only a placeholder, which is not bound to a node.
+        if runner is None or not runner.pod["spec"].get("nodeName"):
+            return None
+        return runner.pod
 
     def _images_of_volumes(
         self, data_dir: str, config: Config, events: EventRecorder

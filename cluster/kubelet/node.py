@@ -16,6 +16,7 @@ from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus.manager import CpuManager
 from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.images.manager import ImageManager
+from cluster.kubelet.pods.network_isolation import NetworkIsolation
 from cluster.kubelet.pods.references import References
 from cluster.kubelet.pods.sandbox import Sandboxes
 from cluster.kubelet.pods.status_manager import StatusManager
@@ -58,6 +59,8 @@ class Node:
     reservations: Reservations | None = None
     """None: the node does not share resources with Ray."""
     images: ImageManager | None = None
+    network_isolation: NetworkIsolation | None = None
+    """None if the node does not enforce NetworkPolicies."""
     refusal: Refusal = lambda _pod: None
     """Returns why a running pod cannot be resized now, or None."""
     on_resized: Callable[[], None] = lambda: None

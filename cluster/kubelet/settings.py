@@ -64,6 +64,8 @@ class KubeletSettings:
     """`own` (a namespace per pod), `cni` or `host`."""
     network: Section | None = None
     """The cluster's CIDRs, if pods have their own networks."""
+    policy_table: str = ""
+    """The `table` of the node's network policies. If set, containers wait for their policies."""
     close_ray_ports: bool = False
     """Whether to reject connections from pods to Ray's ports."""
     tunnel_endpoint: str = ""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -45,6 +45,27 @@ def forget(is_stale: Callable[[Flow], bool]) -> int:
             body = netlink.netfilter_header(family=flow.family) + flow.original
             kernel.change(_DELETE, body, ignore=_GONE)
     return len(stale)
+
+
+def forget_addresses(addresses: Iterable[str]) -> None:
+    """Delete the flows of all protocols from or to these addresses. Raises OSError."""
+    packed = {ip_address(address).packed for address in addresses}
+    with netlink.Socket(netlink.NETFILTER) as kernel:
+        entries = kernel.dump(_GET, netlink.netfilter_header(), _GONE)
+        # A busy host has many flows, and searching an entry is much cheaper than parsing it.
+        candidates = [entry for entry in entries if any(each in entry for each in packed)]
+        for entry in candidates:
+            parts = netlink.netfilter_attributes(entry)
+            if packed.isdisjoint(_addresses(parts[_ORIGINAL]) + _addresses(parts[_REPLY])):
+                continue
+            original = netlink.attribute(netlink.NESTED | _ORIGINAL, parts[_ORIGINAL])
+            header = netlink.netfilter_header(family=entry[0])
+            kernel.change(_DELETE, header + original, ignore=_GONE)
+
+
+def _addresses(direction: bytes) -> list[bytes]:
+    """Return the packed source and destination address of one direction of a flow."""
+    return list(attributes(attributes(direction)[_ADDRESSES]).values())
 
 
 def _flow(parts: dict[int, bytes]) -> Flow | None:

@@ -28,6 +28,7 @@ from cluster.kubelet.runtimes.base import (
 )
 from cluster.kubelet.runtimes.images import HOST_IMAGE
 from cluster.machinery.meta import Object
+from cluster.netfilter.policy_gate import NotIsolated, PoliciesUnknown
 
 Tell = Callable[[str, str, str, str], None]
 """Records a pod event: (type, reason, message, container)."""
@@ -77,6 +78,21 @@ class ContainerStarter:
             self._tell("Warning", "SecurityContextIgnored", warning, spec.name)
         return await self._run(pod, await self._with_devices(pod, container, spec))
 
+    async def _wait_for_policies(self, pod: Object, ips: Sequence[str]) -> None:
+        if self._node.network_isolation is None:
+            return
+        containers = self._node.runtime.containers(pod["metadata"]["uid"])
+        try:
+            async with self._stopping.interrupts():
+                await self._node.network_isolation.wait(pod, ips, containers)
+        except NotIsolated as error:
+            text = f"Failed to apply the pod's NetworkPolicies: {error}; see `raykube status`"
+            if not isinstance(error, PoliciesUnknown):
+                raise SandboxFailure(text) from error
+            # An API server's failover is short, so the pod retries without the usual back-off.
+            self._tell("Warning", "FailedCreatePodSandBox", text, "")
+            raise NotYet from error
+
     async def _prepare_devices(self, pod: Object) -> None:
         try:
             await self._node.devices.prepare(pod)
@@ -109,11 +125,18 @@ class ContainerStarter:
         ips = node.sandboxes.set_up(pod)
         shared = container_config.sandbox(pod, node.data_dir, name, handler, self._group(pod), ips)
         shared = replace(shared, first_user=self._first_user(pod, handler))
+        # Where possible, the rules precede the link, on which packets could queue up for the pod.
+        isolation = node.network_isolation
+        isolates_first = isolation is not None and isolation.chooses_addresses
+        if isolates_first:
+            await self._wait_for_policies(pod, ips)
         with node.operations.runtime.timed("run_podsandbox"):
             assigned = await node.runtime.run_pod(shared)
         if assigned:
             ips = node.sandboxes.set_up(pod, assigned)
         node.sandboxes.sandbox_runs(pod["metadata"]["uid"])
+        if not isolates_first:
+            await self._wait_for_policies(pod, ips)
         pod["status"] |= pod_status.addresses("pod", ips) | pod_status.addresses("host", node.ips)
         return shared
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from actors import state_files
 from cluster.kubelet.pods import user_ranges
@@ -53,6 +53,7 @@ class Sandboxes:
         self._over: set[str] = set()
         self._reserved: set[str] = set()
         self._next = _FIRST_HOST
+        self.on_address_freed: Callable[[], None] = lambda: None
 
     def load(self) -> None:
         os.makedirs(self._folder, exist_ok=True)
@@ -74,6 +75,17 @@ class Sandboxes:
     def address(self, uid: str) -> str:
         """Return a pod's primary address, or ""."""
         return next(iter(self.addresses(uid)), "")
+
+    def addresses_in_use(self, *, with_reserved: bool) -> dict[str, tuple[str, ...]]:
+        """Return the addresses of the unfinished pods that have their own network, by UID.
+
+        `with_reserved` includes the pods whose sandboxes do not run yet.
+
+        A CNI plugin can reassign a lost sandbox's address, which then belongs to the later pod.
+        """
+        unused = self._over if with_reserved else self._over | self._reserved
+        owners = {ips: uid for uid, ips in self._by_uid.items() if uid not in unused}
+        return {uid: ips for ips, uid in owners.items() if ips != self._node_ips}
 
     def set_up(self, pod: Object, given: Sequence[str] = ()) -> Sequence[str]:
         """Write a pod's hosts and DNS files, and return its IP addresses.
@@ -103,6 +115,7 @@ class Sandboxes:
     def sandbox_runs(self, uid: str) -> None:
         """Mark a pod's sandbox as running, which makes its addresses visible."""
         self._reserved.discard(uid)
+        self._by_uid[uid] = self._by_uid.pop(uid)  # `addresses_in_use` relies on the order.
 
     def _allocate(self) -> tuple[str, ...]:
         """Allocate addresses round-robin, so that an address is reused as late as possible."""
@@ -128,11 +141,13 @@ class Sandboxes:
             if record := state_files.read_disposable_json(path, dict):
                 state_files.write_disposable_json(path, record | {"over": True})
             self._over.add(uid)
+            self.on_address_freed()
 
     def release(self, uid: str) -> None:
         self._by_uid.pop(uid, None)
         self._over.discard(uid)
         self._reserved.discard(uid)
+        self.on_address_freed()
 
     def hostname(self, pod: Object) -> str:
         """Return a pod's host name. See `kernel_hostname`."""

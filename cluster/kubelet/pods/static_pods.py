@@ -58,6 +58,15 @@ def parse(data: bytes, node_name: str, now_s: float, path: str = "manifest") -> 
     return pod
 
 
+def is_static(pod: Object) -> bool:
+    """Return whether a pod comes from a manifest file.
+
+    Any user can set the annotation, but cannot choose a UID, and the API's UIDs have hyphens.
+    """
+    metadata = pod["metadata"]
+    return HASH in (metadata.get("annotations") or {}) and "-" not in metadata["uid"]
+
+
 def is_mirror(pod: Object) -> bool:
     return MIRROR in (pod["metadata"].get("annotations") or {})
 

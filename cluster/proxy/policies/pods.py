@@ -6,13 +6,14 @@ This module performs no I/O.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
 from cluster.machinery.selectors import EVERYTHING, LabelSelector, from_object
+from cluster.netfilter.policy_gate import Sandbox
 
 _OVER = ("Succeeded", "Failed")
 
@@ -36,6 +37,11 @@ def seen(pod: Object, family: str = IPV4) -> Pod | None:
     ip = ip_families.of_pod(pod, family)
     if not ip or spec.get("hostNetwork") or status.get("phase") in _OVER:
         return None
+    return _at_address(pod, ip)
+
+
+def _at_address(pod: Object, ip: str) -> Pod:
+    spec = pod["spec"]
     metadata = pod["metadata"]
     labels = metadata.get("labels") or {}
     return Pod(metadata["namespace"], spec.get("nodeName") or "", ip, labels, _ports(spec))
@@ -51,15 +57,52 @@ def _ports(spec: Object) -> dict[tuple[str, str], int]:
     }
 
 
+def selects(policy: Object, pod: Object) -> bool:
+    """Return whether a policy applies to a pod of the policy's namespace."""
+    selector = from_object(policy["spec"].get("podSelector") or {})
+    return selector.matches(pod["metadata"].get("labels") or {})
+
+
+def _newest(*versions: Object | None) -> Object | None:
+    """Return the newest version of a pod. The kubelet and the enforcer have separate caches."""
+    known = [pod for pod in versions if pod is not None]
+    return max(known, key=lambda pod: int(pod["metadata"].get("resourceVersion", 0)), default=None)
+
+
 class Pods:
-    """An index of the cluster's pods in one IP family, and of their namespaces' labels."""
+    """An index of the cluster's pods in one IP family, and of their namespaces' labels.
+
+    This node's `sandboxes` take precedence over the pods' status, which can be late or outdated.
+    """
 
     def __init__(
-        self, pods: Iterable[Object], namespaces: Iterable[Object], family: str = IPV4
+        self,
+        pods: Iterable[Object],
+        namespaces: Iterable[Object],
+        family: str = IPV4,
+        sandboxes: Sequence[Sandbox] = (),
     ) -> None:
         self._of: dict[str, list[Pod]] = defaultdict(list)
-        for pod in filter(None, (seen(pod, family) for pod in pods)):
-            self._of[pod.namespace].append(pod)
+        self.unidentified: list[str] = []
+        """The addresses of sandboxes whose pods were deleted while the node was down."""
+        local = {
+            ip: sandbox
+            for sandbox in sandboxes
+            for ip in sandbox.addresses
+            if ip_families.of(ip) == family
+        }
+        cached: dict[str, Object | None] = {sandbox.uid: None for sandbox in sandboxes}
+        for each in pods:
+            uid = each["metadata"].get("uid")
+            if uid in cached:
+                cached[uid] = each
+            elif (pod := seen(each, family)) and pod.ip not in local:
+                self._of[pod.namespace].append(pod)
+        for ip, sandbox in local.items():
+            if newest := _newest(sandbox.pod, cached[sandbox.uid]):
+                self._of[newest["metadata"]["namespace"]].append(_at_address(newest, ip))
+            else:
+                self.unidentified.append(ip)
         self._namespaces = {
             each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in namespaces
         }

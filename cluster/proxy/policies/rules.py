@@ -99,7 +99,10 @@ def build(
     allow no traffic.
     """
     parts = _Parts()
-    chains: dict[tuple[Direction, str], list[str]] = {}
+    # Any policy may select a pod whose labels are unknown, so such a pod fails closed too.
+    chains: dict[tuple[Direction, str], list[str]] = {
+        (direction, ip): [] for ip in pods.unidentified for direction in (INGRESS, EGRESS)
+    }
     for policy in policies:
         spec, namespace = policy["spec"], policy["metadata"]["namespace"]
         selected = pods.selected(namespace, from_object(spec.get("podSelector") or {}))

@@ -54,6 +54,7 @@ class Cluster:
         network namespaces and the cluster uses 10.x instead of 127.x addresses.
         """
         self.proxy_mode = proxy_mode
+        self._policy_table = _TABLES[1] if proxy_mode != "userspace" else ""
         self._own_networks, self._shares_images = own_networks, shares_images
         self._pods = "10.88" if own_networks else f"127.{NETWORK}"
         self._services = "10.89" if own_networks else f"127.{NETWORK + 1}"
@@ -103,12 +104,16 @@ class Cluster:
         await self.start_kubelet()
         proxy = self._client("system:kube-proxy")
         await self._run(Proxy(), node_name="node-1", client=proxy, **self._proxy())
-        policies = {"table": _TABLES[1] if self.proxy_mode != "userspace" else ""}
-        await self._run(NetworkPolicies(), node_name="node-1", client=proxy, **policies)
+        await self._start_policies()
         dns = self._client("system:dns")
         self.dns = DnsServer()
         address = f"{self._services}.0.10:0"
         await self._run(self.dns, address=address, domain="cluster.local", client=dns, upstreams=[])
+
+    async def _start_policies(self) -> None:
+        self._policies = NetworkPolicies()
+        client = self._client("system:kube-proxy")
+        await self._run(self._policies, node_name="node-1", client=client, table=self._policy_table)
 
     def _proxy(self) -> dict[str, Any]:
         if self.proxy_mode == "userspace":
@@ -155,6 +160,7 @@ class Cluster:
             tls=self._files(f"{name}-server", names=[ip]),
             image_client=self._client("system:images", ()) if self._shares_images else None,
             port=0,
+            policy_table=self._policy_table if number == 1 else "",
             backoff_initial_s=0.5,
             **self._networks(),
             **self._node_config,
@@ -171,6 +177,13 @@ class Cluster:
         self._started.remove(self.kubelet)
         self._call(self.kubelet.stop())
         self._call(self.start_kubelet())
+
+    def restart_node(self) -> None:
+        """Restart the kubelet and the policy enforcer, in the order of a node's actor."""
+        self._started.remove(self._policies)
+        self._call(self._policies.stop())
+        self.restart_kubelet()
+        self._call(self._start_policies())
 
     def close(self) -> None:
         for component in reversed(self._started):

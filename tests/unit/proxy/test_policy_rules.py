@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.netfilter import families
+from cluster.netfilter.policy_gate import Sandbox
 from cluster.proxy.policies import rules
 from cluster.proxy.policies.pods import Pods, seen
 
@@ -101,3 +102,31 @@ def test_pods_without_their_own_address_are_ignored() -> None:
 def test_a_long_name_becomes_a_valid_nftables_name() -> None:
     found = rules.build([policy("p" * 253)], PODS, "n1")
     assert max(map(len, found.chains)) < 128
+
+
+def isolated(pods: Pods, family: families.Family = families.V4) -> set[str]:
+    """Return the addresses that a policy for the app `a` isolates."""
+    return {address for _, address in rules.build([policy()], pods, "n1", family).elements}
+
+
+def test_a_sandbox_is_isolated_in_both_families_before_the_api_has_its_pod() -> None:
+    sandboxes = [Sandbox("uid", ("10.1.1.9", "fd00::9"), pod("a", "0.0.0.1") | {"status": {}})]
+    assert isolated(Pods([], [], "IPv4", sandboxes)) == {"10.1.1.9"}
+    assert isolated(Pods([], [], "IPv6", sandboxes), families.V6) == {"fd00::9"}
+
+
+def test_a_reused_address_loses_the_policies_of_its_former_pod() -> None:
+    sandboxes = [Sandbox("uid", ("10.1.1.2",), pod("b", "10.1.1.2"))]
+    assert not isolated(Pods([pod("a", "10.1.1.2")], [], "IPv4", sandboxes))
+
+
+def test_the_newer_labels_apply_whichever_cache_has_them() -> None:
+    old, new = pod("b", "10.1.1.2"), pod("a", "10.1.1.2")
+    old["metadata"] |= {"uid": "uid", "resourceVersion": "9"}
+    new["metadata"] |= {"uid": "uid", "resourceVersion": "10"}
+    for cached, of_kubelet in ((old, new), (new, old), (new, None)):
+        assert isolated(Pods([cached], [], "IPv4", [Sandbox("uid", ("10.1.1.2",), of_kubelet)]))
+
+
+def test_a_sandbox_whose_pod_is_unknown_fails_closed() -> None:
+    assert isolated(Pods([], [], "IPv4", [Sandbox("uid", ("10.1.1.2",), None)])) == {"10.1.1.2"}
