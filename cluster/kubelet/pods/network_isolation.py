@@ -6,9 +6,9 @@ import logging
 from collections.abc import Callable, Sequence
 
 from actors.seams.clock import Clock
+from cluster.engine.interface.containers import Container
 from cluster.kubelet.pods import static_pods
 from cluster.kubelet.pods.sandbox import Sandboxes
-from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.netfilter import policy_gate
