@@ -2,8 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import ssl
 from collections.abc import Mapping
+
+_HOST_CA_FILES = (
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Alpine and Arch
+    "/etc/pki/tls/certs/ca-bundle.crt",  # RHEL and Amazon Linux
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # Fedora
+    "/etc/ssl/ca-bundle.pem",  # SUSE
+)
+_HOST_CA_DIRECTORY = "/etc/ssl/certs"
 
 
 def server_context(files: Mapping[str, str], *, require_client: bool = True) -> ssl.SSLContext:
@@ -30,10 +40,28 @@ def public_context(authorities: str) -> ssl.SSLContext:
     Python 3.13 reject CAs whose extensions are not marked as critical.
     """
     context = ssl.create_default_context(cadata=authorities or None)
+    if not authorities:
+        _trust_host_cas(context)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
+
+
+def _trust_host_cas(context: ssl.SSLContext) -> None:
+    """Add the distribution's CAs, since a Python from conda looks only in its own prefix.
+
+    As in Go, SSL_CERT_FILE replaces the host's bundle, and SSL_CERT_DIR its directory.
+    """
+    if not os.environ.get("SSL_CERT_DIR"):
+        context.load_verify_locations(capath=_HOST_CA_DIRECTORY)
+    bundle = next(filter(os.path.isfile, _HOST_CA_FILES), None)
+    if bundle is None or os.environ.get("SSL_CERT_FILE"):
+        return
+    loaded = ssl.get_default_verify_paths().cafile
+    with contextlib.suppress(OSError):  # Python's own CAs still work if the bundle is damaged.
+        if not loaded or not os.path.samefile(bundle, loaded):
+            context.load_verify_locations(bundle)
 
 
 def unverified_context() -> ssl.SSLContext:

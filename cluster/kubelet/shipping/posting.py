@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from actors.seams import Clock, Network
+from actors.tls import public_context
 from cluster.http.client import Url, fetch
 
 log = logging.getLogger(__name__)
@@ -67,7 +68,9 @@ class Target:
 class Sender:
     def __init__(self, network: Network, target: Target) -> None:
         self._network, self._target = network, target
-        self._tls = ssl.create_default_context(cafile=target.ca or None)
+        self._tls = (
+            ssl.create_default_context(cafile=target.ca) if target.ca else public_context("")
+        )
 
     async def post(self, body: bytes, headers: Mapping[str, str]) -> None:
         """Post a body to the collector.
