@@ -159,4 +159,5 @@ def no_registries() -> Iterator[None]:
     """Make pods of `raykube up` use the host's files, so that no real registry is contacted."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RAYKUBE_HOST_FILES", "always")
+        patch.setenv("DOCKER_CONFIG", "/nonexistent")  # Pulls must not use the developer's logins.
         yield

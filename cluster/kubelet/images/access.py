@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from actors.seams import Clock
@@ -18,7 +19,7 @@ from cluster.engine.interface.images import (
     PullFailed,
     Unreachable,
 )
-from cluster.kubelet.images import credentials
+from cluster.kubelet.images import credentials, docker_login
 from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import Access, PullSecret, Source, Verification
@@ -43,7 +44,8 @@ def from_config(
     store = config["image_store"] or os.path.join(config["data_dir"], "images")
     records = PullRecords(os.path.join(store, "pulls", kind), config["node_name"], clock)
     verification = Verification(**(config["image_credentials"] or {}))
-    return ImageAccess(service, records, verification, providers)
+    logins = docker_login.config_paths(config["data_dir"])
+    return ImageAccess(service, records, verification, providers, logins)
 
 
 class ImageAccess:
@@ -53,7 +55,9 @@ class ImageAccess:
         records: PullRecords,
         verification: Verification,
         providers: CredentialProviders | None = None,
+        docker_configs: Sequence[Path] = (),
     ) -> None:
+        self._docker_configs = docker_configs
         self.service, self.records, self._providers = service, records, providers
         self._verification = verification
 
@@ -112,20 +116,24 @@ class ImageAccess:
         return found
 
     async def _pull(self, reference: str, known: Known) -> tuple[Image, Source]:
-        """Pull an image with each credential in turn, or anonymously if there are none.
+        """Pull an image with each of the pod's credentials in turn, and then with the host's.
 
         Return the image and the source of the credential that worked.
         """
-        failure = PullFailed("no credentials")
+        failures: list[str] = []
+        logins = await asyncio.to_thread(docker_login.find, self._docker_configs, parse(reference))
         tries: list[tuple[Credentials | None, Source]] = [*known]
-        for each, source in tries or [(None, None)]:
+        tries += [(login, None) for login in logins]
+        if not known:  # An expired login on the host must not block public images.
+            tries.append((None, None))
+        for each, source in tries:
             try:
                 return await self.service.pull(reference, each), source
             except Unreachable:
                 raise
             except PullFailed as error:
-                failure = error
-        raise failure
+                failures.append(str(error))
+        raise PullFailed("; ".join(dict.fromkeys(failures)))
 
     def forget(self, pod_uid: str) -> None:
         if self._providers is not None:

@@ -1,4 +1,4 @@
-"""Reads registry credentials from a pod's Secrets. This module performs no I/O."""
+"""Reads registry credentials from Secrets and Docker's config. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -32,6 +32,17 @@ def of_secrets(secrets: Iterable[Object], name: Reference) -> list[tuple[Credent
     ]
     found.sort(key=lambda each: each[0], reverse=True)
     return [(credentials, source) for _, credentials, source in found]
+
+
+def of_docker_config(data: bytes, name: Reference) -> list[Credentials]:
+    """Return a `config.json`'s credentials for an image, most specific first. Raises ValueError."""
+    config = json.loads(data) if data.strip() else {}
+    auths = (config.get("auths") or {}) if isinstance(config, dict) else None
+    if not isinstance(auths, dict):
+        raise ValueError("expected a JSON object whose field `auths` is an object")
+    patterns = sorted((each for each in auths if fits(each, name)), key=len, reverse=True)
+    entries = [auths[each] for each in patterns if isinstance(auths[each], dict)]
+    return list(filter(None, map(_credentials, entries)))
 
 
 def _source(secret: Object, credentials: Credentials) -> PullSecret:
