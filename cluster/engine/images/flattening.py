@@ -90,8 +90,9 @@ class _Copy:
             os.symlink(target, path, dir_fd=top)
         else:
             os.mkfifo(path, dir_fd=top)
-            os.chmod(path, stat.S_IMODE(status.st_mode), dir_fd=top)
         with contextlib.suppress(PermissionError):
             os.chown(path, status.st_uid, status.st_gid, dir_fd=top, follow_symlinks=False)
+        if not target:  # The mode comes last, because chown clears the set-ID bits.
+            os.chmod(path, stat.S_IMODE(status.st_mode), dir_fd=top)
         times = status.st_atime_ns, status.st_mtime_ns
         os.utime(path, ns=times, dir_fd=top, follow_symlinks=False)

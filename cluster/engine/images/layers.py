@@ -21,7 +21,7 @@ import tarfile
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import IO, cast
+from typing import IO, Self, cast
 
 from actors.zstandard import zstd
 from cluster.engine.images import flattening, layer_stack
@@ -62,6 +62,8 @@ _MALFORMED = (
     OverflowError,
     RecursionError,
 )
+_NO_HEADER: type[Exception] = vars(tarfile)["EmptyHeaderError"]
+_END_MARKER: type[Exception] = vars(tarfile)["EOFHeaderError"]
 _IMPOSSIBLE = (FileNotFoundError, NotADirectoryError, FileExistsError, IsADirectoryError)
 
 
@@ -79,7 +81,7 @@ class Bounds:
 
 @dataclass
 class UnpackTotals:
-    """Running totals while unpacking an image. `skipped` counts device nodes and invalid names."""
+    """Running totals while unpacking an image. `skipped` counts device nodes."""
 
     size_bytes: int = 0
     entries: int = 0
@@ -88,11 +90,28 @@ class UnpackTotals:
 
 
 class _Member(tarfile.TarInfo):
-    """A tar header that limits the size of extended headers, which tarfile reads into memory."""
+    """A tar header that is read as Go reads it, and whose extended headers have a size limit."""
+
+    @classmethod
+    def fromtarfile(cls, tar: tarfile.TarFile) -> Self:
+        try:
+            return super().fromtarfile(tar)
+        except _NO_HEADER:  # The end marker is optional, even in an empty layer.
+            raise _END_MARKER from None
+        except _END_MARKER:
+            assert tar.fileobj is not None
+            if tar.fileobj.read(tarfile.BLOCKSIZE) not in (b"", bytes(tarfile.BLOCKSIZE)):
+                raise tarfile.ReadError("invalid tar header after a block of zeros") from None
+            raise
+        except tarfile.HeaderError as error:
+            # tarfile would take a damaged header for the end, and drop the remaining files.
+            raise tarfile.ReadError(f"invalid tar header: {error}") from None
 
     def _proc_member(self, tar: tarfile.TarFile) -> tarfile.TarInfo:
         if self.type in _EXTENSIONS and self.size > _METADATA_SIZE_BYTES_MAX:
             raise tarfile.HeaderError("an extended header is too large")
+        if self.type == tarfile.XGLTYPE:  # A global header does not affect the other entries.
+            return self._proc_builtin(tar)  # type: ignore[attr-defined, no-any-return]
         return super()._proc_member(tar)  # type: ignore[misc, no-any-return]
 
 
@@ -233,6 +252,8 @@ class _Layer:
         self._lower = merged._replace(roots=merged.roots[1:])
         self._own: set[tuple[str, ...]] = set()
         """Paths that this layer wrote, and their parents. Whiteouts do not remove these paths."""
+        self._devices: set[tuple[str, ...]] = set()
+        """The device nodes that this layer skipped, whose hard links are skipped too."""
         self._ids = id_maps.available()
         self._has_single_id = self._ids.is_single
         self._records_owners = self._has_single_id or "SYS_ADMIN" not in capabilities.available()
@@ -253,6 +274,16 @@ class _Layer:
                 self._tar.members = []  # type: ignore[attr-defined]  # the library keeps them all
                 self._count_entry()
                 self._apply(member)
+                if not self._skip_padding():
+                    break
+
+    def _skip_padding(self) -> bool:
+        """Advance to the next header. Return False if the layer stops early."""
+        self._stream.seek(self._tar.offset)
+        missing_bytes = self._tar.offset - self._stream.tell()
+        if missing_bytes >= tarfile.BLOCKSIZE:
+            raise EOFError("unexpected end of data")
+        return not missing_bytes
 
     def _count_entry(self) -> None:
         self._so_far.entries += 1
@@ -261,10 +292,8 @@ class _Layer:
 
     def _apply(self, member: tarfile.TarInfo) -> None:
         parts = _parts(member.name)
-        if not parts:
-            if member.isdir():
-                self._close_parent()
-                self._set_attributes(self._root, member)
+        # The root's entry often describes a builder's private directory, so containerd ignores it.
+        if not parts or member.type == tarfile.XGLTYPE:
             return
         try:
             entry = self._locate(parts)
@@ -287,8 +316,10 @@ class _Layer:
             for depth in range(len(path)):
                 ancestor = _Entry(directory, tuple(path[: depth + 1]))
                 if not ancestor.is_directory():
+                    if ancestor.path in self._own and self._merged.find(ancestor.path):
+                        raise NotADirectoryError(f"{ancestor.name!r} is not a directory")
                     with _times_kept(directory):
-                        self._create_directory(ancestor)
+                        self._create_directory(ancestor, inherits=True)
                 directory = self._leave_parent.enter_context(ancestor.open(os.O_DIRECTORY))
             self._leave_parent.enter_context(_times_kept(directory))
             self._parent = path, directory
@@ -301,14 +332,18 @@ class _Layer:
         self._parent = None
         self._leave_parent.close()
 
-    def _create_directory(self, entry: _Entry) -> None:
-        """Add a directory to this layer. It continues a lower directory only if that is visible."""
+    def _create_directory(self, entry: _Entry, *, inherits: bool) -> None:
+        """Add a directory to this layer. It continues a lower directory only if that is visible.
+
+        A directory that has no entry of its own `inherits` the lower directory's attributes.
+        """
         visible = self._merged.find(entry.path) if self._lower.roots else None
         entry.remove()
         os.mkdir(entry.name, 0o700, dir_fd=entry.parent)
         with entry.open(os.O_DIRECTORY) as directory:
             if visible is not None and visible.is_directory:
-                flattening.copy_attributes(visible, directory)
+                if inherits:
+                    flattening.copy_attributes(visible, directory)
             else:
                 self._set_default_attributes(directory)
                 if self._lower.find(entry.path):
@@ -353,6 +388,11 @@ class _Layer:
             self._so_far.portable_whiteouts += 1
 
     def _write(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+        links_to_device = member.islnk() and self._link_source(member) in self._devices
+        if member.ischr() or member.isblk() or links_to_device:
+            self._skip_device(entry)
+            return
+        self._devices.discard(entry.path)
         if member.isdir():
             create = self._directory
         elif member.isreg():
@@ -364,8 +404,7 @@ class _Layer:
         elif member.isfifo():
             create = self._fifo
         else:
-            self._so_far.skipped += 1
-            return
+            raise ValueError(f"unhandled tar header type {member.type!r}")
         if not member.isdir():
             entry.remove()
         create(member, entry)
@@ -374,9 +413,16 @@ class _Layer:
             self._own.add(path)
             path = path[:-1]
 
+    def _skip_device(self, entry: _Entry) -> None:
+        """Leave out a device node, and remove the file that the node would replace."""
+        self._so_far.skipped += 1
+        self._devices.add(entry.path)
+        entry.remove()
+        self._hide(entry)
+
     def _directory(self, member: tarfile.TarInfo, entry: _Entry) -> None:
         if not entry.is_directory():
-            self._create_directory(entry)
+            self._create_directory(entry, inherits=False)
         with entry.open(os.O_DIRECTORY) as directory:
             self._set_attributes(directory, member)
 
@@ -429,11 +475,14 @@ class _Layer:
         with contextlib.suppress(OverflowError, OSError):
             os.utime(name, _times(member), dir_fd=parent, follow_symlinks=False)
 
-    def _hard_link(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+    def _link_source(self, member: tarfile.TarInfo) -> tuple[str, ...]:
         parts = _parts(member.linkname)
         if not parts:
             raise BadImage(f"{member.name!r} links to the root")
-        source = self._merged.find([*layer_stack.resolve(self._merged, parts[:-1]), parts[-1]])
+        return *layer_stack.resolve(self._merged, parts[:-1]), parts[-1]
+
+    def _hard_link(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+        source = self._merged.find(self._link_source(member))
         if source is None or source.is_directory:
             raise BadImage(f"{member.name!r} is a hard link to a directory or a missing file")
         os.link(
@@ -453,10 +502,11 @@ class _Layer:
         """Set the owner, extended attributes, mode and times of an open file."""
         if self._has_single_id:
             os.chmod(descriptor, file_owners.real_mode(member.mode, is_directory=member.isdir()))
+            _set_extended_attributes(descriptor, member, ("user.",))
         else:
             # The owner comes first, because chown clears set-user-ID bits and file capabilities.
             os.chown(descriptor, *(owner := self._owner(member)))
-            _set_extended_attributes(descriptor, member)
+            _set_extended_attributes(descriptor, member, _XATTRS_KEPT)
             os.chmod(descriptor, member.mode & (0o1777 if -1 in owner else 0o7777))
         if self._records_owners:
             ownership = Ownership(_id(member.uid), _id(member.gid), member.mode & 0o7777)
@@ -465,10 +515,12 @@ class _Layer:
             os.utime(descriptor, _times(member))
 
 
-def _set_extended_attributes(descriptor: int, member: tarfile.TarInfo) -> None:
+def _set_extended_attributes(
+    descriptor: int, member: tarfile.TarInfo, prefixes: tuple[str, ...]
+) -> None:
     for key, value in member.pax_headers.items():
         name = key.removeprefix(_XATTR)
-        is_kept = name.startswith(_XATTRS_KEPT) and not name.startswith(_XATTRS_RESERVED)
+        is_kept = name.startswith(prefixes) and not name.startswith(_XATTRS_RESERVED)
         if key.startswith(_XATTR) and is_kept:
             with contextlib.suppress(OSError):  # Some file systems have no extended attributes.
                 os.setxattr(descriptor, name, value.encode("utf-8", "surrogateescape"))

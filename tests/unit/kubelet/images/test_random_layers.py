@@ -33,8 +33,22 @@ class LayerGenerator:
         self._files: list[str] = []
 
     def layers(self) -> list[list[tuple[str, Any]]]:
-        count = self._random.randint
-        return [[self._entry() for _ in range(count(1, 10))] for _ in range(count(1, 3))]
+        return [self._layer() for _ in range(self._random.randint(1, 3))]
+
+    def _layer(self) -> list[tuple[str, Any]]:
+        entries: list[tuple[str, Any]] = []
+        files: tuple[str, ...] = ()
+        count = self._random.randint(1, 10)
+        while len(entries) < count:
+            path, fields = self._entry()
+            normalized = os.path.normpath(os.path.join("/", path))
+            # An entry below a file of its own layer makes the whole image invalid, so it is rare.
+            if normalized.startswith(files) and self._random.random() > 0.05:
+                continue
+            if fields and fields.get("type") not in (tarfile.DIRTYPE, tarfile.SYMTYPE):
+                files += (f"{normalized}/",)
+            entries.append((path, fields))
+        return entries
 
     def _path(self) -> str:
         start = self._random.choices(["", "../sentinel/", f"{self._sentinel}/"], [8, 1, 1])[0]

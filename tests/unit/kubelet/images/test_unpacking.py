@@ -257,7 +257,7 @@ def test_a_zstd_bomb_or_invalid_zstd_data_is_rejected(made: Any, tmp_path: Path)
 
 def test_truncated_and_broken_archives_are_refused(made: Any, tmp_path: Path) -> None:
     packed = gzip.compress(made.tar_of(("a", bytes(100_000)), ("b", os.urandom(100_000))))
-    for data in (packed[:-20_000], packed[:50] + b"\0" * 50 + packed[100:], b"", b"junk" * 1000):
+    for data in (packed[:-20_000], packed[:50] + b"\0" * 50 + packed[100:], b"x", b"junk" * 1000):
         with pytest.raises(BadImage):
             lay(tmp_path / "root", data)
 
