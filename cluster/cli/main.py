@@ -206,9 +206,9 @@ def cli() -> None:
               "but uses proot on hosts without namespaces.")  # fmt: skip
 @click.option("--host-files", type=click.Choice(["never", "offline", "always"]), default="offline",
               show_default=True, envvar="RAYKUBE_HOST_FILES", show_envvar=True,
-              help="When containers use the host's file system instead of their image: while "
-              "its registry cannot be reached, or always, unless the image was loaded or its "
-              "registry is named in --registries.")  # fmt: skip
+              help="When containers use the host's file system instead of their image. "
+              "`offline` applies until the cluster first reaches a registry. Loaded images and "
+              "those of registries in --registries are never replaced.")  # fmt: skip
 @click.option("--kubelet-config", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
               help="A KubeletConfiguration for all nodes: eviction thresholds, reservations, "
               "PID limits, static pods, shutdown; `shipLogs` sends the pods' logs "

@@ -16,6 +16,8 @@ from cluster.engine.images.names import Reference, is_digest, parse
 from cluster.machinery.meta import Object
 
 NAMESPACE, CONFIG_MAP = "kube-system", "raykube-images"
+REGISTRY_REACHED = "raykube.dev/registry-reached"
+"""The ConfigMap has this annotation once any registry has responded to any node."""
 _REMOVALS_MAX = 500
 """A host that has missed more removals than this offers the oldest of those images again."""
 
@@ -76,6 +78,11 @@ def from_config_map(config_map: Object | None, architecture: str) -> dict[str, C
                 fields = int(version), manifest, image_id, digest, int(size_bytes)
                 entries[name] = CatalogEntry(*fields, is_shared=True)
     return entries
+
+
+def has_reached_registry(config_map: Object | None) -> bool:
+    metadata = (config_map or {}).get("metadata") or {}
+    return REGISTRY_REACHED in (metadata.get("annotations") or {})
 
 
 def data_patch(shared: Catalog, desired: Catalog, architecture: str) -> dict[str, str | None]:

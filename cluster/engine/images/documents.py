@@ -28,6 +28,9 @@ DOCUMENT_SIZE_BYTES_MAX = 4 << 20
 _LAYERS_MAX = 256
 _ENTRIES_MAX = 1024
 _INDEXES_MAX = 16
+_ALIASES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
+_BASELINES = {"amd64": ("v1",), "arm64": ("v8", "8", "v8.0")}
+"""The variants that every CPU of an architecture can run."""
 
 
 class BadImage(Exception):
@@ -138,23 +141,31 @@ class ManifestSearch:
         self._indexes += 1
         if self._indexes > _INDEXES_MAX:
             raise BadImage(f"the image has more than {_INDEXES_MAX} nested indexes")
-        self._waiting[:0] = sorted(filter(self._fits, index(document)), key=_preference)
+        # The entries of other platforms are not parsed, since they may use unsupported digests.
+        entries = filter(self._fits, _objects(document, "manifests", _ENTRIES_MAX))
+        self._waiting[:0] = sorted(map(_descriptor, entries), key=self._preference)
         if not self._waiting:
-            raise BadImage(f"no match for platform linux/{self._architecture} in the manifest list")
+            platform = f"linux/{self._architecture}"
+            raise BadImage(f"no match for platform in manifest: not found: {platform}")
         return self._waiting.pop(0)
 
-    def _fits(self, entry: Descriptor) -> bool:
-        platform = (entry.platform.get("os"), entry.platform.get("architecture"))
-        return not entry.platform or platform == ("linux", self._architecture)
+    def _fits(self, entry: Any) -> bool:
+        platform = entry.get("platform") if isinstance(entry, dict) else None
+        if not platform or not isinstance(platform, dict):
+            return True
+        name = str(platform.get("architecture")).lower()
+        return platform.get("os") == "linux" and _ALIASES.get(name, name) == self._architecture
 
+    def _preference(self, entry: Descriptor) -> tuple[bool, bool, str]:
+        """Return a sort key for index entries.
 
-def _preference(entry: Descriptor) -> tuple[bool, ...]:
-    """Return a sort key for index entries.
-
-    Entries that name the platform come first, then manifests before nested indexes, then entries
-    without a CPU variant.
-    """
-    return not entry.platform, entry.media_type in INDEXES, bool(entry.platform.get("variant"))
+        Entries that name the platform come first, then manifests before nested indexes, then older
+        CPU variants before newer ones.
+        """
+        variant = str(entry.platform.get("variant") or "")
+        if variant in _BASELINES.get(self._architecture, ()):
+            variant = ""
+        return not entry.platform, entry.media_type in INDEXES, variant
 
 
 def _objects(document: Object, name: str, count_max: int) -> list[Any]:

@@ -33,7 +33,8 @@ class Download:
     own_blobs: Collection[str]
     """The blobs that the store has of the image's repository."""
     offers: Sequence[Offer]
-    registry: RepositoryClient | None
+    registries: Sequence[RepositoryClient]
+    """The mirrors and the registry, in order. A mirror may have only some of the blobs."""
     manifests: dict[str, bytes] = field(default_factory=dict)
     """The indexes and the manifest that have been read, by digest."""
 
@@ -96,6 +97,12 @@ class Download:
                 log.warning("failed to fetch image %s from %s", self.transfer.name, cause)
                 if not isinstance(error, BadImage):  # Each further blob would wait for the peer.
                     self.offers = [each for each in self.offers if each is not offer]
-        if self.registry is None:
+        if not self.registries:
             raise RegistryError(cause)
-        return await get(self.registry)
+        *mirrors, registry = self.registries
+        for mirror in mirrors:
+            try:
+                return await get(mirror)
+            except (RegistryError, RequestFailed, BadImage) as error:
+                log.info("failed to fetch image %s from a mirror: %s", self.transfer.name, error)
+        return await get(registry)

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import re
+import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
+from http.client import responses
 
 from actors import tls
 from actors.seams import Network
@@ -21,7 +25,7 @@ SILENT_S = 60.0
 """Give up on a server after this long without data."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 """OpenSSL's reasons, depending on its version, for a plain-text response to a handshake."""
-_REDIRECTS_MAX = 5
+_REDIRECTS_MAX = 10
 
 
 class RequestFailed(Exception):
@@ -38,12 +42,12 @@ class NotTls(RequestFailed):
 
 @dataclass
 class StreamedResponse:
-    """A response with a streamed body. `redirected` means that it came from another host."""
+    """A response with a streamed body. `source` is the server that the redirects led to."""
 
     status: int
     headers: Mapping[str, str]
     connection: Connection
-    redirected: bool = False
+    source: Endpoint
     has_body: bool = True
 
     async def chunks(self) -> AsyncIterator[bytes]:
@@ -56,7 +60,7 @@ class StreamedResponse:
                     return
                 yield data
         except TimeoutError:
-            raise RequestFailed(f"no data was received for {SILENT_S:.0f} s") from None
+            raise RequestFailed(f"no data was received for {SILENT_S:.0f} s: i/o timeout") from None
         except ConnectionLost as error:
             raise RequestFailed(f"the connection was lost: {error}") from None
 
@@ -77,12 +81,16 @@ async def request(
     target: str,
     headers: Mapping[str, str],
     method: str = "GET",
+    *,
+    authorizations: Mapping[str, str] | None = None,
+    body: bytes = b"",
 ) -> AsyncIterator[StreamedResponse]:
-    """Send a GET or HEAD request and follow redirects. Raises RequestFailed.
+    """Send a request and follow redirects. Raises RequestFailed.
 
-    The Authorization header is not forwarded to other hosts.
+    `authorizations` has the Authorization header for each `Endpoint.origin`, so that no server gets
+    the credentials of another. For the same reason, a request with a body is not redirected.
     """
-    sent, at = dict(headers), endpoint
+    at = endpoint
     for redirects in range(_REDIRECTS_MAX):
         try:
             connection = await _connect(network, at)
@@ -91,20 +99,21 @@ async def request(
                 raise
             raise RequestFailed(f"redirected by {endpoint.authority} to {error}") from None
         try:
-            response = await _ask(connection, at, method, target, sent)
+            sent = dict(headers)
+            if authorization := (authorizations or {}).get(at.origin):
+                sent["authorization"] = authorization
+            response = await _ask(connection, at, method, target, sent, body)
             url = _redirect(at, target, response)
-            if url is None:
-                yield replace(response, redirected=at != endpoint)
+            if url is None or body:
+                yield response
                 return
             if endpoint.tls and not url.secure:
                 raise RequestFailed(f"refused a redirect from {at.authority} to plain HTTP")
-            if (url.host, url.port) != (at.host, at.port):
-                sent.pop("authorization", None)
             at = replace(endpoint, host=url.host, port=url.port, tls=url.secure, path="")
             target = url.target
         finally:
             connection.close()
-    raise RequestFailed(f"more than {_REDIRECTS_MAX} redirects")
+    raise RequestFailed(f"stopped after {_REDIRECTS_MAX} redirects")
 
 
 async def _connect(network: Network, at: Endpoint) -> Connection:
@@ -115,16 +124,30 @@ async def _connect(network: Network, at: Endpoint) -> Connection:
                 return await _connect_by(network, proxy, at, context)
             return await connect(network, at.host, at.port, context)
     except TimeoutError:
-        raise Unreachable(f"{at.authority} does not respond") from None
+        raise Unreachable(f"{at.authority} does not respond: i/o timeout") from None
     except ssl.SSLError as error:
         if getattr(error, "reason", "") in _NOT_TLS:
             hint = "set `plain_http: true` for the registry in --registries"
             raise NotTls(f"{at.authority} does not use TLS: {hint}") from None
         raise RequestFailed(f"{at.authority}: {error}") from None
     except OSError as error:
-        raise Unreachable(f"{at.authority}: {error}") from None
+        raise Unreachable(f"{at.authority}: {_describe(error)}") from None
     except ValueError as error:
         raise RequestFailed(f"{at.authority}: {error}") from None
+
+
+def describe_status(status: int) -> str:
+    """Return a status code with its phrase, which clients such as Airflow match."""
+    return f"{status} {responses.get(status, '')}".rstrip()
+
+
+def _describe(error: OSError) -> str:
+    """Describe a failure to connect in Go's words, which clients match."""
+    if isinstance(error, socket.gaierror):
+        return "no such host" if error.errno == socket.EAI_NONAME else str(error.strerror).lower()
+    # For a host with several addresses, asyncio has the error numbers only in the text.
+    numbers = dict.fromkeys(re.findall(r"\[Errno (\d+)\]", str(error)))
+    return ", ".join(os.strerror(int(number)).lower() for number in numbers) or str(error)
 
 
 async def _connect_by(
@@ -134,43 +157,56 @@ async def _connect_by(
     try:
         connection = await connect(network, proxy.host, proxy.port, None)
     except OSError as error:
-        raise Unreachable(f"{proxy}: {error}") from None
+        raise Unreachable(f"{proxy}: {_describe(error)}") from None
     if context is None:
         return connection
     try:
-        connection.send(_head("CONNECT", f"{at.host}:{at.port}", at, proxy, {}))
+        connection.send(_encode("CONNECT", f"{at.host}:{at.port}", at, proxy, {}))
         status, _ = await connection.head()
     except ConnectionLost as error:
         raise Unreachable(f"{proxy}: {error}") from None
     if status != 200:
         connection.close()
         hint = "check HTTPS_PROXY and its credentials, or add the host to NO_PROXY"
-        raise RequestFailed(f"{proxy} returned {status} for {at.authority}: {hint}")
+        refusal = f"{proxy} returned {describe_status(status)} for {at.authority}"
+        raise RequestFailed(f"{refusal}: {hint}")
     return await connection.start_tls(context, at.host)
 
 
 async def _ask(
-    connection: Connection, at: Endpoint, method: str, target: str, headers: Mapping[str, str]
+    connection: Connection,
+    at: Endpoint,
+    method: str,
+    target: str,
+    headers: Mapping[str, str],
+    body: bytes,
 ) -> StreamedResponse:
     proxy = None if at.tls else proxies.choose(at.proxies, at.host, at.port, tls=False)
     try:
-        connection.send(_head(method, _url(at, target) if proxy else target, at, proxy, headers))
+        connection.send(
+            _encode(method, at.origin + target if proxy else target, at, proxy, headers, body)
+        )
         async with asyncio.timeout(SILENT_S):
             status, found = await connection.head()
     except TimeoutError:
-        raise RequestFailed(f"{at.authority} sent nothing for {SILENT_S:.0f} s") from None
+        raise RequestFailed(f"{at.authority} sent nothing for {SILENT_S:.0f} s: timeout") from None
     except (ConnectionLost, ValueError) as error:
         raise RequestFailed(f"{at.authority}: {error}") from None
-    return StreamedResponse(status, dict(found), connection, has_body=method != "HEAD")
+    return StreamedResponse(status, dict(found), connection, at, has_body=method != "HEAD")
 
 
-def _head(
-    method: str, target: str, at: Endpoint, proxy: Proxy | None, more: Mapping[str, str]
+def _encode(
+    method: str,
+    target: str,
+    at: Endpoint,
+    proxy: Proxy | None,
+    more: Mapping[str, str],
+    body: bytes = b"",
 ) -> bytes:
     lines = {"user-agent": "raykube"}
     lines |= {"connection": "close"} if method != "CONNECT" else {}
     lines |= {"proxy-authorization": proxy.authorization} if proxy and proxy.authorization else {}
-    return encode_request(method, target, at.authority, (lines | dict(more)).items())
+    return encode_request(method, target, at.authority, (lines | dict(more)).items(), body)
 
 
 def _context(at: Endpoint) -> ssl.SSLContext:
@@ -187,10 +223,6 @@ def _context(at: Endpoint) -> ssl.SSLContext:
     if at.insecure:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
-
-
-def _url(at: Endpoint, target: str) -> str:
-    return f"{'https' if at.tls else 'http'}://{at.authority}{target}"
 
 
 def _redirect(at: Endpoint, target: str, response: StreamedResponse) -> Url | None:

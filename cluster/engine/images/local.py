@@ -38,7 +38,7 @@ from cluster.engine.interface.images import (
 log = logging.getLogger(__name__)
 
 HOST_FILES = ("never", "offline", "always")
-"""When containers run on the host's files. `offline`: while the image's registry is unreachable.
+"""When containers run on the host's files. `offline`: until the cluster reaches any registry.
 `always`: for every missing image whose registry is not configured; no other registry is contacted.
 """
 _UNPACKERS_MAX = 3
@@ -128,7 +128,8 @@ class LocalImages:
         try:
             stored = await self._puller.pull(name, credentials)
         except Unreachable as error:
-            raise Unreachable(str(error), self._instead(reference, name)) from None
+            fallback = await self._find_fallback(reference, name, credentials)
+            raise Unreachable(str(error), fallback) from None
         if previous is not None and previous.image_id != stored.image_id:
             await asyncio.to_thread(self.roots.collect)
         return await self._unpack(name, stored)
@@ -156,7 +157,14 @@ class LocalImages:
             raise PullFailed(f"failed to unpack image {str(name)!r}: {error}") from None
         return _image(stored)
 
-    def _instead(self, reference: str, name: Reference) -> Image | None:
+    @property
+    def may_use_host_files(self) -> bool:
+        """Whether the host's files can still replace an image whose registry is unreachable."""
+        return self.host_files == "offline" and not self.store.has_reached_registry()
+
+    async def _find_fallback(
+        self, reference: str, name: Reference, credentials: Credentials | None
+    ) -> Image | None:
         """Return the image to use if the registry is unreachable, or None if there is no
         fallback.
 
@@ -166,7 +174,13 @@ class LocalImages:
             return None
         if stored := self._find(reference, name):
             return _image(stored)
-        return None if catalog.find(self.store.catalog(), name) else HOST_IMAGE
+        # A user who has set up a registry, or whose pulls have worked, expects the real image.
+        is_configured = self._registries.knows(name.registry) or credentials is not None
+        if is_configured or not self.may_use_host_files or catalog.find(self.store.catalog(), name):
+            return None
+        if self._shared_catalog and await self._shared_catalog.may_have_reached_registry():
+            return None
+        return HOST_IMAGE
 
     async def prepare(self, reference: str) -> UnpackedImage | None:
         """Unpack and lock an image, or return None if it is not present. Raises PullFailed."""

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import hashlib
 import os
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 
 from actors.seams import Seams
 from cluster.engine.images import file_locks, http
@@ -46,24 +46,26 @@ class Puller:
         """Pull an image. Raises PullFailed, or Unreachable if no registry or mirror responds."""
         now_s = self._seams.clock.now()
         until_s, why = self._unreachable.get(name.registry, (0.0, ""))
+        failed = f'failed to pull and unpack image "{name}"'
         if now_s < until_s:
-            raise Unreachable(why)
+            raise Unreachable(f"{failed}: {why}")
         failures: list[Exception] = []
         is_reachable = False
-        for client in self._clients(name, credentials):
+        clients = list(self._clients(name, credentials))
+        for index, client in enumerate(clients):
             try:
-                return await self._pull_from(client, name)
+                return await self._pull_from(clients[index:], name)
             except _FAILURES as error:
                 failures.append(error)
                 is_reachable |= client.has_responded or not isinstance(error, http.Unreachable)
-        causes = "; ".join(map(str, failures))
+        causes = "; ".join(dict.fromkeys(map(str, failures)))
         if is_reachable:
-            raise PullFailed(f"failed to pull and unpack image {str(name)!r}: {causes}")
+            raise PullFailed(f"{failed}: {causes}")
         why = f"the registry {name.registry} cannot be reached: {causes}"
         known = {key: value for key, value in self._unreachable.items() if value[0] > now_s}
         until_s = self._seams.clock.now() + UNREACHABLE_S
         self._unreachable = known | {name.registry: (until_s, why)}
-        raise Unreachable(why)
+        raise Unreachable(f"{failed}: {why}")
 
     async def fetch_loaded(self, key: str, manifest_digest: str) -> StoredImage:
         """Fetch an image of the catalog from other nodes. Raises PullFailed."""
@@ -72,7 +74,7 @@ class Puller:
             async with self._exclusively(name):
                 if stored := self._store.find(parse(key)):
                     return stored
-                async with self._downloaded(name, None) as manifest:
+                async with self._downloaded(name, ()) as manifest:
                     return await asyncio.to_thread(self._store.name_fetched, manifest, key)
         except _FAILURES as error:
             remedy = "load it again, or remove it with `raykube images remove`"
@@ -89,15 +91,19 @@ class Puller:
             yield RepositoryClient(self._seams, at, name, at.credentials, retries=0)
         yield RepositoryClient(self._seams, own, name, credentials or own.credentials)
 
-    async def _pull_from(self, client: RepositoryClient, name: Reference) -> StoredImage:
+    async def _pull_from(self, clients: Sequence[RepositoryClient], name: Reference) -> StoredImage:
         # Each pod asks the registry with its own credentials, and only the download is joined.
-        name = name.with_digest(await client.resolve())
+        try:
+            name = name.with_digest(await clients[0].resolve())
+        finally:
+            if clients[0].has_responded:
+                await asyncio.to_thread(self._store.mark_registry_reached)
         if stored := self._present(name):
             return stored
         async with self._exclusively(name):
             if stored := self._present(name):
                 return stored
-            async with self._downloaded(name, client) as manifest:
+            async with self._downloaded(name, clients) as manifest:
                 return await asyncio.to_thread(self._store.name, manifest, [name])
 
     def _present(self, name: Reference) -> StoredImage | None:
@@ -118,7 +124,7 @@ class Puller:
 
     @contextlib.asynccontextmanager
     async def _downloaded(
-        self, name: Reference, registry: RepositoryClient | None
+        self, name: Reference, registries: Sequence[RepositoryClient]
     ) -> AsyncIterator[Descriptor]:
         """Download an image, and yield its manifest while a lease protects the blobs."""
         with self._transfers.track(Transfer(name, Phase.ASKING)) as transfer:
@@ -126,10 +132,10 @@ class Puller:
             offers: list[Offer] = []
             if self.peers is not None:
                 offers = await (
-                    self.peers.offers(transfer) if registry else self.peers.search(name)
+                    self.peers.offers(transfer) if registries else self.peers.search(name)
                 )
             transfer.phase = Phase.DOWNLOADING
-            download = Download(self._store, transfer, own_blobs, offers, registry)
+            download = Download(self._store, transfer, own_blobs, offers, registries)
             manifest, blobs = await download.find_manifest(architecture())
             digests = [*download.manifests, *(blob.digest for blob in blobs)]
             with await asyncio.to_thread(self._store.lease, digests):

@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 import json
 import os
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from email.utils import mktime_tz, parsedate_tz
 from typing import BinaryIO
-from urllib.parse import urlsplit
+from urllib.parse import urlencode
 
 from actors.backoff import exponential_s
 from actors.seams import Seams
@@ -31,7 +31,11 @@ RETRIES = 4
 DELAY_S_MAX = 30.0
 """A longer Retry-After fails the pull, which leaves the waiting to the kubelet's back-off."""
 _FIRST_DELAY_S, _RESUME_DELAY_S = 0.5, 0.1
-_TRANSIENT = (429, 500, 502, 503, 504)
+_TRANSIENT = (408, 429, 500, 502, 503, 504)
+_WRONG_METHOD = (400, 404, 405)
+"""The responses of a token server that supports only the other one of GET and POST."""
+_CHALLENGES_MAX = 3
+_DENIED = "pull access denied, repository does not exist or may require authorization"
 
 
 class RegistryError(Exception):
@@ -39,7 +43,7 @@ class RegistryError(Exception):
 
 
 class RepositoryClient:
-    """A client for one repository, endpoint and user. It caches its token."""
+    """A client for one repository, endpoint and user. It caches its tokens."""
 
     def __init__(
         self,
@@ -51,11 +55,10 @@ class RepositoryClient:
     ) -> None:
         self._seams, self._at, self._name = seams, at, name
         self._credentials, self._retries = credentials, retries
-        self._authorization = ""
+        self._authorizations: dict[str, str] = {}
+        """The Authorization header for the registry and each target of a redirect, by origin."""
         self._manifests: dict[str, bytes] = {}
         self.has_responded = False
-        if credentials is not None and credentials.registry_token:
-            self._authorization = f"Bearer {credentials.registry_token}"
 
     async def resolve(self) -> str:
         """Return the image's digest, if the registry grants access. Raises RegistryError."""
@@ -69,7 +72,7 @@ class RepositoryClient:
 
     async def _resolve(self) -> str:
         """Prefer HEAD, which Docker Hub does not count as a pull."""
-        target = f"{self._base}/manifests/{self._name.wanted}"
+        target = self._target("manifests", self._name.wanted)
         async with self._authorized(target, {"accept": _ACCEPT}, "HEAD") as response:
             digest = self._name.digest or response.headers.get("docker-content-digest", "")
             if response.status == 200 and is_digest(digest):
@@ -83,8 +86,13 @@ class RepositoryClient:
         """Get a manifest by tag or digest, and verify the digest. Raises RegistryError."""
         if wanted in self._manifests:
             return self._manifests[wanted]
-        async with self._get(f"{self._base}/manifests/{wanted}", {"accept": _ACCEPT}) as response:
+        async with self._get(self._target("manifests", wanted), {"accept": _ACCEPT}) as response:
             data = await response.body(documents.DOCUMENT_SIZE_BYTES_MAX)
+        if data.lstrip().startswith(b"<"):
+            cause = f"{response.source.authority} sent a web page instead of a manifest"
+            raise RegistryError(
+                f"{self._name}: not found: {cause}; check the address and the proxy"
+            )
         digest = documents.digest_of(data)
         if is_digest(wanted) and digest != wanted:
             raise RegistryError(f"the manifest {wanted} was received with digest {digest}")
@@ -130,7 +138,7 @@ class RepositoryClient:
         if have >= blob.size_bytes:
             return
         headers = {"range": f"bytes={have}-"} if have else {}
-        async with self._get(f"{self._base}/blobs/{blob.digest}", headers) as response:
+        async with self._get(self._target("blobs", blob.digest), headers) as response:
             if response.status == 200 and have:  # The registry ignored the Range header.
                 on_read(-have)
                 have = part.truncate(0)
@@ -145,9 +153,9 @@ class RepositoryClient:
         if have < blob.size_bytes:
             raise RequestFailed("the blob is shorter than announced")
 
-    @property
-    def _base(self) -> str:
-        return f"{self._at.path}/v2/{self._name.repository}"
+    def _target(self, kind: str, key: str) -> str:
+        path = f"{self._at.api_path}/{self._name.repository}/{kind}/{key}"
+        return f"{path}?{urlencode({'ns': self._at.upstream})}" if self._at.upstream else path
 
     @contextlib.asynccontextmanager
     async def _get(
@@ -163,26 +171,40 @@ class RepositoryClient:
     async def _authorized(
         self, target: str, headers: Mapping[str, str], method: str
     ) -> AsyncIterator[StreamedResponse]:
-        """Yield a response, retrying once with credentials if challenged."""
-        for is_last in (False, True):
-            sent = dict(headers)
-            if self._authorization:
-                sent["authorization"] = self._authorization
-            async with self._request(self._at, target, sent, method) as response:
-                if response.status != 401 or is_last or response.redirected:
+        """Yield a response, after meeting one challenge of each server on the way."""
+        if self._credentials is not None and self._credentials.registry_token:
+            token = self._credentials.registry_token
+            self._authorizations.setdefault(self._at.origin, f"Bearer {token}")
+        challengers: set[str] = set()
+        while True:
+            request = self._request(self._at, target, headers, method, self._authorizations)
+            async with request as response:
+                server = response.source
+                offered = challenge.parse(response.headers.get("www-authenticate", ""))
+                may_retry = server.origin not in challengers and len(challengers) < _CHALLENGES_MAX
+                if response.status != 401 or not offered.scheme or not may_retry:
                     yield response
                     return
-                asked = challenge.parse(response.headers.get("www-authenticate", ""))
-            self._authorization = await self._answer(asked)
+            challengers.add(server.origin)
+            self._authorizations[server.origin] = await self._authenticate(server, offered)
 
     @contextlib.asynccontextmanager
     async def _request(
-        self, at: Endpoint, target: str, headers: Mapping[str, str], method: str = "GET"
+        self,
+        at: Endpoint,
+        target: str,
+        headers: Mapping[str, str],
+        method: str,
+        authorizations: Mapping[str, str],
+        body: bytes = b"",
     ) -> AsyncIterator[StreamedResponse]:
         """Send a request, and repeat it while the server is throttling or failing."""
         clock = self._seams.clock
+        network = self._seams.network
         for attempt in range(self._retries + 1):
-            async with http.request(self._seams.network, at, target, headers, method) as response:
+            async with http.request(
+                network, at, target, headers, method, authorizations=authorizations, body=body
+            ) as response:
                 self.has_responded = True
                 retry_after = response.headers.get("retry-after", "")
                 wait_s = retry_delay_s(response.status, retry_after, attempt, clock.wall())
@@ -191,55 +213,68 @@ class RepositoryClient:
                     return
             await clock.sleep(wait_s)
 
-    async def _answer(self, asked: challenge.Challenge) -> str:
-        known = self._credentials
-        if asked.scheme == "basic" and known is not None:
-            return challenge.basic(known)
-        if asked.scheme != "bearer":
-            raise self._denied("no basic auth credentials")
+    async def _authenticate(self, server: Endpoint, offered: challenge.Challenge) -> str:
+        """Return the Authorization header that meets a challenge. Raises RegistryError."""
+        # The target of a redirect chooses its own token server, so it must not get the password.
+        credentials = self._credentials if server.origin == self._at.origin else None
+        if offered.scheme == "basic":
+            if credentials is None:
+                raise RegistryError(self._denied("401 Unauthorized: no basic auth credentials"))
+            return challenge.basic(credentials)
+        path = f"{self._at.api_path}/{self._name.repository}"
+        scope = f"repository:{path.partition('/v2/')[2]}:pull"
         try:
-            url = challenge.token_url(asked, f"repository:{self._name.repository}:pull")
-            return "Bearer " + challenge.token(await self._token(url))
+            requests = challenge.token_requests(offered, scope, credentials)
+            return f"Bearer {await self._fetch_token(requests)}"
         except ValueError as error:
-            raise RegistryError(f"failed to fetch a token: {error}") from None
+            raise RegistryError(f"failed to authorize: failed to fetch a token: {error}") from None
 
-    async def _token(self, url: str) -> bytes:
-        parts = urlsplit(url)
-        tls = parts.scheme == "https"
-        if self._at.tls and not tls and self._credentials is not None:
-            raise ValueError("the registry requires sending the password in plain text")
-        port = parts.port or (443 if tls else 80)
-        at = replace(self._at, host=parts.hostname or "", port=port, tls=tls, path="")
-        headers = {"accept": "application/json"}
-        if self._credentials is not None and self._credentials.username:
-            headers["authorization"] = challenge.basic(self._credentials)
-        async with self._request(at, f"{parts.path or '/'}?{parts.query}", headers) as got:
-            if got.status != 200:
-                raise await self._error(got)
-            return await got.body(_TOKEN_SIZE_BYTES_MAX)
+    async def _fetch_token(self, requests: Sequence[challenge.TokenRequest]) -> str:
+        """Return the token from the first request that the server supports. Raises ValueError."""
+        failures = []
+        for request in requests:
+            url = request.url
+            if self._at.tls and not url.secure and (request.authorization or request.form):
+                raise ValueError("the registry requires sending the password in plain text")
+            at = replace(self._at, host=url.host, port=url.port, tls=url.secure, path="")
+            headers = {"accept": "application/json"}
+            if request.form:
+                headers["content-type"] = "application/x-www-form-urlencoded"
+            method = "POST" if request.form else "GET"
+            async with self._request(
+                at, url.target, headers, method, {at.origin: request.authorization}, request.form
+            ) as response:
+                if response.status == 200:
+                    return challenge.token(await response.body(_TOKEN_SIZE_BYTES_MAX))
+                failures.append(await self._describe(response))
+            # After an expired refresh token, the password or anonymous access may still work.
+            is_expired = method == "POST" and response.status == 401
+            if response.status not in _WRONG_METHOD and not is_expired:
+                break
+        raise ValueError("; ".join(dict.fromkeys(failures)))
 
     async def _error(self, response: StreamedResponse) -> RegistryError:
-        """Build a pull error with the same wording as other runtimes, which tools parse."""
-        said = ""
-        with contextlib.suppress(RequestFailed):
-            said = _message(await response.body(_ERROR_SIZE_BYTES_MAX))
         if response.status == 404:
             return RegistryError(f"{self._name}: not found")
-        if response.status in (401, 403):
-            return self._denied(said or f"the registry returned {response.status}")
-        text = f"{self._at.authority} returned {response.status}"
-        return RegistryError(f"{text}: {said}" if said else text)
+        return RegistryError(await self._describe(response))
 
-    def _denied(self, why: str) -> RegistryError:
-        what = "pull access denied, repository does not exist or may require authorization"
-        return RegistryError(f"{what}: {self._name.name}: {why}")
+    async def _describe(self, response: StreamedResponse) -> str:
+        """Describe an error response with the words of other runtimes, which tools parse."""
+        text = f"{response.source.authority} returned {http.describe_status(response.status)}"
+        with contextlib.suppress(RequestFailed):
+            if message := _message(await response.body(_ERROR_SIZE_BYTES_MAX)):
+                text += f": {message}"
+        return self._denied(text) if response.status in (401, 403) else text
+
+    def _denied(self, cause: str) -> str:
+        return f"{_DENIED}: {self._name.name}: {cause}"
 
 
 def _message(body: bytes) -> str:
     """Return the registry's error message, such as a rate limit, on one line, or ""."""
     try:
         first = json.loads(body)["errors"][0]
-        text = f"{first.get('code', '')}: {first.get('message', '')}".strip(": ")
+        text = f"{str(first.get('code', '')).lower()}: {first.get('message', '')}".strip(": ")
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return ""
     return "".join(each if each.isprintable() else " " for each in text)[:_MESSAGE_LENGTH_MAX]

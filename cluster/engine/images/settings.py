@@ -50,10 +50,23 @@ class Endpoint:
     """The user and password from the endpoint's URL."""
     identity: Mapping[str, str] | None = None
     """For another node: the files `ca`, `cert` and `key`."""
+    upstream: str = ""
+    """The registry that this server replaces. A mirror of several registries needs the name."""
+
+    @property
+    def origin(self) -> str:
+        return f"{'https' if self.tls else 'http'}://{self.authority}"
+
+    @property
+    def api_path(self) -> str:
+        """The path above the repositories. Harbor's and ECR's caches use /v2/PROJECT."""
+        is_complete = self.path.startswith("/v2/") or self.path.endswith("/v2")
+        return self.path if is_complete else f"{self.path}/v2"
 
     @property
     def authority(self) -> str:
-        return self.host if self.port == (443 if self.tls else 80) else f"{self.host}:{self.port}"
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return host if self.port == (443 if self.tls else 80) else f"{host}:{self.port}"
 
 
 @dataclass(frozen=True)
@@ -79,11 +92,11 @@ class Registries:
         found = self._known.get(registry) or self._known.get("*") or Registry()
         scheme = "http" if found.plain_http else "https"
         server = found.server or f"{scheme}://{_HOSTS.get(registry, registry)}"
-        *mirrors, own = (self._endpoint(url, found) for url in (*found.mirrors, server))
+        *mirrors, own = (self._endpoint(url, registry, found) for url in (*found.mirrors, server))
         is_tls_optional = _is_loopback(own.host) and not (found.server or found.ca)
         return [*mirrors, replace(own, is_tls_optional=is_tls_optional)]
 
-    def _endpoint(self, url: str, like: Registry) -> Endpoint:
+    def _endpoint(self, url: str, registry: str, like: Registry) -> Endpoint:
         found = urlsplit(url)
         tls = found.scheme == "https"
         port = found.port or (443 if tls else 80)
@@ -91,7 +104,9 @@ class Registries:
         credentials = None
         if found.username or found.password:
             credentials = Credentials(unquote(found.username or ""), unquote(found.password or ""))
-        return Endpoint(found.hostname or "", port, tls, *rest, credentials=credentials)
+        endpoint = Endpoint(found.hostname or "", port, tls, *rest, credentials=credentials)
+        is_own = found.netloc.rpartition("@")[2] == _HOSTS.get(registry, registry)
+        return endpoint if is_own else replace(endpoint, upstream=registry)
 
 
 def parse(value: Any, proxies: Mapping[str, str] | None = None) -> Registries:

@@ -72,6 +72,7 @@ class ImageStore:
         self._read: tuple[tuple[int, int], list[StoredImage]] | None = None
         self._catalog_path = os.path.join(self.folder, "catalog.json")
         self._catalog: tuple[tuple[int, int], Catalog] | None = None
+        self._reached_marker = os.path.join(self.folder, "registry-reached")
         self._leases = Path(self.folder, "leases")
         self.node_lock = Path(self.folder, "nodes.lock")
         """Nodes that share this store with other hosts hold a shared lock on this file."""
@@ -265,6 +266,19 @@ class ImageStore:
             kept = [each for each in entries if each not in gone]
             self._commit(kept, self._with_changes(removals))
         self.collect()
+
+    def has_reached_registry(self) -> bool:
+        """Return whether any registry has ever responded to a node of the cluster."""
+        if os.path.exists(self._reached_marker):
+            return True
+        # Earlier releases wrote no marker. Their directory of pull records outlasts the images.
+        has_records = any(Path(self.folder).glob("pulls/*/pulled"))
+        return has_records or any(not image.loaded for image in self.images())
+
+    def mark_registry_reached(self) -> None:
+        if not os.path.exists(self._reached_marker):
+            with self.locked():
+                state_files.write_durable(self._reached_marker, b"true\n")
 
     # The catalog.
 
@@ -476,6 +490,11 @@ def _stored(store: ImageStore, descriptor: Descriptor, entries: list[Object]) ->
     manifest = store.manifest(descriptor.digest)
     config = documents.config(documents.decode(store.read(manifest.config.digest)))
     if len(config.diff_ids) != len(manifest.layers):
+        media_type = manifest.config.media_type
+        if (
+            media_type and ".image." not in media_type
+        ):  # Registries also hold charts and signatures.
+            raise BadImage(f"not a container image: the config has the media type {media_type!r}")
         raise BadImage("the config and the manifest name different numbers of layers")
     for layer in manifest.layers:
         if not store.has(layer.digest):

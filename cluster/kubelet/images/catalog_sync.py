@@ -34,17 +34,24 @@ async def synchronize(
     Raises ApiError, ClientError or OSError.
     """
     shared = await _receive(store, roots, known)
-    if patch := catalog.data_patch(shared, store.catalog(), architecture()):
+    patch: Object = {}
+    if data := catalog.data_patch(shared, store.catalog(), architecture()):
+        patch["data"] = data
+    if store.has_reached_registry() and not catalog.has_reached_registry(known):
+        patch["metadata"] = {"annotations": {catalog.REGISTRY_REACHED: "true"}}
+    if patch:
         if known is None:  # RBAC can restrict an apply request to one name, unlike a create.
             empty = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}}
             await client.patch("configmaps", CONFIG_MAP, empty, NAMESPACE, kind="apply")
         # If this overwrites a newer entry, the hosts that have the newer entry write it again.
-        written = await client.patch("configmaps", CONFIG_MAP, {"data": patch}, NAMESPACE)
+        written = await client.patch("configmaps", CONFIG_MAP, patch, NAMESPACE)
         await _receive(store, roots, written)
 
 
 async def _receive(store: ImageStore, roots: Roots, config_map: Object | None) -> catalog.Catalog:
     def merge() -> catalog.Catalog:
+        if catalog.has_reached_registry(config_map):
+            store.mark_registry_reached()
         shared = catalog.from_config_map(config_map, architecture())
         if store.merge_catalog(shared, roots.is_used):
             roots.collect()
@@ -90,6 +97,14 @@ class CatalogSync:
             if is_missing and not (self._is_current or self._store.has_catalog()):
                 raise PullFailed(f"failed to list the cluster's loaded images: {error}") from None
 
+    async def may_have_reached_registry(self) -> bool:
+        try:
+            config_map = await self._client.find("configmaps", CONFIG_MAP, NAMESPACE)
+        except (ApiError, ClientError) as error:
+            log.warning("failed to check whether the cluster has reached a registry: %s", error)
+            return True
+        return catalog.has_reached_registry(config_map)
+
     def _cached(self) -> Object | None:
         return self._informer.get(f"{NAMESPACE}/{CONFIG_MAP}")
 
@@ -97,7 +112,8 @@ class CatalogSync:
         await self._informer.synced()
         handled: object = None
         while True:
-            state = self._cached(), self._store.catalog(), self._clock.now() // _REPEAT_S
+            own = self._store.catalog(), self._store.has_reached_registry()
+            state = self._cached(), own, self._clock.now() // _REPEAT_S
             if state != handled:
                 try:
                     await synchronize(self._client, self._store, self._roots, self._cached())

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import image_archives
-import patience
 import pytest
 from node_cluster import Cluster
 from patience import eventually
@@ -77,17 +75,6 @@ def test_an_image_is_pulled_by_its_short_name_and_serves_its_page(cluster: Clust
     assert event(cluster, "web", "Pulling: ") == 'Pulling: Pulling image "nginx"'
     assert event(cluster, "web", 'Pulled: Successfully pulled image "nginx" in ')
     cluster.kubectl("delete", "pod", "web")
-
-
-def test_without_a_registry_a_pod_with_a_command_runs_with_a_warning(cluster: Cluster) -> None:
-    begun_s = time.monotonic()
-    run(cluster, "worker", f"{AWAY}/python:3", *SLEEP)
-    cluster.wait("worker", "condition=Ready")
-    assert time.monotonic() - begun_s < patience.seconds(10.0)
-    warning = event(cluster, "worker", "RegistryUnreachable: ")
-    assert "the host's file system" in warning
-    assert "raykube images load" in warning
-    cluster.kubectl("delete", "pod", "worker")
 
 
 def test_without_a_registry_a_pod_without_a_command_reports_a_remedy(cluster: Cluster) -> None:

@@ -172,7 +172,7 @@ def test_the_manifest_for_the_host_platform_is_chosen() -> None:
     assert chosen(other, arm, amd) == "2"
     assert chosen(arm, amd, architecture="arm64") == "1"
     assert chosen(entry(4), arm) == "4"
-    with pytest.raises(BadImage, match="no match for platform linux/amd64"):
+    with pytest.raises(BadImage, match=r"no match for platform in manifest: .* linux/amd64"):
         chosen(arm, other)
 
 

@@ -20,7 +20,14 @@ from actors.seams import SystemClock, SystemNetwork, system_seams
 from cluster.engine.images import proxies, pulling, settings
 from cluster.engine.images.local import LocalImages
 from cluster.engine.images.store import ImageStore
-from cluster.engine.interface.images import HOST_IMAGE, HOST_NAME, Image, PullFailed, Unreachable
+from cluster.engine.interface.images import (
+    HOST_IMAGE,
+    HOST_NAME,
+    Credentials,
+    Image,
+    PullFailed,
+    Unreachable,
+)
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.manager import ImageManager, ImageNotReady, Request
@@ -29,6 +36,7 @@ from cluster.kubelet.images.verification import Verification
 from cluster.pki import Authority
 
 NOBODY = "http://127.0.0.1:9"
+UNCONFIGURED = "127.0.0.1:9/python:3"
 
 
 def images_at(
@@ -51,15 +59,46 @@ async def unreachable(images: LocalImages, name: str) -> Unreachable:
     return found.value
 
 
-def test_an_unreachable_registry_falls_back_to_host_files(store: ImageStore) -> None:
-    async def run() -> None:
-        error = await unreachable(images_at(store, NOBODY), "python:3")
-        assert error.instead == HOST_IMAGE
-        assert "docker.io cannot be reached: 127.0.0.1:9" in str(error)
-        assert (await unreachable(images_at(store, NOBODY, "never"), "python:3")).instead is None
-        assert (await unreachable(images_at(store, NOBODY, "always"), "python:3")).instead is None
+def fallback(store: ImageStore, name: str, host_files: str = "offline") -> Image | None:
+    """Return what a newly started node runs instead of an image that it cannot pull."""
+    images = images_at(ImageStore(store.folder), NOBODY, host_files)
+    return asyncio.run(unreachable(images, name)).instead
 
-    asyncio.run(run())
+
+def test_a_cluster_that_has_never_reached_a_registry_uses_host_files(store: ImageStore) -> None:
+    assert fallback(store, UNCONFIGURED) == HOST_IMAGE
+    assert fallback(store, UNCONFIGURED, "never") is None
+
+
+@pytest.mark.parametrize("host_files", ["never", "offline", "always"])
+def test_host_files_never_replace_a_configured_registry(store: ImageStore, host_files: str) -> None:
+    error = asyncio.run(unreachable(images_at(store, NOBODY, host_files), "python:3"))
+    assert "docker.io cannot be reached: 127.0.0.1:9: connection refused" in str(error)
+    assert error.instead is None
+
+
+def test_host_files_never_replace_an_image_that_has_credentials(store: ImageStore) -> None:
+    with pytest.raises(Unreachable) as failure:
+        asyncio.run(images_at(store, NOBODY).pull(UNCONFIGURED, Credentials("me", "secret")))
+    assert failure.value.instead is None
+
+
+def test_any_response_of_any_registry_rules_out_host_files(
+    store: ImageStore, own: OwnRegistry
+) -> None:
+    own.top = "sha256:none"
+    with pytest.raises(PullFailed, match="not found"):
+        asyncio.run(images_at(store, f"http://{own.address}").pull("app", None))
+    assert fallback(store, UNCONFIGURED) is None
+
+
+def test_a_pull_by_an_earlier_release_rules_out_host_files(store: ImageStore) -> None:
+    records = PullRecords(os.path.join(store.folder, "pulls", "process"), "n", Clock())
+    records.begin("failed:1")
+    assert fallback(store, UNCONFIGURED) == HOST_IMAGE
+    records.put("sha256:collected", {})
+    records.keep_only([], before_s=float("inf"))
+    assert fallback(store, UNCONFIGURED) is None
 
 
 def test_a_cached_image_is_preferred_to_host_files(store: ImageStore, own: OwnRegistry) -> None:
@@ -121,14 +160,14 @@ def test_an_unreachable_registry_is_retried_only_after_a_delay(
 
 
 class Container:
-    """A container that needs a docker.io image, on a node that cannot reach the registry."""
+    """A container that needs an image, on a node that cannot reach the registry."""
 
     def __init__(self, store: ImageStore, host_files: str, **container: Any) -> None:
         records = PullRecords(os.path.join(store.folder, "pulls"), "n", Clock())
         access = ImageAccess(images_at(store, NOBODY, host_files), records, Verification())
         self.manager = ImageManager(access, Clock(), Limits(10, 300))
         self.pod = {"metadata": {"uid": "u"}, "spec": {}}
-        self.container = {"name": "c", "image": "nginx", **container}
+        self.container = {"name": "c", "image": UNCONFIGURED, **container}
         self.events: list[str] = []
 
     async def image(self) -> Image:
@@ -152,7 +191,7 @@ def test_a_container_with_a_command_runs_on_host_files_with_a_warning(store: Ima
         container = Container(store, "offline", command=["sleep", "1"])
         assert await container.image() == HOST_IMAGE
         (warning,) = [each for each in container.events if each.startswith("Warning")]
-        assert warning.startswith('Warning RegistryUnreachable Instead of image "nginx"')
+        assert warning.startswith(f'Warning RegistryUnreachable Instead of image "{UNCONFIGURED}"')
         for what in ("raykube images load", "--registries", "--host-files never"):
             assert what in warning
 
@@ -305,7 +344,7 @@ def test_tls_is_tunnelled_through_a_proxy(
 
 
 def test_a_refusal_by_the_proxy_does_not_select_the_hosts_files(store: ImageStore) -> None:
-    with tunnel("") as proxy, pytest.raises(PullFailed, match="returned 403 for") as failure:
+    with tunnel("") as proxy, pytest.raises(PullFailed, match="403 Forbidden for") as failure:
         asyncio.run(through(store, proxy).pull("registry.test/app:1", None))
     assert not isinstance(failure.value, Unreachable)
 
