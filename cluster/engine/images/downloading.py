@@ -97,12 +97,10 @@ class Download:
                 log.warning("failed to fetch image %s from %s", self.transfer.name, cause)
                 if not isinstance(error, BadImage):  # Each further blob would wait for the peer.
                     self.offers = [each for each in self.offers if each is not offer]
-        if not self.registries:
-            raise RegistryError(cause)
-        *mirrors, registry = self.registries
-        for mirror in mirrors:
+        failures = []
+        for registry in self.registries:
             try:
-                return await get(mirror)
+                return await get(registry)
             except (RegistryError, RequestFailed, BadImage) as error:
-                log.info("failed to fetch image %s from a mirror: %s", self.transfer.name, error)
-        return await get(registry)
+                failures.append(str(error))
+        raise RegistryError("; ".join(failures) or cause)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 
 from fuzz.container_images.registry_cases import RegistryCase
@@ -60,6 +61,9 @@ def compare_pulls(case: RegistryCase, theirs: Pulled, ours: Pulled) -> list[str]
 
 def compare_trees(theirs: Unpacked, ours: Unpacked, ids: IdMaps) -> list[str]:
     """Return the differences, for a node that has the user and group IDs `ids`."""
+    # containerd rejects a valid layer if an implied directory is below a lower layer's former file.
+    if re.search(r"lstat .*/implied\d+: not a directory", theirs.error):
+        return []
     if bool(theirs.error) != bool(ours.error):
         return [f"containerd: {theirs.error or 'unpacked'}", f"ours: {ours.error or 'unpacked'}"]
     # We leave out device nodes, since every container gets its own /dev.

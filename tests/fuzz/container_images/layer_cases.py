@@ -172,6 +172,8 @@ class _Builder:
         header.uid, header.gid = choose(_OWNERS)
         header.uname = choose(["", "root", "daemon"])
         header.mtime = choose(_TIMES)
+        if self._refers_to_lower:  # A link repeats its target's time, perhaps in another format.
+            header.mtime = int(header.mtime)
         if header.isdir():
             header.mode = choose([0o755, 0o755, 0o700, 0o555, 0o1777, 0o2775, 0])
         else:
