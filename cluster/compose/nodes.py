@@ -229,7 +229,14 @@ def _policies(
     if not table and node != builder.layout.nodes[0]:
         return []
     families = ip_families.of_list(builder.cluster.pods_cidr)
-    config = {"node_name": node.name, "client": client, "table": table, "families": families}
+    config: dict[str, Any] = {
+        "node_name": node.name,
+        "client": client,
+        "table": table,
+        "families": families,
+    }
+    if builder.cluster.proxy_mode == "ipvs":
+        config["uses_ipvs"] = True
     return [ComponentSpec("cluster.proxy.policies.server:NetworkPolicies", config)]
 
 

@@ -49,21 +49,28 @@ INGRESS = Direction("ingress", "from", "daddr", "saddr")
 EGRESS = Direction("egress", "to", "saddr", "daddr")
 
 
-def content(family: Family = V4) -> str:
+def content(family: Family = V4, *, uses_ipvs: bool = False) -> str:
     """Return the base table of an IP family.
 
     Established connections continue. Only forwarded traffic is filtered, so a node and its pods can
     always reach each other.
     """
-    return "\n".join(_base(direction, at, family) for at, direction in enumerate((EGRESS, INGRESS)))
+    parts = []
+    for priority, direction in enumerate((EGRESS, INGRESS), -5):
+        name = direction.name
+        dispatch = f"{family.ip} {direction.own} vmap @{name}-pods"
+        parts.append(f"map {name}-pods {{ type {family.address} : verdict; }}")
+        parts.append(_base_chain(name, "forward", priority, dispatch))
+        if uses_ipvs:  # IPVS forwards packets through the output hook, with the client's address.
+            forwarded = f"fib saddr type != local {dispatch}"
+            parts.append(_base_chain(f"{name}-ipvs", "output", priority, forwarded))
+    return "\n".join(parts)
 
 
-def _base(direction: Direction, priority: int, family: Family) -> str:
-    name = direction.name
-    return f"""map {name}-pods {{ type {family.address} : verdict; }}
-chain {name} {{ type filter hook forward priority {priority - 5};
+def _base_chain(name: str, hook: str, priority: int, rule: str) -> str:
+    return f"""chain {name} {{ type filter hook {hook} priority {priority};
   ct state established,related accept
-  {family.ip} {direction.own} vmap @{name}-pods
+  {rule}
 }}"""
 
 

@@ -51,6 +51,8 @@ class NetworkPoliciesSettings:
     """The name of the kernel rules. Without it, policies are not enforced."""
     families: Sequence[str] = (IPV4,)
     """The IP families of pods."""
+    uses_ipvs: bool = False
+    """Whether to also filter the traffic that IPVS forwards."""
 
 
 @dataclass
@@ -87,7 +89,9 @@ class NetworkPolicies:
         self._node = settings.node_name
         self._gate = policy_gate.for_table(settings.table)
         self._tables = {
-            family: PolicyTable(settings.table, self._node, family, seams.clock.now)
+            family: PolicyTable(
+                settings.table, self._node, family, seams.clock.now, uses_ipvs=settings.uses_ipvs
+            )
             for family in families.ALL
             if family.name in settings.families
         }

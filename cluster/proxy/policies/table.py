@@ -18,9 +18,19 @@ from cluster.proxy.policies.pods import Pods
 class PolicyTable:
     """The nftables table that enforces NetworkPolicies for one node and one IP family."""
 
-    def __init__(self, name: str, node: str, family: Family, now: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        name: str,
+        node: str,
+        family: Family,
+        now: Callable[[], float],
+        *,
+        uses_ipvs: bool = False,
+    ) -> None:
         self.name, self._node, self._family = name, node, family
-        self._table = Table(name, rules.content(family), command.change, family)
+        self._table = Table(
+            name, rules.content(family, uses_ipvs=uses_ipvs), command.change, family
+        )
         self._in_force = Objects()
         self._rejections = Rejections[str](now)
 

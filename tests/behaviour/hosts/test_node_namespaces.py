@@ -133,6 +133,18 @@ def test_network_policies_see_the_client_pod_on_the_other_host(site: Site) -> No
     site.user.kubectl("delete", "networkpolicy", "web")
 
 
+def test_an_init_container_starts_under_its_network_policy(site: Site) -> None:
+    spec = {"podSelector": {"matchLabels": {"app": "denied"}}, "policyTypes": ["Egress"]}
+    kind = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
+    policy = site.write({**kind, "metadata": {"name": "denied"}, "spec": spec})
+    site.user.kubectl("apply", "-f", policy)
+    script = "wget -qO- http://web 2>&1; wget -qO- http://www.test:443 2>&1; true"
+    init = {"name": "init", "image": "nginx:stable", "command": ["sh", "-c", script]}
+    site.start(pod("denied", "node-0", initContainers=[init]))
+    assert site.user.kubectl("logs", "denied", "-c", "init").count("No route to host") == 2
+    site.user.kubectl("delete", "pod,networkpolicy", "denied")
+
+
 @pytest.mark.parametrize(
     ("action", "target", "verdict"),
     [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import socket
 import time
@@ -29,7 +30,7 @@ Object = dict[str, Any]
 class Policies:
     """`web` (on the first node) and `client` are in `default`, `other` in `elsewhere`."""
 
-    def __init__(self, lab: Lab, family: Family = families.V4) -> None:
+    def __init__(self, lab: Lab, family: Family = families.V4, *, uses_ipvs: bool = False) -> None:
         self.lab, self._family = lab, family
         places = (("node-0", 2), ("node-1", 2), ("node-1", 3))
         made = [lab.pod(*place) for place in places]
@@ -41,7 +42,9 @@ class Policies:
             _pod("other", self.other, "elsewhere", 8080),
         ]
         self._tables = [
-            PolicyTable(f"raykube-lab-{node}-policies", node, family, time.monotonic)
+            PolicyTable(
+                f"raykube-lab-{node}-policies", node, family, time.monotonic, uses_ipvs=uses_ipvs
+            )
             for node in NODES
         ]
 
@@ -217,6 +220,28 @@ def test_policies_apply_to_traffic_through_a_service(policies: Policies) -> None
         assert policies.who_reaches(SERVICE, 80) == ALWAYS | {"client"}
     finally:
         services.close()
+
+
+def test_policies_apply_to_packets_that_the_host_sends_for_a_pod(tmp_path: Path) -> None:
+    """A transparent socket takes the path of IPVS, which not every kernel has."""
+
+    def is_sent(source: str) -> bool:
+        with socket.socket(type=socket.SOCK_DGRAM) as sender:
+            sender.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+            sender.bind((source, 0))
+            try:
+                return bool(sender.sendto(b"x", (policies.web, 9)))
+            except PermissionError:
+                return False
+
+    with contextlib.closing(Lab(tmp_path)) as lab:
+        policies = Policies(lab, uses_ipvs=True)
+        policies.apply(ingress({"from": [CLIENT]}))
+        assert policies.who_reaches(policies.web) == ALWAYS | {"client"}
+        assert lab.at("machine", partial(is_sent, policies.client))
+        assert not lab.at("machine", partial(is_sent, policies.other))
+        policies.apply(egress())
+        assert not lab.at("machine", partial(is_sent, policies.client))
 
 
 def test_rules_are_restored_after_a_flush(policies: Policies) -> None:
