@@ -108,6 +108,7 @@ def node_actor(
             each.node_path: {"path": each.host_path, "read_only": each.read_only} for each in mounts
         }
     tables = builder.cluster.tables(index)
+    kubelet["policy_table"] = tables.get("policies", "")
     kubelet |= builder.cluster.kubelet_network(
         _overlay_number(builder),
         tables.values(),
@@ -244,7 +245,14 @@ def _policies(
     if not table and node != builder.layout.nodes[0]:
         return []
     families = ip_families.of_list(builder.cluster.pods_cidr)
-    config = {"node_name": node.name, "client": client, "table": table, "families": families}
+    config: dict[str, Any] = {
+        "node_name": node.name,
+        "client": client,
+        "table": table,
+        "families": families,
+    }
+    if builder.cluster.proxy_mode == "ipvs":
+        config["uses_ipvs"] = True
     return [ComponentSpec("cluster.proxy.policies.server:NetworkPolicies", config)]
 
 
