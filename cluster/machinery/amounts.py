@@ -52,16 +52,8 @@ def _struct(type_name: str, scalar: str = schema.QUANTITY) -> _Struct:
 
 @cache
 def _has(type_name: str, scalar: str) -> bool:
-    seen, rest = {type_name}, [type_name]
-    while rest:
-        one = rest.pop()
-        if one == scalar:
-            return True
-        definition = schema.find(one)
-        inner = {field.element for field in definition.fields.values()} if definition else set()
-        rest += inner - seen
-        seen |= inner
-    return False
+    fields = (field for each in schema.reachable(type_name) for field in each.fields.values())
+    return type_name == scalar or any(field.element == scalar for field in fields)
 
 
 def rewrite(obj: Object, type_name: str, by: Callable[[Any], Any] = quantity.canonical) -> None:

@@ -61,10 +61,9 @@ class TableKind:
     def prune(self, obj: Object, *, known: bool = False) -> None:
         if not known:
             strict.drop_unknown(obj, self.merge_type)
-        if nulls.contains_null(obj):
-            nulls.resolve(obj, self.merge_type)
-            if obj["kind"] == "CustomResourceDefinition":  # Parts of a schema have no table.
-                nulls.drop(obj)
+        nulls.resolve(obj, self.merge_type)
+        if obj.get("kind") == "CustomResourceDefinition" and nulls.contains_null(obj):
+            nulls.drop(obj)  # Parts of a schema have no table.
         amounts.rewrite(obj, self.merge_type)
         amounts.unwrap(obj, self.merge_type)
         if obj.get("metadata") is None:

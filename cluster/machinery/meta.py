@@ -154,12 +154,18 @@ def set_condition(obj: Object, new: Object, now_s: float) -> bool:
     old = condition(obj, new["type"])
     if old is None:
         entry = new | {"lastTransitionTime": new.get("lastTransitionTime") or format_time(now_s)}
-        obj.setdefault("status", {}).setdefault("conditions", []).append(entry)
+        status = obj.setdefault("status", {})
+        if status.get("conditions") is None:
+            status["conditions"] = []
+        status["conditions"].append(entry)
         return True
     since = old.get("lastTransitionTime")
     if since is None or old.get("status") != new.get("status"):
         since = new.get("lastTransitionTime") or format_time(now_s)
-    before, after = dict(old), new | {"lastTransitionTime": since}
+    before = dict(old)
+    # The API server shows unset times as null, and omitting them is not a change.
+    unset = {name: None for name, value in old.items() if value is None}
+    after = unset | new | {"lastTransitionTime": since}
     old.clear()
     old.update(after)
     return before != after

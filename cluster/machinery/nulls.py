@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.machinery import schema
+from cluster.machinery import null_fields, schema
 from cluster.machinery.codec import json_codec
 
 _ZEROS: dict[str, Any] = {
@@ -21,17 +21,25 @@ _ZEROS: dict[str, Any] = {
 
 def resolve(obj: dict[str, Any], type_name: str) -> None:
     """Resolve nulls in place. Free-form content keeps its nulls."""
+    if not _may_contain_null(obj):
+        return
+    # Most nulls are those that the client has read, and removing them needs no full traversal.
+    null_fields.of_type(type_name).remove(obj)
     if contains_null(obj):
         _struct(obj, type_name)
 
 
+def _may_contain_null(value: Any) -> bool:
+    try:
+        return b"null" in json_codec.encode(value)
+    except TypeError:  # YAML can hold values that JSON cannot.
+        return True
+
+
 def contains_null(value: Any) -> bool:
     """Return whether a value contains a null at any depth."""
-    try:
-        if b"null" not in json_codec.encode(value):
-            return False
-    except TypeError:  # YAML can hold values that JSON cannot.
-        pass
+    if not _may_contain_null(value):
+        return False
     rest = [value]
     while rest:
         item = rest.pop()
@@ -45,7 +53,7 @@ def contains_null(value: Any) -> bool:
 
 
 def _zero(type_: str) -> Any:
-    """Return the zero value of an element. Null times and structs are omitted."""
+    """Return the zero value of an element. That of a time or free-form value is None."""
     if type_ in _ZEROS:
         return _ZEROS[type_]
     if type_.startswith("[]"):
@@ -74,10 +82,10 @@ def _value(value: Any, type_: str) -> None:
     elif type_.startswith("{}") and isinstance(value, dict):
         for key, item in list(value.items()):
             value[key] = _zero(type_[2:]) if item is None else item
-            if value[key] is None:
-                del value[key]
-            else:
+            if value[key] is not None:
                 _value(value[key], type_[2:])
+            elif type_[2:] != schema.TIME:  # Null is the zero time.
+                del value[key]
     elif isinstance(value, dict):
         _struct(value, type_)
 

@@ -3,7 +3,7 @@
 Empty fields with `omitempty` are dropped, so `labels: {}`, `hostNetwork: false` and `value: ""` are
 not stored and do not count as changes. Fields that Go always serializes are added with their zero
 values, so that a JSON patch finds `metadata` in every pod template. Timestamps are converted to
-UTC. The only difference is that fields that Go serializes as null stay absent.
+UTC. The fields that Go serializes as null stay absent until `null_fields` adds them.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class _Struct:
 def _struct(type_name: str) -> _Struct:
     definition = schema.definition(type_name)
     fields = definition.fields
-    # Upstream shows an empty list that is nullable as null. We keep those that clients rely on.
+    # Until it is stored, an empty list differs from null for field ownership and webhooks.
     lists = (n for n in definition.nullable if definition.gvks or n in definition.required)
     kept = {
         *definition.written,

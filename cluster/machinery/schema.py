@@ -6,7 +6,7 @@ the generated table on first use and cached.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from typing import Any
@@ -162,6 +162,18 @@ def definition(type_name: str) -> Definition:
         gvks=tuple((g, v, k) for g, v, k in row.get("gvk", ())),
         unions=tuple(row.get("unions", ())),
     )
+
+
+def reachable(type_name: str) -> Iterator[Definition]:
+    """Yield the definition of a type, and of each type that it contains at any depth."""
+    seen = {type_name}
+    pending = [type_name]
+    while pending:
+        if (current := find(pending.pop())) is not None:
+            yield current
+            inner = {field.element for field in current.fields.values()}
+            pending += inner - seen
+            seen |= inner
 
 
 @cache

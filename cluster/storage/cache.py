@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 
 from sortedcontainers import SortedDict
 
-from cluster.machinery import keys, status
+from cluster.machinery import keys, null_fields, resources, status
 from cluster.machinery.resources import Resource
 from cluster.storage import encoding, offload, views
 from cluster.storage.encoding import Object
@@ -61,6 +61,9 @@ class ResourceCache:
         self.resource = resource
         self._fields_of = fields_of
         self.form = AS_SERVED if converted else views.of(resource)
+        self.nulls = null_fields.NONE
+        if resources.for_kind(resource.api_version, resource.kind) == resource:
+            self.nulls = null_fields.of_kind(resource.api_version, resource.kind)
         self.mirrors: list[Follower] = []
         self._entries: Any = SortedDict()
         self._indexes = SelectorIndexes(self._entries)
@@ -204,7 +207,10 @@ class ResourceCache:
         return self.shown(key, data, revision)
 
     def shown(self, key: str, data: bytes, revision: int, decoded: Object | None = None) -> Entry:
-        """Build an entry from bytes that are already in this cache's version."""
+        """Build an entry from bytes that are already in this cache's version, and add the nulls."""
+        if self.nulls is not null_fields.NONE:
+            decoded = decoded or encoding.decode(data)
+            data = encoding.with_nulls(data, decoded, self.nulls)
         if decoded is None:
             entry = read(key, data, revision, self._fields_of)
         else:

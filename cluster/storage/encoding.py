@@ -1,4 +1,4 @@
-"""Encodes objects for the store. An object is encoded only once, when it is written.
+"""Encodes objects for the store. An object is encoded when it is written, never for a read.
 
 The resourceVersion is not stored, because it is the revision of the object's key. It is spliced
 into the bytes when the object is read. The stored form is compact JSON whose first keys are kind,
@@ -16,6 +16,7 @@ import orjson
 from cluster.machinery import limits
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import TooLarge
+from cluster.machinery.null_fields import NullFields
 
 Object = dict[str, Any]
 
@@ -51,6 +52,12 @@ def encode_bounded(obj: Object, previous_bytes: int = 0) -> bytes:
     if len(data) > previous_bytes and (error := _excess(obj, data)) is not None:
         raise error
     return data
+
+
+def with_nulls(data: bytes, obj: Object, nulls: NullFields) -> bytes:
+    """Return an object as clients receive it, given its encoding for the store."""
+    filled = nulls.added(obj)
+    return data if filled is obj else encode(filled)
 
 
 def _excess(obj: Object, data: bytes) -> TooLarge | None:

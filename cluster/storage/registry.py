@@ -15,7 +15,7 @@ from typing import NamedTuple, cast
 from weakref import WeakValueDictionary
 
 from actors.seams import Seams
-from cluster.machinery import apply, equality, gated_fields, keys, resources, status
+from cluster.machinery import apply, equality, gated_fields, keys, null_fields, resources, status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.fencing import Fence
 from cluster.machinery.resources import Resource
@@ -119,10 +119,18 @@ async def _of_copy(change: Change, old: Object) -> Object:
     return await change(await offload.compute(encoding.copied, old))
 
 
-def _encoded_update(new: Object, old: Object, previous_bytes: int) -> bytes:
+def _encoded_update(new: Object, old: Object, previous_bytes: int) -> tuple[Object, bytes]:
+    """Return the object to store, and its encoding."""
     if json_codec.same(new, old):  # A different order of keys is not a change.
-        return encoding.encode(old)
-    return encoding.encode_bounded(new, previous_bytes)
+        return old, encoding.encode(old)
+    return new, encoding.encode_bounded(new, previous_bytes)
+
+
+def _differs_in_empty_lists(one: bytes, other: bytes) -> bool:
+    """Return whether two stored objects differ only in empty lists that are served as null."""
+    if one.count(b"[]") == other.count(b"[]"):
+        return False
+    return json_codec.same(*(null_fields.added(encoding.decode(data)) for data in (one, other)))
 
 
 def _is_same(one: bytes, other: bytes) -> bool:
@@ -250,7 +258,20 @@ class Registry:
         if not current.is_cached:
             (data,) = await self.form.load([current.stored])
             current = Stored(current.revision, data)
-        return await offload.compute(current.decode)
+        return await offload.compute(self._decode, current)
+
+    def _decode(self, current: Stored) -> Object:
+        obj = current.decode()
+        if not current.is_cached:  # Empty lists become unset, as they are in the cache.
+            obj = self.cache.nulls.added(obj)
+        self.cache.nulls.remove(obj)
+        return obj
+
+    async def _served(self, data: bytes, obj: Object) -> bytes:
+        """Add the null fields to `data`, which is the encoding of `obj`."""
+        if self.cache.nulls is null_fields.NONE:
+            return data
+        return await offload.compute(encoding.with_nulls, data, obj, self.cache.nulls)
 
     # -- creating ----------------------------------------------------------------------------
 
@@ -324,7 +345,7 @@ class Registry:
             compares, ops = [*compares, *charge.compares], [put, *ops, *charge.ops]
             revision, succeeded, responses = await self._commit(compares, ops, reads, dry_run)
         if succeeded:
-            data = await self._read_back(data, put.value)
+            data = await self._read_back(await self._served(data, obj), put.value)
             return self._written(data, revision, dry_run, created=True)
         existing, *claimed = responses
         assert isinstance(existing, RangeResult)
@@ -561,18 +582,20 @@ class Registry:
         name, namespace = old["metadata"]["name"], old["metadata"].get("namespace", "")
         key = self.key(namespace, name).encode()
         new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
-        data = await offload.compute(_encoded_update, new, old, len(current.stored))
-        if current.is_cached and (data == current.stored or self.form.is_lossy) and not finished:
+        obj, data = await offload.compute(_encoded_update, new, old, len(current.stored))
+        served = await self._served(data, obj)
+        if current.is_cached and (served == current.stored or self.form.is_lossy) and not finished:
             found = await self._read(namespace, name)
             if found.revision != current.revision:
                 return found
             current = found
         stored = await self.form.dump(data)
-        if self.form.is_lossy and await offload.compute(_is_same, stored, current.stored):
+        is_equivalent = _is_same if self.form.is_lossy else _differs_in_empty_lists
+        if not current.is_cached and await offload.compute(is_equivalent, stored, current.stored):
             stored = bytes(current.stored)
         stale = isinstance(current.stored, Stale)  # Rewrite it with the current encryption key.
         if stored == current.stored and not (finished or stale or current.is_cached):
-            shown = encoding.splice(await self._read_back(data, stored), current.revision)
+            shown = encoding.splice(await self._read_back(served, stored), current.revision)
             return Written(shown, revision=current.revision, unchanged=True)
         held, wanted = self.strategy.claims(old), self.strategy.claims(new)
         compares, ops = self._claim_operations(key, held, {} if finished else wanted)
@@ -597,7 +620,7 @@ class Registry:
                 self._refuse_taken(name, added, added, responses[1:])
             return newer
         revision = current.revision if dry_run else revision
-        data = await self._read_back(data, stored)
+        data = await self._read_back(served, stored)
         return Written(encoding.splice(data, revision), removed=finished, revision=revision)
 
     # -- deleting ----------------------------------------------------------------------------
@@ -631,7 +654,8 @@ class Registry:
             old = {**obj, "metadata": dict(obj["metadata"])}
             outcome = deletion.begin(obj, self.strategy, options, self._env.seams.clock.wall())
             if outcome == "keep" and not current.is_cached:
-                return self._written(encoding.encode(obj), current.revision, options.dry_run)
+                served = await self._served(encoding.encode(obj), obj)
+                return self._written(served, current.revision, options.dry_run)
             if outcome == "keep":
                 current = None
                 continue
@@ -661,5 +685,6 @@ class Registry:
             )
         if not succeeded:
             return self._found(responses[0], name)
-        written = self._written(data, current.revision if dry_run else revision, dry_run)
+        served = await self._served(data, obj)
+        written = self._written(served, current.revision if dry_run else revision, dry_run)
         return Written(written.data, removed=remove)

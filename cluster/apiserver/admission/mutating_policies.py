@@ -13,7 +13,7 @@ from cluster.apiserver.admission.evaluation import POLICY_BUDGET, Evaluation, Ex
 from cluster.apiserver.admission.policies import AnyPolicy, Binding, Misconfigured, Parts
 from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.apiserver.admission.versions import ConvertedWrite
-from cluster.machinery import apply, status
+from cluster.machinery import apply, null_fields, status
 from cluster.machinery.apply import Writer
 from cluster.machinery.cel import CelError, Meter, types
 from cluster.machinery.cel.admission import IN_POLICIES
@@ -153,6 +153,7 @@ class MutatingPolicies:
             now = self._patched(kind, await found.value(expression, budget), now, shown, review)
         if now == before:
             return False
+        null_fields.remove(now)
         now = dict(await self._versions.converted(now, review.resource) or now)
         review.new.clear()
         review.new.update(now)
@@ -175,7 +176,7 @@ class MutatingPolicies:
                 raise ValueError(wrong[0])
             form.prune(new)
             form.default(new)
-        return dict(new)
+        return null_fields.added(dict(new), is_stored=False)
 
 
 def _applied(config: Object, obj: Object, versions: apply.Versions) -> Object:

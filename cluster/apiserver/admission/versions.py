@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.catalogue import Catalogue
-from cluster.machinery import conversion, resources
+from cluster.machinery import conversion, null_fields, resources
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 
 FindNamespace = Callable[[str], Awaitable[Object | None]]
 CONVERTED = ("", "status")
@@ -67,13 +67,17 @@ class Versions:
         return await self.find_namespace(review.namespace)
 
     async def shown(self, review: Review, form: Resource) -> ConvertedWrite:
-        """Convert a write's objects to another API version.
+        """Convert a write's objects to another API version, and add their null fields.
 
         Raises a 500 if the conversion fails.
         """
-        if form == review.resource or review.subresource not in CONVERTED:
-            return ConvertedWrite(form, review.new, review.old)
-        new, old = [await self.converted(obj, form) for obj in (review.new, review.old)]
+        new, old = review.new, review.old
+        if form != review.resource and review.subresource in CONVERTED:
+            new, old = [await self.converted(obj, form) for obj in (new, old)]
+        if new is not None:
+            new = await offload.compute(null_fields.added, new, is_stored=False)
+        if old is not None:
+            old = await offload.compute(null_fields.added, old)
         return ConvertedWrite(form, new, old)
 
     async def converted(self, obj: Object | None, form: Resource) -> Object | None:

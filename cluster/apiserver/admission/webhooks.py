@@ -21,7 +21,7 @@ from cluster.apiserver.admission.versions import CONVERTED, ConvertedWrite, Vers
 from cluster.apiserver.audit.policy import PATCH_ANNOTATIONS
 from cluster.apiserver.authz.attributes import Authorizer
 from cluster.apiserver.webhooks import WebhookClient, WebhookError
-from cluster.machinery import status
+from cluster.machinery import null_fields, status
 from cluster.machinery.cel import CelError
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest, PatchError
@@ -234,6 +234,7 @@ class MutatingWebhooks:
             patched = json_patch.apply(shown.new, patch)
             if not isinstance(patched, dict):
                 raise PatchError("the patched document is not an object")
+            null_fields.remove(patched)
             new = await self._conformed(review, patched)
         except (PatchError, BadRequest, KeyError) as error:
             text = f'admission webhook "{hook.name}" returned a patch that cannot be applied'

@@ -72,6 +72,7 @@ async def _repeated(call: Call) -> Entry | Object | None:
         return None
     await offload.account(entry.data)
     live = await offload.compute(entry.decode)
+    await offload.compute(registry.cache.nulls.remove, live)
     new = await offload.compute(encoding.copied, live)
     await call.admit("update", new, live)
     if not await offload.compute(json_codec.same, new, live):

@@ -13,7 +13,7 @@ from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers.applying import APPLY_YAML, apply_patch
 from cluster.http.messages import Request, Response
-from cluster.machinery import equality, limits, schema, status, strict
+from cluster.machinery import equality, limits, null_fields, schema, status, strict
 from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest, PatchError
 from cluster.machinery.kinds import Kind
@@ -105,7 +105,9 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
         if any(isinstance(each, dict) and each.get("op") == "copy" for each in document):
             offload.mark_large()  # A few copies can make a small object large.
         findings = _operation_findings(request, document)
-        return Patch(lambda old: _object(json_patch.apply(old, document)), None, findings)
+        return Patch(
+            lambda old: _object(json_patch.apply(null_fields.added(old), document)), None, findings
+        )
     if not isinstance(document, dict):
         raise status.bad_request("a merge patch must be an object")
     parts = None if any(name.startswith("$") for name in document) else frozenset(document)
@@ -115,6 +117,10 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
     type_name = schema.type_for(api_version, kind)
     if type_name is None:
         raise status.unsupported_media_type(FOR_CUSTOM_RESOURCES)
+    # Upstream converts the result to the resource's Go type, whichever type the patch names.
+    for name in ("kind", "apiVersion"):
+        if isinstance(document.get(name), str):
+            del document[name]
     return Patch(lambda old: strategic.apply(old, document, type_name), parts, doubles)
 
 

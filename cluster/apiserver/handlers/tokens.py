@@ -8,7 +8,7 @@ from cluster.apiserver import bodies, encodings
 from cluster.apiserver.authn.service_accounts import Binding
 from cluster.apiserver.context import Call
 from cluster.http.messages import Response
-from cluster.machinery import meta, status
+from cluster.machinery import meta, null_fields, status
 from cluster.machinery.meta import Object
 from cluster.machinery.status import Cause
 from cluster.storage import offload
@@ -51,7 +51,7 @@ async def request(call: Call) -> Response:
     if call.request.audit is not None:
         call.request.audit.annotations[ISSUED_ID] = f"JTI={issued.id}"
     asked["metadata"]["creationTimestamp"] = meta.format_time(call.context.seams.clock.wall())
-    return encodings.reply(call.request, 201, asked)
+    return encodings.reply(call.request, 201, null_fields.added(asked, is_stored=False))
 
 
 def _shorten(call: Call, spec: Object) -> None:

@@ -227,9 +227,11 @@ def disrupted(
 ) -> tuple[dict[str, str], float | None]:
     """Return the pending evictions, and the time until the first one expires."""
     by_name = {pod["metadata"]["name"]: pod for pod in mine}
-    noted: Mapping[str, str] = (budget.get("status") or {}).get("disruptedPods") or {}
+    noted: Mapping[str, str | None] = (budget.get("status") or {}).get("disruptedPods") or {}
     kept, waits = {}, []
     for name, since in noted.items():
+        if since is None:  # The zero time has long expired.
+            continue
         left_s = meta.parse_time(since) + DELETION_TIMEOUT_S - now_s
         pod = by_name.get(name)
         if pod is not None and not pods.is_deleting(pod) and left_s > 0:

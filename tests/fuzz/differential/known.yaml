@@ -3,25 +3,6 @@
 # difference. `change` is the body, or for an update the merge patch that has the same effect.
 # `sent` lists the values in `change` of the last field in `place`.
 # A scenario stops after a difference in state, unless the entry has `continues`.
-- name: null fields
-  kind: (?!Widget|Gadget).*
-  aspect: object
-  ours: <absent>|\[\]
-  peer: "null"
-  continues: true
-- name: null fields
-  kind: PodDisruptionBudget
-  aspect: object|managedFields
-  place: status\.disruptedPods(\..*)?
-  ours: <absent>
-  sent: '\[(null|\{("[^"]*": null(, )?)+("\$patch": "replace")?\})\]'
-- name: null fields
-  # The entry above cannot match a key with a dot, because `sent` splits the place at dots.
-  kind: PodDisruptionBudget
-  aspect: managedFields
-  place: status\.disruptedPods\.ex\.test/k
-  ours: <absent>
-  change: '.*"disruptedPods": \{[^}]*"ex\.test/k": null.*'
 - name: accepted with a warning
   announced: "True"
 - name: status of malformed patches

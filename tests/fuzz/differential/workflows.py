@@ -88,7 +88,7 @@ def _comparable(value: Any) -> Any:
         return [*map(_comparable, value)]
     if not isinstance(value, dict):
         return value
-    fields = {k: _comparable(v) for k, v in value.items() if k not in _OWN and v is not None}
+    fields = {k: _comparable(v) for k, v in value.items() if k not in _OWN}
     fields.get("managedFields", []).sort(key=lambda entry: json.dumps(entry, sort_keys=True))
     return fields
 

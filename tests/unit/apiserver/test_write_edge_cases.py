@@ -715,11 +715,11 @@ def test_allocating_admin_access_needs_the_namespace_label(
     assert api.json("PUT", f"{claims}/c{code}/status", claim)[0] == code
 
 
-def test_a_null_time_in_a_map_is_dropped(api: RunningApi) -> None:
+def test_a_null_time_in_a_map_is_kept(api: RunningApi) -> None:
     kept = {"a": "2020-01-01T00:00:00Z"}
     patch = [{"op": "add", "path": "/status/disruptedPods", "value": kept | {"b": None}}]
     budget = Subject(api, "PodDisruptionBudget").create().patch("json", patch, "/status")
-    assert budget.body["status"]["disruptedPods"] == kept
+    assert budget.body["status"]["disruptedPods"] == kept | {"b": None}
 
 
 @pytest.mark.parametrize("cleared", [{"clusterIP": ""}, {"clusterIP": None}, {"clusterIPs": None}])
