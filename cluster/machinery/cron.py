@@ -21,6 +21,7 @@ MACROS = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
+_WILDCARDS = ("*", "?")
 _FIELDS: tuple[tuple[int, int, dict[str, int]], ...] = (
     (0, 59, {}),
     (0, 23, {}),
@@ -60,8 +61,17 @@ def parse(text: str) -> Schedule:
     minutes, hours, days, months, weekdays = (
         _values(field, *bounds) for field, bounds in zip(fields, _FIELDS, strict=True)
     )
-    any_day, any_weekday = (fields[at][:1] in ("*", "?") for at in (2, 4))
+    any_day, any_weekday = _is_wildcard(fields[2]), _is_wildcard(fields[4])
     return Schedule(minutes, hours, days, months, weekdays, any_day, any_weekday)
+
+
+def _is_wildcard(field: str) -> bool:
+    """Return whether an item of a valid field is `*`. With a step above 1, `*` is a plain range."""
+    for part in field.split(","):
+        span, _, step = part.partition("/")
+        if span.startswith(_WILDCARDS) and int(step or 1) == 1:
+            return True
+    return False
 
 
 def _duration(text: str) -> int:
@@ -73,7 +83,7 @@ def _duration(text: str) -> int:
 
 def _values(field: str, low: int, high: int, names: dict[str, int]) -> frozenset[int]:
     found: set[int] = set()
-    for part in field.split(","):
+    for part in filter(None, field.split(",")):
         found |= _range(part, low, high, names)
     return frozenset(found)
 
@@ -83,9 +93,9 @@ def _range(part: str, low: int, high: int, names: dict[str, int]) -> set[int]:
     step = _number(step_text, {}) if slash else 1
     if step == 0:
         raise ValueError(f"step of range should be a positive number: {part}")
-    if span in ("*", "?"):
-        return set(range(low, high + 1, step))
     first, dash, last = span.partition("-")
+    if first in _WILDCARDS:
+        return set(range(low, high + 1, step))
     start = _number(first, names)
     end = _number(last, names) if dash else high if slash else start
     if start < low:
@@ -100,6 +110,6 @@ def _range(part: str, low: int, high: int, names: dict[str, int]) -> set[int]:
 def _number(text: str, names: dict[str, int]) -> int:
     if text.lower() in names:
         return names[text.lower()]
-    if not text.isascii() or not text.isdigit():
+    if not text.isascii() or not text.removeprefix("+").isdigit():
         raise ValueError(f"failed to parse int from {text}")
     return int(text)
