@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from actors import prometheus
+from actors import process_files, prometheus
 
 _SAMPLE_S = 0.5
 
@@ -78,8 +78,7 @@ def _process() -> Mapping[str, float]:
 
 def _started_s() -> float:
     """Return the process's start time as a Unix time. The kernel reports it relative to boot."""
-    with open("/proc/self/stat", encoding="utf-8") as file:
-        ticks = int(file.read().rpartition(")")[2].split()[19])
+    ticks = process_files.stat("self").start_ticks
     with open("/proc/stat", encoding="utf-8") as file:
         booted_s = next(int(line.split()[1]) for line in file if line.startswith("btime"))
     return booted_s + ticks / os.sysconf("SC_CLK_TCK")

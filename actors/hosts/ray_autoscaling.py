@@ -13,6 +13,8 @@ from typing import Any
 
 import yaml
 
+from actors import process_files
+
 _OPTION = "--autoscaling-config="
 
 
@@ -26,7 +28,7 @@ def is_enabled_on_head() -> bool:
     own_head = f"--gcs-address={ray_cluster.head_address()}"
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError, yaml.YAMLError):
-            words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
+            words = process_files.command(process.name)
             for word in words if own_head in words else ():
                 if word.startswith(_OPTION):
                     path = process / "cwd" / os.path.expanduser(word.removeprefix(_OPTION))

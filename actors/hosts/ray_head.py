@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from actors import state_files
+from actors import process_files, state_files
 from actors.errors import HostUnavailable
 from actors.hosts import ray_cloud_probe, ray_lean, ray_version, ray_worker
 
@@ -270,9 +270,7 @@ def end_idle_zygotes(head: RayHead) -> None:
     zygotes, parents = set(), {}
     for pid in processes(head):
         with contextlib.suppress(OSError):
-            parents[pid] = int(
-                Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]
-            )
+            parents[pid] = process_files.stat(pid).parent
             if b"/ray_zygote.py\0" in Path(f"/proc/{pid}/cmdline").read_bytes():
                 zygotes.add(pid)
     for pid in zygotes - set(parents.values()):
@@ -292,16 +290,15 @@ def installation(head: RayHead) -> str:
 
 
 def _program(pid: str) -> str:
-    return os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0])
+    return process_files.command(pid)[0]
 
 
 def _session(pid: str) -> int:
     try:
-        stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8")
+        stat = process_files.stat(pid)
     except OSError:
         return -1
-    state, _parent, _group, session = stat.rpartition(")")[2].split()[:4]
-    return -1 if state == "Z" else int(session)
+    return -1 if stat.state == "Z" else stat.session
 
 
 def _environment(pid: str) -> list[bytes]:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import ray
 
+from actors import process_files
 from actors.hosts.ray_reservations import RayCalls
 from actors.process_metrics import open_files
 
@@ -49,7 +50,7 @@ def _list(listeners: WorkerListeners) -> tuple[list[str], Ranges]:
 
 def _configured_worker_ports() -> Ranges:
     """Return the ports that this host's raylet assigns to workers, or none if they are random."""
-    words = Path(f"/proc/{os.environ['RAY_RAYLET_PID']}/cmdline").read_text("utf-8").split("\0")
+    words = process_files.command(os.environ["RAY_RAYLET_PID"])
     options = dict(word.partition("=")[::2] for word in words)
     if listed := options.get("--worker_port_list"):
         return [(int(port), int(port)) for port in listed.split(",")]

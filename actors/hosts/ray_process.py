@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import ray
 
-from actors import syscalls
+from actors import process_files, syscalls
 from actors.hosts import ray_memory, ray_version
 
 _is_finalizing = sys.is_finalizing
@@ -48,8 +48,7 @@ def own_place(_actor: object) -> Place:
 
 
 def _start_ticks(pid: int) -> int:
-    with open(f"/proc/{pid}/stat", encoding="utf-8") as file:
-        return int(file.read().rpartition(")")[2].split()[19])
+    return process_files.stat(pid).start_ticks
 
 
 def end_here(place: Place) -> None:

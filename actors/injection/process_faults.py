@@ -17,15 +17,13 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from actors import process_names, syscalls
+from actors import process_files, process_names, syscalls
 from actors.injection import CPU_USED, REPLY_S, Fault, Injection, Undo, emulated_host, ray_daemons
 from actors.injection.disk import DiskFault, DiskFaults
 from actors.injection.links import LinkFaults, LinkRule
 from actors.seams import Seams
 
 TICK_S = 0.02
-_CPU_FIELDS, _RESIDENT_FIELD, _GROUP_FIELD = slice(11, 13), 21, 2
-"""Positions in /proc/PID/stat, counted from the field after the command's name."""
 
 
 def faults(seams: Seams) -> dict[str, Fault]:
@@ -136,9 +134,7 @@ def suspend(pid: int, after_s: float, for_s: float, mark: str = "") -> ProcessGr
 def resume(pid: int) -> bool:
     """Resume a paused component on this host, and return whether it was paused."""
     try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            fields = file.read().rpartition(b")")[2]
-        is_paused = process_names.is_component(pid) and fields.split()[0] == b"T"
+        is_paused = process_names.is_component(pid) and process_files.stat(pid).state == "T"
         if is_paused:
             os.kill(pid, signal.SIGCONT)
     except OSError:
@@ -151,8 +147,8 @@ def _cpu(injection: Injection) -> Undo:
     script = 'i=0; while [ $i -lt "$0" ]; do while :; do :; done & i=$((i+1)); done; wait'
     group = _beside(["sh", "-c", script, str(int(injection.settings["processes"]))], injection)
 
-    def used_s(fields: list[str]) -> float:
-        return sum(map(int, fields[_CPU_FIELDS])) / os.sysconf("SC_CLK_TCK")
+    def used_s(stat: process_files.Stat) -> float:
+        return stat.cpu_ticks / os.sysconf("SC_CLK_TCK")
 
     injection.measure = partial(_record_peak, injection, CPU_USED, group, used_s)
     return group.kill
@@ -164,15 +160,18 @@ def _memory(injection: Injection) -> Undo:
     size = str(int(injection.settings["bytes"]))
     group = _beside([sys.executable, "-c", script, size], injection)
 
-    def resident_mib(fields: list[str]) -> float:
-        return int(fields[_RESIDENT_FIELD]) * resource.getpagesize() / 2**20
+    def resident_mib(stat: process_files.Stat) -> float:
+        return stat.resident_pages * resource.getpagesize() / 2**20
 
     injection.measure = partial(_record_peak, injection, "MiB held", group, resident_mib)
     return group.kill
 
 
 def _record_peak(
-    injection: Injection, what: str, group: ProcessGroup, value: Callable[[list[str]], float]
+    injection: Injection,
+    what: str,
+    group: ProcessGroup,
+    value: Callable[[process_files.Stat], float],
 ) -> None:
     total = round(sum(map(value, group.members())), 2)
     injection.observed[what] = max(injection.observed[what], total)
@@ -246,13 +245,13 @@ class ProcessGroup:
         except ProcessLookupError:
             self._handle = None
 
-    def members(self) -> Iterator[list[str]]:
-        """Yield the /proc/PID/stat fields of each process in the group, except the group leader."""
+    def members(self) -> Iterator[process_files.Stat]:
+        """Yield the state of each process in the group, except the group leader."""
         for name in filter(str.isdigit, os.listdir("/proc")):
-            with contextlib.suppress(OSError), open(f"/proc/{name}/stat", "rb") as file:
-                fields = file.read().rpartition(b")")[2].decode().split()
-                if int(fields[_GROUP_FIELD]) == self._pid != int(name):
-                    yield fields
+            with contextlib.suppress(OSError):
+                stat = process_files.stat(name)
+                if stat.group == self._pid != int(name):
+                    yield stat
 
     def kill(self) -> None:
         """Terminate the process group. SIGTERM goes to the leader, `timeout`, which forwards it."""

@@ -138,7 +138,7 @@ def mount_image(image: str, target: str) -> None:
 
 def can_grow_mounted() -> bool:
     """Whether this process has CAP_SYS_RESOURCE, which online resizing requires."""
-    with open("/proc/self/status", encoding="utf-8") as file:
+    with open("/proc/self/status", encoding="utf-8", errors="replace") as file:
         line = next(line for line in file if line.startswith("CapEff:"))
     return bool(int(line.split()[1], 16) >> _CAP_SYS_RESOURCE & 1)
 

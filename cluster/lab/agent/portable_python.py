@@ -39,7 +39,7 @@ def copy_to(directory: Path) -> None:
 
 
 def _loaded_libraries() -> set[Path]:
-    mappings = Path("/proc/self/maps").read_text(encoding="utf-8").splitlines()
+    mappings = Path("/proc/self/maps").read_text("utf-8", "surrogateescape").splitlines()
     return {Path(line.split(maxsplit=5)[-1]) for line in mappings if ".so" in line}
 
 

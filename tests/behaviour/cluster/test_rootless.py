@@ -39,7 +39,7 @@ def processes_of(home: str) -> list[str]:
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if f"HOME={home}".encode() in (folder / "environ").read_bytes().split(b"\0"):
-                found.append((folder / "cmdline").read_text())
+                found.append((folder / "cmdline").read_text(errors="replace"))
     return found
 
 

@@ -64,7 +64,7 @@ def signal_ray(program: str, number: signal.Signals) -> None:
     """Signal Ray's `gcs_server` or `raylet`. Only this script's processes are visible."""
     for name in Path("/proc").glob("[0-9]*/comm"):
         with contextlib.suppress(OSError):
-            if name.read_text().strip() == program:
+            if name.read_text(errors="replace").strip() == program:
                 os.kill(int(name.parent.name), number)
 
 

@@ -112,7 +112,7 @@ class StatefulCluster:
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 if marker in (process / "environ").read_bytes().split(b"\0"):
-                    commands[int(process.name)] = (process / "cmdline").read_text()
+                    commands[int(process.name)] = (process / "cmdline").read_text(errors="replace")
         return commands
 
 

@@ -125,7 +125,7 @@ class FaultyPod:
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                is_helper = (process / "comm").read_text().strip() == NAME
+                is_helper = (process / "comm").read_text(errors="replace").strip() == NAME
                 if is_helper and bytes(self.rig.data_dir) in (process / "cmdline").read_bytes():
                     found.append(int(process.name))
         return found
