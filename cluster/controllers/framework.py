@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar
+from typing import Any, ClassVar, overload
 
 from actors import prometheus
 from actors.seams import Seams
@@ -28,7 +28,15 @@ class Result:
 
     requeue_after_s: float
 
+    @overload
     def __init__(
+        self, requeue_after_s: float | None = None, *, after_s: float | None = None
+    ) -> None: ...
+
+    @overload
+    def __init__(self, after_s: float) -> None: ...
+
+    def __init__(  # type: ignore[misc]  # One argument has two names.
         self, requeue_after_s: float | None = None, *, after_s: float | None = None
     ) -> None:
         """Set the requeue delay.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Any, overload
 
 from cluster.machinery import host_ports
 from cluster.machinery.host_ports import Port
@@ -15,13 +16,7 @@ from cluster.scheduler.model.terms import Affinity
 
 
 @dataclass(frozen=True, eq=False)
-class PodInfo:
-    """A pod with its scheduling requirements parsed.
-
-    `requests` includes the pod overhead. `scored` holds the requests used for scoring, with
-    defaults for missing CPU and memory requests, and `scored_incoming` those of a pending pod.
-    """
-
+class _Fields:
     pod: Object
     uid: str
     namespace: str
@@ -36,6 +31,62 @@ class PodInfo:
     affinity: Affinity
     claims: tuple[str, ...]
     """The keys of the PersistentVolumeClaims that the pod uses."""
+
+
+_NAMES = _Fields.__match_args__
+_NAMES_BEFORE_0_4 = tuple(name for name in _NAMES if name != "scored_incoming")
+
+
+class PodInfo(_Fields):
+    """A pod with its scheduling requirements parsed.
+
+    `requests` includes the pod overhead. `scored` holds the requests used for scoring, with
+    defaults for missing CPU and memory requests, and `scored_incoming` those of a pending pod.
+    """
+
+    @overload
+    def __init__(
+        self,
+        pod: Object,
+        uid: str,
+        namespace: str,
+        name: str,
+        labels: Mapping[str, str],
+        priority: int,
+        terminating: bool,
+        requests: Amounts,
+        scored: Amounts,
+        scored_incoming: Amounts,
+        ports: tuple[Port, ...],
+        affinity: Affinity,
+        claims: tuple[str, ...],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        pod: Object,
+        uid: str,
+        namespace: str,
+        name: str,
+        labels: Mapping[str, str],
+        priority: int,
+        terminating: bool,
+        requests: Amounts,
+        scored: Amounts,
+        ports: tuple[Port, ...],
+        affinity: Affinity,
+        claims: tuple[str, ...],
+    ) -> None: ...
+
+    def __init__(self, *values: Any, **named: Any) -> None:
+        # Release 0.4 inserted `scored_incoming`, so only the count distinguishes positional calls.
+        if len(values) + len(named) != len(_NAMES_BEFORE_0_4) or "scored_incoming" in named:
+            super().__init__(*values, **named)
+            return
+        fields = dict(zip(_NAMES_BEFORE_0_4, values, strict=False), **named)
+        fields["scored_incoming"] = fields.get("scored")
+        super().__init__(**fields)
 
     @classmethod
     def of(cls, pod: Object) -> PodInfo:

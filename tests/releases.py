@@ -1,0 +1,24 @@
+"""The commits that users may have installed. Whatever one of them offered must keep working."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+PROJECT = Path(__file__).parents[1]
+RELEASES = {
+    "0.1": "1390259",
+    "0.1-update": "580ab481",
+    "0.2": "ac3734fc",
+    "0.3": "cbf0b376",
+    "0.4": "a3b9ab64",
+}
+LATEST = list(RELEASES)[-1]
+
+
+def unpack(release: str, directory: Path) -> None:
+    """Write a release's source from Git's history to a new directory."""
+    command = ["git", "-C", str(PROJECT), "archive", RELEASES[release], ":!tests"]
+    archive = subprocess.run(command, stdout=subprocess.PIPE, check=True)
+    directory.mkdir()
+    subprocess.run(["tar", "-xC", directory], input=archive.stdout, check=True)
