@@ -142,9 +142,9 @@ Mounted = tuple[str, str, str, frozenset[str]]
 
 def _read_hierarchies(mounts: str, own: str) -> tuple[list[Mounted], dict[str, str]]:
     """Return the mounted hierarchies, and this process's cgroup for each controller."""
-    with open(mounts, encoding="utf-8") as file:
+    with open(mounts, encoding="utf-8", errors="surrogateescape") as file:
         mounted = list(_cgroup_mounts(file.read()))
-    with open(own, encoding="utf-8") as file:
+    with open(own, encoding="utf-8", errors="surrogateescape") as file:
         return mounted, dict(_own_paths(file.read()))
 
 

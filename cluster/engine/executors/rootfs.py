@@ -178,7 +178,7 @@ def _check_propagation(path: str, propagation: str) -> None:
 def _mount_of(path: str) -> tuple[str, set[str]]:
     """Return the mount point that contains a path, and its propagation tags."""
     found: tuple[str, set[str]] = "/", set()
-    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
         for line in file:
             fields = line.partition(" - ")[0].split()
             point = fields[4].encode().decode("unicode_escape").encode("latin-1").decode()

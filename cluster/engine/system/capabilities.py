@@ -47,7 +47,7 @@ def mask_of(names: Iterable[str]) -> int:
 
 def available() -> frozenset[str]:
     """Return this process's capability bounding set, which is the most a container can have."""
-    with open("/proc/self/status", encoding="utf-8") as file:
+    with open("/proc/self/status", encoding="utf-8", errors="surrogateescape") as file:
         mask = next(int(line.split()[1], 16) for line in file if line.startswith("CapBnd:"))
     return frozenset(name for number, name in enumerate(NAMES) if mask >> number & 1)
 

@@ -41,7 +41,7 @@ def _unescape(text: str) -> str:
 
 def mounts() -> Iterator[tuple[str, str]]:
     """Yield (mount point, file system type) for this mount namespace, in mount order."""
-    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
         for line in file:
             before, _, after = line.partition(" - ")
             yield _unescape(before.split()[4]), after.split()[0]
@@ -50,7 +50,7 @@ def mounts() -> Iterator[tuple[str, str]]:
 def supports_labels(path: str) -> bool:
     """Return whether the file system of a resolved path stores SELinux labels."""
     options = ""
-    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
         for fields in sorted((line.split() for line in file), key=lambda each: len(each[4])):
             if f"{path}/".startswith(_unescape(fields[4]).rstrip("/") + "/"):
                 options = fields[-1]
