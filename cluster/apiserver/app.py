@@ -292,6 +292,8 @@ class App:
         self, request: Request, target: Target, user: User, ticket: Ticket
     ) -> Response | None:
         handler, served = await self.find(target)
+        if not (served.resource.namespaced or target.name) and "//" in request.path.rstrip("/"):
+            raise status.path_not_found()  # Even an empty namespace needs a namespaced resource.
         if request.method == "HEAD" and target.subresource != "proxy":
             raise _method_not_allowed()
         if served.warning:

@@ -99,7 +99,10 @@ def decode(body: bytes, media_type: str, kind: str) -> Object:
     try:
         if media_type == PROTOBUF:
             return protobuf.decode(body)
-        return yaml_codec.decode(body) if media_type == YAML else json_codec.decode(body)
+        if media_type == YAML:
+            return yaml_codec.decode(body)
+        value = json_codec.decode_request(body)
+        return {} if value is None else json_codec.as_object(value)  # In Go, null sets no field.
     except BadRequest as error:
         text = f"the object provided is unrecognized (must be of type {kind}): {error}"
         raise status.bad_request(text) from error
@@ -214,7 +217,7 @@ def _without_managers(obj: Object) -> Any:
 def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None = None) -> Kind:
     """Check types, report and drop unknown fields, and return the kind. Raises SchemaMismatch."""
     form = form or _built_in(obj)
-    unknown = unknown_fields(obj, form)
+    unknown = unknown_fields(request, obj, form)
     findings = [*doubles, *unknown]
     if findings and form.merge_type and request.method != "PATCH" and _is_json(request):
         findings = strict.in_document_order(obj, doubles, unknown)
@@ -247,13 +250,18 @@ def _built_in(obj: Object) -> Kind:
     return form
 
 
-def unknown_fields(obj: Object, form: Kind | None = None) -> list[str]:
+def unknown_fields(request: Request, obj: Object, form: Kind | None = None) -> list[str]:
     """Return a message for each unknown field. Raises SchemaMismatch for a wrong value type."""
     form = form or _built_in(obj)
     if wrong := form.check_types(obj):
         raise SchemaMismatch(wrong[0])
-    is_declared = form.merge_type and isinstance(wrong, Findings) and wrong.is_declared
-    return [] if is_declared else form.unknown_fields(obj)
+    if form.merge_type and isinstance(wrong, Findings):
+        if wrong.float_path or wrong.byte_list_path:
+            content_type = request.headers.get("content-type", "")
+            request.warnings += leniency.of_notations(wrong, content_type)
+        if wrong.is_declared:
+            return []
+    return form.unknown_fields(obj)
 
 
 def report(request: Request, findings: list[str]) -> None:

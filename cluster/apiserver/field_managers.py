@@ -7,8 +7,9 @@ from functools import partial
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.http.messages import Request
-from cluster.machinery import apply, meta, status
+from cluster.machinery import apply, equality, meta, status
 from cluster.machinery.apply import Writer
+from cluster.storage import offload
 
 MAX_NAME_CHARS = 128
 
@@ -58,6 +59,8 @@ async def track(call: Call, new: Object, old: Object | None) -> None:
     the object is acceptable. A failing conversion webhook does not block the write either.
     """
     author = writer(call)
+    if old is not None and author.subresource != "status":
+        await offload.compute(equality.align_zeros, old, new)
     try:
         sent = call.registry.strategy.as_sent(new)
         entries = await call.served.manage_fields(partial(apply.tracked, old, sent, author))

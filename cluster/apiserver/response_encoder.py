@@ -15,7 +15,7 @@ from cluster.apiserver import encodings, table_rows
 from cluster.apiserver.negotiation import JSON, META_GROUP, PROTOBUF, ResponseFormat
 from cluster.http.messages import Response, chunk
 from cluster.http.pieces import LazyParts, Part
-from cluster.machinery import printing, resources, status
+from cluster.machinery import null_fields, omitempty, printing, resources, schema, status
 from cluster.machinery.codec import json_codec, protobuf
 from cluster.machinery.codec import partial as metadata_codec
 from cluster.machinery.resources import Resource
@@ -145,11 +145,11 @@ class ResponseEncoder:
             return Response(200, head, self.wanted.encoding, rest=rest)
         if self.wanted.shape == TABLE:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
-        if self.wanted.shape and self.wanted.encoding == JSON:
-            head = json_codec.encode(self._partial_list((), list_meta)).removesuffix(b"]}")
+        if self.wanted.shape and self.wanted.encoding == JSON and page.entries:
+            head = json_codec.encode(self._partial_list((), list_meta)).removesuffix(b"null}")
             item = b"," + self._partial_json(b"%b")
-            if items := [item % entry.metadata() for entry in page.entries]:
-                items[0] = items[0].removeprefix(b",")
+            items = [item % entry.metadata() for entry in page.entries]
+            items[0] = b"[" + items[0].removeprefix(b",")
             return Response(200, head, JSON, rest=[*items, _END])
         if self.wanted.encoding == PROTOBUF:
             messages = [entry.message or _metadata_message(entry) for entry in page.entries]
@@ -227,7 +227,7 @@ class ResponseEncoder:
             "kind": PARTIAL_LIST,
             "apiVersion": self._meta_version,
             "metadata": list_meta,
-            "items": [self._partial(entry.decode()) for entry in entries],
+            "items": [self._partial(entry.decode()) for entry in entries] or None,
         }
 
     def _encoded(self, code: int, obj: dict[str, Any]) -> Response:
@@ -285,7 +285,7 @@ class ResponseEncoder:
 
     def bookmark(self, revision: int, initial_end: bool = False) -> bytes:
         """Encode a BOOKMARK event, which contains only a revision."""
-        metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
+        metadata: dict[str, Any] = {"resourceVersion": str(revision)}
         if initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
         obj: dict[str, Any] = {
@@ -297,6 +297,9 @@ class ResponseEncoder:
             obj |= {"kind": PARTIAL, "apiVersion": self._meta_version}
         if self.wanted.shape == TABLE:
             obj = self._bookmark_table(obj)
+        elif type_name := schema.type_for(obj["apiVersion"], obj["kind"]):
+            omitempty.drop(obj, type_name)  # Upstream sends the zero value of the kind.
+            obj = null_fields.added(obj)
         return self._event("BOOKMARK", obj)
 
     def _bookmark_table(self, obj: dict[str, Any]) -> dict[str, Any]:

@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 NAMESPACE_SUBRESOURCES = ("status", "finalize")
+_EMPTY_NAMESPACE = (["namespaces", ""], ["watch", "namespaces", ""])
 VERBS = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update", "PATCH": "patch"}
 
 
@@ -43,15 +44,15 @@ def parse(method: str, path: str, flag: Callable[[str], bool]) -> Target | None:
     `flag` reads a boolean query parameter, because `watch=true` turns a list into a watch. The
     grammar is that of upstream's RequestInfoFactory, without the legacy proxy prefixes.
     """
-    parts = path.split("/")[1:]
-    if parts and parts[-1] == "":
-        parts.pop()
+    parts = path.rstrip("/").split("/")[1:]
     if len(parts) >= 3 and parts[0] == "api":
         group, version, rest = "", parts[1], parts[2:]
     elif len(parts) >= 4 and parts[0] == "apis":
         group, version, rest = parts[1], parts[2], parts[3:]
     else:
         return None
+    if rest[:-1] in _EMPTY_NAMESPACE and VERBS.get(method) == "get":
+        del rest[-3:-1]  # Generated clients pass the namespace "" to read all namespaces.
     if "" in _own(rest) or "" in (version, parts[1]):
         return None
     watch_prefix = rest[0] == "watch" and len(rest) > 1

@@ -31,7 +31,7 @@ def align(old: Object, new: Object) -> None:
     """Normalize `old` in place, so that any remaining difference from `new` is a real change.
 
     Equal quantities are rewritten in the notation of `new`. An empty list, such as a Role's
-    `rules`, is added to or removed from `new` to match `old`.
+    `rules`, is removed from `new` if `old` lacks the list.
     """
     type_name = schema.type_for(old["apiVersion"], old["kind"])
     names = (old.keys() | new.keys()) - _APART
@@ -39,6 +39,17 @@ def align(old: Object, new: Object) -> None:
         settle(old, new)
         amounts.respell(old, new, type_name)
         _align_empty_lists(old, new, type_name)
+
+
+def align_zeros(old: Object, new: Object) -> None:
+    """Add to each object the optional zeros of the other, such as `divisor: "0"`, in place."""
+    type_name = schema.type_for(old["apiVersion"], old["kind"])
+    if type_name is None:
+        return
+    for before, after, zero in omitempty.unfilled_fields(old, new, type_name):
+        if zero | before == zero | after:
+            before.update(zero)
+            after.update(zero)
 
 
 def _is_aligned(old: Object, new: Object, type_name: str, names: Iterable[str]) -> bool:
@@ -68,9 +79,7 @@ def _align_empty_lists(old: Object, new: Object, type_name: str) -> None:
     if definition is None:
         return
     for name in definition.nullable:
-        if old.get(name) == [] and name not in new:
-            new[name] = []
-        elif name not in old and new.get(name) == []:
+        if name not in old and new.get(name) == []:
             del new[name]
     for name, after in new.items():
         if isinstance(after, dict) and name != "metadata":
@@ -83,6 +92,8 @@ def normal_template(template: Object) -> Object:
     """Return a normalized copy of a pod template. Equivalent templates give equal copies."""
     normal: Object = copied(template)
     omitempty.drop(normal, _TEMPLATE)
+    for struct, _, zero in omitempty.unfilled_fields(normal, {}, _TEMPLATE):
+        struct.update(zero | struct)
     pods.apply_template(normal)
     amounts.rewrite(normal, _TEMPLATE, quantity.parse)
     return normal

@@ -15,6 +15,8 @@ from cluster.machinery import schema
 from cluster.machinery.meta import Object
 
 _MISSING = object()
+_ALWAYS_SET = ("k8s.io.api.core.v1.GRPCAction", "k8s.io.api.discovery.v1.Endpoint")
+"""Their nullable fields have a default or are required, so containers and endpoints are skipped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +116,9 @@ def of_type(type_name: str) -> NullFields:
 
 @cache
 def _reaches_null(type_name: str) -> bool:
-    return any(definition.nullable for definition in schema.reachable(type_name))
+    return any(
+        each.nullable and each.name not in _ALWAYS_SET for each in schema.reachable(type_name)
+    )
 
 
 def of_kind(api_version: str, kind: str) -> NullFields:
@@ -135,3 +139,16 @@ def added(obj: Object, *, is_stored: bool = True) -> Object:
 def remove(obj: Object) -> None:
     """Remove the nulls that `added` adds to an object of any kind, in place."""
     _of_object(obj).remove(obj)
+
+
+def with_empty_lists(obj: Object) -> Object:
+    """Return an object with `[]` for each nullable list that is unset, except inside lists."""
+    return _with_empty_lists(obj, _of_object(obj))
+
+
+def _with_empty_lists(obj: Object, fields: NullFields) -> Object:
+    result: Object = {name: [] for name in fields.collections} | obj
+    for name, inner in fields.below.items():
+        if isinstance(obj.get(name), dict) and name not in fields.maps:
+            result[name] = _with_empty_lists(obj[name], inner)
+    return result

@@ -8,9 +8,10 @@ UTC. The fields that Go serializes as null stay absent until `null_fields` adds 
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from functools import cache
+from itertools import zip_longest
 from typing import Any
 
 from cluster.machinery import meta, schema
@@ -23,7 +24,8 @@ _NOT_FILLED = {
     "k8s.io.api.core.v1.ResourceFieldSelector": "divisor",
 }
 """Stored pod templates lack these fields. During a rolling upgrade, the controllers of an earlier
-release would take an added zero for a new template, and replace all pods."""
+release would take an added zero for a new template, and replace all pods. Go clients add the zeros
+to every object that they write back, so `equality` treats a zero like a missing field."""
 _INVALID_IF_EMPTY = {
     "k8s.io.api.autoscaling.v2.HPAScalingRules": ("policies",),
     "k8s.io.api.core.v1.EphemeralContainer": ("ports", "resizePolicy", "restartPolicyRules"),
@@ -127,6 +129,36 @@ def drop(
             for item in value if container == "[]" else value.values():
                 if item is not None:
                     drop(item, inner)
+
+
+def unfilled_fields(
+    obj: meta.Object, other: meta.Object, type_name: str
+) -> Iterator[tuple[meta.Object, meta.Object, meta.Object]]:
+    """Find the fields that Go always serializes but `drop` does not add, where two objects differ.
+
+    Yields the struct of `obj`, its counterpart in `other` or `{}`, and the field with its zero.
+    """
+    if name := _NOT_FILLED.get(type_name):
+        yield obj, other, {name: zeros(type_name)[name]}
+    for name, container, inner in _paths_to_unfilled(type_name):
+        value = obj.get(name)
+        if not value or value == other.get(name):
+            continue
+        if not container:
+            yield from unfilled_fields(value, other.get(name) or {}, inner)
+            continue
+        for item, counterpart in zip_longest(value, other.get(name) or ()):
+            if item and item != counterpart:
+                yield from unfilled_fields(item, counterpart or {}, inner)
+
+
+@cache
+def _paths_to_unfilled(type_name: str) -> list[tuple[str, str, str]]:
+    return [
+        (name, container, inner)
+        for name, (container, inner) in _struct(type_name).below.items()
+        if any(each.name in _NOT_FILLED for each in schema.reachable(inner))
+    ]
 
 
 def _in_utc(text: str, length: int) -> str:

@@ -1,7 +1,8 @@
 """Checks JSON types against the schema, with the messages of Go's decoder.
 
 One checker is compiled per type. It takes a value, the name of the enclosing Go struct and the
-field path, and appends messages. As in Go, null is valid everywhere.
+field path, and appends messages. As in Go, null is valid everywhere. If the value is in another
+notation than the stored one, such as `60.0` for an integer, the checker returns its replacement.
 """
 
 from __future__ import annotations
@@ -20,9 +21,13 @@ class Findings(list[str]):
 
     is_declared = True
     """If set, the object has no unknown fields, so that it needs no second traversal."""
+    float_path = ""
+    """The path of an integer field whose value had a decimal point or an exponent, if any."""
+    byte_list_path = ""
+    """The path of a byte field whose value was a list of numbers, if any."""
 
 
-Checker = Callable[[Any, str, str, Findings], None]
+Checker = Callable[[Any, str, str, Findings], int | str | None]
 
 _RANGES = {"integer:int32": ("int32", 2**31), "integer:int64": ("int64", 2**63)}
 _PLAIN = {"string": str, "boolean": bool}
@@ -36,6 +41,8 @@ def check_types(obj: Mapping[str, Any], type_name: str) -> Findings:
 
     An example is `json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas
     of type int32`. The server prefixes the kind and responds with 400.
+
+    Whole floats become integers and lists of bytes become base64, in place.
     """
     found = Findings()
     _checker(type_name)(obj, "", "", found)
@@ -71,9 +78,9 @@ def _wrong(value: Any, type_: str, struct: str, path: str, number: str = "") -> 
 @cache
 def _checker(type_: str) -> Checker:
     if type_.startswith("[]"):
-        return _holder_checker(type_, list, iter)
+        return _holder_checker(type_, list, enumerate)
     if type_.startswith("{}"):
-        return _holder_checker(type_, dict, dict.values)
+        return _holder_checker(type_, dict, dict.items)
     if type_ in _RANGES:
         return _integer_checker(type_)
     if type_ in _SPECIAL:
@@ -87,11 +94,16 @@ def _checker(type_: str) -> Checker:
 def _holder_checker(type_: str, holder: type, items: Callable[[Any], Iterable[Any]]) -> Checker:
     """Return the checker of a list or a map and its elements."""
     element = _checker(type_[2:])
+    plain = _PLAIN.get(type_[2:])
 
     def check(value: Any, struct: str, path: str, found: Findings) -> None:
         if isinstance(value, holder):
-            for item in items(value):
-                element(item, struct, path, found)
+            container: Any = value
+            for key, item in items(value):
+                if type(item) is plain:
+                    continue
+                if (replacement := element(item, struct, path, found)) is not None:
+                    container[key] = replacement
         elif value is not None:
             found.append(_wrong(value, type_, struct, path))
 
@@ -101,13 +113,15 @@ def _holder_checker(type_: str, holder: type, items: Callable[[Any], Iterable[An
 def _integer_checker(type_: str) -> Checker:
     bound = _RANGES[type_][1]
 
-    def check(value: Any, struct: str, path: str, found: Findings) -> None:
+    def check(value: Any, struct: str, path: str, found: Findings) -> int | None:
         if (type(value) is int and -bound <= value < bound) or value is None:
-            return
+            return None
         if type(value) is float and value.is_integer() and -bound <= value < bound:
-            return
+            found.float_path = path
+            return int(value)
         number = str(value) if _kind(value) == "number" else ""
         found.append(_wrong(value, type_, struct, path, number))
+        return None
 
     return check
 
@@ -142,12 +156,26 @@ def _struct_checker(type_: str) -> Checker:
             elif item is not None:
                 plain, checker = fields[name]
                 if type(item) is not plain:
-                    checker(item, own, prefix + name, found)
+                    replacement = checker(item, own, prefix + name, found)
+                    if replacement is not None:
+                        value[name] = replacement
 
     return check
 
 
-def _bytes(value: Any, struct: str, path: str, found: Findings) -> None:
+def _bytes(value: Any, struct: str, path: str, found: Findings) -> str | None:
+    if isinstance(value, list) and all(map(_is_byte, value)):
+        found.byte_list_path = path
+        return base64_codec.encode(bytes(item or 0 for item in value))
+    _base64(value, struct, path, found)
+    return None
+
+
+def _is_byte(value: Any) -> bool:
+    return value is None or (type(value) is int and 0 <= value < 256)
+
+
+def _base64(value: Any, struct: str, path: str, found: Findings) -> None:
     if value is None:  # A null map value means no bytes.
         return
     if not isinstance(value, str):
@@ -192,9 +220,12 @@ def _is_time(text: str) -> bool:
     return True
 
 
-def _int_or_string(value: Any, struct: str, path: str, found: Findings) -> None:
+def _int_or_string(value: Any, struct: str, path: str, found: Findings) -> int | str | None:
+    if type(value) is float:
+        return _checker("integer:int32")(value, struct, path, found)
     if isinstance(value, bool) or not isinstance(value, (int, str)):
         found.append(_wrong(value, schema.INT_OR_STRING, struct, path))
+    return None
 
 
 def _object(value: Any, struct: str, path: str, found: Findings) -> None:

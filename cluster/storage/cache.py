@@ -11,16 +11,17 @@ import heapq
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import attrgetter
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 from sortedcontainers import SortedDict
 
+from actors import collector
 from cluster.machinery import keys, null_fields, resources, status
 from cluster.machinery.resources import Resource
 from cluster.storage import encoding, offload, views
 from cluster.storage.encoding import Object
-from cluster.storage.entry import Change, Entry, Fields, FieldsOf, of_decoded, read
+from cluster.storage.entry import OUTLINE_BYTES, Change, Entry, Fields, FieldsOf, of_decoded, read
 from cluster.storage.feed import Follower
 from cluster.storage.selection import Selection
 from cluster.storage.selector_index import LAST, SelectorIndexes
@@ -36,7 +37,16 @@ WINDOW_BYTES = 48 << 20
 EXPIRED_CHANGES, EXPIRED_BYTES = 100, 1 << 20
 """This much history stays at any age, as upstream, for clients that watch without bookmarks."""
 SHARED_BATCHES = 32
+EXPECTED_WRITES = 128
 SHARED_LABEL_SETS, SHARED_LABELS_MAX = 256, 32
+
+
+class ExpectedWrite(NamedTuple):
+    """An object that this server is writing, and its encodings without and with the nulls."""
+
+    obj: Object
+    data: bytes
+    served: bytes
 
 
 class ResourceCache:
@@ -68,6 +78,7 @@ class ResourceCache:
         self._entries: Any = SortedDict()
         self._indexes = SelectorIndexes(self._entries)
         self._prepared: dict[tuple[str, int], Entry] = {}
+        self._expected: dict[str, ExpectedWrite] = {}
         self._window: deque[Change] = deque()
         self._window_size = window
         self._window_bytes = self._entries_bytes = 0
@@ -123,11 +134,27 @@ class ResourceCache:
         for listener in self._listeners:
             listener()
 
+    def expect(self, key: str, write: ExpectedWrite) -> None:
+        """Keep an object until the feed delivers the same bytes, which then need no decoding.
+
+        The object must not be modified afterwards.
+        """
+        if len(write.data) > OUTLINE_BYTES:
+            return
+        if len(self._expected) >= EXPECTED_WRITES:  # Failed writes never arrive.
+            del self._expected[next(iter(self._expected))]
+        self._expected[key] = write
+
     def put(self, key: str, stored: bytes, revision: int, decoded: Object | None = None) -> None:
         """Add or update an object. The caller must call `notify` after a revision's last change."""
-        if decoded is None and self.mirrors and not offload.is_large(stored):
-            decoded = encoding.decode(stored)
-        if self.form is AS_SERVED:
+        expected = self._expected.pop(key, None)
+        if expected is not None and expected.data == stored:
+            decoded = expected.obj
+            entry = of_decoded(key, expected.served, revision, decoded, self._fields_of)
+            entry.labels = self._shared(dict(entry.labels))
+        elif self.form is AS_SERVED:
+            if decoded is None and self.mirrors and not offload.is_large(stored):
+                decoded = encoding.decode(stored)
             entry = self.shown(key, stored, revision, decoded)
         else:
             entry = self.entry(key, stored, revision)
@@ -209,7 +236,9 @@ class ResourceCache:
     def shown(self, key: str, data: bytes, revision: int, decoded: Object | None = None) -> Entry:
         """Build an entry from bytes that are already in this cache's version, and add the nulls."""
         if self.nulls is not null_fields.NONE:
-            decoded = decoded or encoding.decode(data)
+            if decoded is None:
+                with collector.paused():
+                    decoded = encoding.decode(data)
             data = encoding.with_nulls(data, decoded, self.nulls)
         if decoded is None:
             entry = read(key, data, revision, self._fields_of)

@@ -28,7 +28,7 @@ from cluster.machinery.strategy import (
 from cluster.storage import claims as claiming
 from cluster.storage import deletion, encoding, offload
 from cluster.storage.binding_conflicts import BindingConflicts, Writer
-from cluster.storage.cache import ResourceCache
+from cluster.storage.cache import ExpectedWrite, ResourceCache
 from cluster.storage.claims import Allocator
 from cluster.storage.encoding import Object
 from cluster.storage.encryption import Stale
@@ -126,16 +126,17 @@ def _encoded_update(new: Object, old: Object, previous_bytes: int) -> tuple[Obje
     return new, encoding.encode_bounded(new, previous_bytes)
 
 
-def _differs_in_empty_lists(one: bytes, other: bytes) -> bool:
-    """Return whether two stored objects differ only in empty lists that are served as null."""
-    if one.count(b"[]") == other.count(b"[]"):
+def _is_same(one: bytes, other: bytes) -> bool:
+    """Return whether two stored objects look the same to clients.
+
+    A conversion may have reordered the keys, and some empty lists are served as null.
+    """
+    if one == other:
+        return True
+    has_same_unset = all(one.count(text) == other.count(text) for text in (b"[]", b"null"))
+    if has_same_unset and len(one) != len(other):
         return False
     return json_codec.same(*(null_fields.added(encoding.decode(data)) for data in (one, other)))
-
-
-def _is_same(one: bytes, other: bytes) -> bool:
-    """Compare two stored objects, whose keys a webhook may have put in any order."""
-    return len(one) == len(other) and json_codec.same(encoding.decode(one), encoding.decode(other))
 
 
 @dataclass(frozen=True)
@@ -264,6 +265,8 @@ class Registry:
         obj = current.decode()
         if not current.is_cached:  # Empty lists become unset, as they are in the cache.
             obj = self.cache.nulls.added(obj)
+        elif b"null" not in current.stored:
+            return obj
         self.cache.nulls.remove(obj)
         return obj
 
@@ -338,6 +341,9 @@ class Registry:
             self._refuse_invalid(name, self._env.allocator.out_of_range(wanted))
         compares, ops = self._claim_operations(key, {}, wanted)
         data = await offload.compute(encoding.encode_bounded, obj)
+        served = await self._served(data, obj)
+        if not dry_run:
+            self.cache.expect(key.decode(), ExpectedWrite(obj, data, served))
         reads: list[Op] = [Range(key), *map(Range, map(str.encode, wanted))]
         put = await self._put(key, await self.form.dump(data))
         compares = [Compare(key, "create", "=", 0), *checks, *compares]
@@ -345,7 +351,7 @@ class Registry:
             compares, ops = [*compares, *charge.compares], [put, *ops, *charge.ops]
             revision, succeeded, responses = await self._commit(compares, ops, reads, dry_run)
         if succeeded:
-            data = await self._read_back(await self._served(data, obj), put.value)
+            data = await self._read_back(served, put.value)
             return self._written(data, revision, dry_run, created=True)
         existing, *claimed = responses
         assert isinstance(existing, RangeResult)
@@ -546,6 +552,8 @@ class Registry:
 
     def _prepare_update(self, new: Object, old: Object, subresource: str, now_s: float) -> None:
         equality.align(old, new)
+        if subresource != "status":
+            equality.align_zeros(old, new)
         self._check_identity(new, old)
         keep_system_metadata(new, old)
         gated_fields.drop(new, old, self._gated)
@@ -590,8 +598,7 @@ class Registry:
                 return found
             current = found
         stored = await self.form.dump(data)
-        is_equivalent = _is_same if self.form.is_lossy else _differs_in_empty_lists
-        if not current.is_cached and await offload.compute(is_equivalent, stored, current.stored):
+        if not current.is_cached and await offload.compute(_is_same, stored, current.stored):
             stored = bytes(current.stored)
         stale = isinstance(current.stored, Stale)  # Rewrite it with the current encryption key.
         if stored == current.stored and not (finished or stale or current.is_cached):
@@ -602,6 +609,8 @@ class Registry:
         write: Op = Delete(key) if finished else await self._put(key, stored)
         added = {k: v for k, v in wanted.items() if k not in held}
         kept = None if finished else new
+        if not (finished or dry_run):
+            self.cache.expect(key.decode(), ExpectedWrite(obj, data, served))
         async with self._env.quotas.charge(self.resource, kept, old, self.cache) as charge:
             revision, succeeded, responses = await self._commit(
                 [
@@ -670,10 +679,9 @@ class Registry:
     ) -> Written | Stored:
         name = obj["metadata"]["name"]
         key = self.key(obj["metadata"].get("namespace", ""), name).encode()
-        data = encoding.encode(obj)
         ops: list[Op] = [Delete(key)]
         if not remove:
-            ops = [await self._put(key, await self.form.dump(data))]
+            ops = [await self._put(key, await self.form.dump(encoding.encode(obj)))]
         else:
             ops += self._claim_operations(key, self.strategy.claims(obj), {})[1]
         kept = None if remove else obj
@@ -685,6 +693,6 @@ class Registry:
             )
         if not succeeded:
             return self._found(responses[0], name)
-        served = await self._served(data, obj)
-        written = self._written(served, current.revision if dry_run else revision, dry_run)
-        return Written(written.data, removed=remove)
+        served = encoding.encode(self.cache.nulls.added(obj))
+        revision = current.revision if dry_run else revision
+        return Written(encoding.splice(served, revision), removed=remove)

@@ -74,6 +74,7 @@ class VersionFeed:
 
     def put(self, key: str, stored: bytes, revision: int, decoded: Object | None = None) -> None:
         if decoded and not self._behind and (obj := self._form.load_decoded(decoded)):
+            obj = self._cache.nulls.added(obj)  # Otherwise the cache would encode it again.
             self._cache.put(key, encoding.encode(obj), revision, obj)
             return
         data = None if self._behind else self._form.load_now(stored)

@@ -27,9 +27,7 @@ def document(version: str, groups: Sequence[Document]) -> Document:
 
 def group(name: str, versions: Sequence[Document]) -> Document:
     """Build an API group's discovery entry. `versions` must list the preferred version first."""
-    metadata: Document = {"creationTimestamp": None}
-    if name:
-        metadata["name"] = name
+    metadata: Document = {"name": name} if name else {}
     return {"metadata": metadata, "versions": list(versions)}
 
 

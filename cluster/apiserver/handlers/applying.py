@@ -17,7 +17,7 @@ from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
 from cluster.machinery.status import ApiError
-from cluster.machinery.structural import Structural, values
+from cluster.machinery.structural import Structural, integers, values
 from cluster.storage import encoding, offload
 from cluster.storage.entry import Entry
 from cluster.storage.registry import Written
@@ -217,6 +217,7 @@ def read(call: Call) -> Object:
         raise status.bad_request("metadata.managedFields must be nil")
     require_declared(call, config, call.served.form, call.served.versions)
     if isinstance(call.served.form, CustomKind):
+        integers.convert(config, call.served.form.structural)
         _check_discarded(call, config, call.served.form.structural)
     call.place(config)
     if "name" in metadata:
@@ -227,7 +228,7 @@ def read(call: Call) -> Object:
 def require_declared(call: Call, config: Object, form: Kind | None, versions: Versions) -> None:
     """Raise 400 for values of the wrong type and for unknown fields, in every validation mode."""
     try:
-        unknown = bodies.unknown_fields(config, form)
+        unknown = bodies.unknown_fields(call.request, config, form)
         if unknown:
             kind = versions.type_of(config["apiVersion"], config["kind"])
             assert kind is not None

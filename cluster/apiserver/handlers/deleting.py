@@ -13,6 +13,7 @@ from cluster.apiserver.negotiation import body_type
 from cluster.http.messages import Request, Response
 from cluster.machinery import schema, status, strict
 from cluster.machinery.status import ApiError, Cause
+from cluster.machinery.warnings import leniency
 from cluster.storage import offload
 from cluster.storage.entry import Entry
 from cluster.storage.listing import Page
@@ -123,13 +124,14 @@ def _refuse(cause: Cause) -> None:
 def _from_body(request: Request) -> dict[str, Any]:
     media_type = body_type(request.headers.get("content-type", ""))
     given = bodies.decode(request.body, media_type, "DeleteOptions")
-    if given.get("kind", "DeleteOptions") != "DeleteOptions":
+    if given.get("kind") not in (None, "", "DeleteOptions"):
         raise status.bad_request("the body of a DELETE must be of kind DeleteOptions")
     type_name = schema.type_for("v1", "DeleteOptions")
     assert type_name is not None
     wrong = strict.check_types(given, type_name)
     if wrong:
         raise status.bad_request(f"DeleteOptions: {wrong[0]}")
+    request.warnings += leniency.of_notations(wrong, media_type)
     dry = request.query.get("dryRun")
     return given | {"dryRun": dry} if dry else given
 

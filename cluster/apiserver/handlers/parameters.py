@@ -8,10 +8,12 @@ from cluster.apiserver.context import Call
 from cluster.machinery import keys, selectors, status
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.strategy import ALWAYS_SELECTABLE
+from cluster.machinery.warnings import leniency
 from cluster.storage.listing import EXACT, NOT_OLDER, ListOptions, decode_continuation
 from cluster.storage.selection import Selection
 
 _NUMBER = re.compile(r"[+-]?[0-9]{1,100}")
+_SECONDS = re.compile(r"\+?[0-9]{1,19}(\.[0-9]*)?")
 _VERSION = re.compile(r"[0-9]{1,19}")
 INITIAL_EVENTS = "sendInitialEvents"
 
@@ -43,6 +45,7 @@ def list_options(call: Call) -> ListOptions:
     version = request.parameter("resourceVersion")
     match = request.parameter("resourceVersionMatch")
     token = request.parameter("continue")
+    warn_about_numbers(call)
     if match:
         _check_match(match, version, token)
     if token and version not in ("", "0"):
@@ -85,15 +88,22 @@ def check_version(text: str) -> None:
         raise status.bad_request(f"resourceVersion: {message}")
 
 
+def warn_about_numbers(call: Call) -> None:
+    """Warn about the malformed numbers of a list or a watch that raykube ignores."""
+    for name in ("limit", "timeoutSeconds"):
+        if name in call.request.query and not _NUMBER.fullmatch(call.request.parameter(name)):
+            call.request.warnings.append(leniency.warning(name, "a value that is not an integer"))
+
+
+def timeout_s(call: Call) -> float:
+    """Return a watch's timeoutSeconds, or 0 for the default."""
+    text = call.request.parameter("timeoutSeconds")
+    return float(text) if _SECONDS.fullmatch(text) else 0
+
+
 def limit(call: Call) -> int:
     """Return the page size, or 0 for no limit."""
-    return number(call, "limit")
-
-
-def number(call: Call, name: str) -> int:
-    """Parse a count or duration parameter. Raises a 400 unless it is a number."""
-    text = call.request.parameter(name) or "0"
-    return max(integer(text), 0)
+    return max(integer(call.request.parameter("limit") or "0"), 0)
 
 
 def integer(text: str) -> int:

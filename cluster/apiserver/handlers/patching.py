@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections.abc import Callable
@@ -18,6 +19,7 @@ from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest, PatchError
 from cluster.machinery.kinds import Kind
 from cluster.machinery.patch import copied, json_patch, merge_patch, strategic
+from cluster.machinery.warnings import leniency
 from cluster.storage import offload
 
 JSON_PATCH = "application/json-patch+json"
@@ -105,9 +107,9 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
         if any(isinstance(each, dict) and each.get("op") == "copy" for each in document):
             offload.mark_large()  # A few copies can make a small object large.
         findings = _operation_findings(request, document)
-        return Patch(
-            lambda old: _object(json_patch.apply(null_fields.added(old), document)), None, findings
-        )
+        return Patch(lambda old: _object(_json_patched(request, old, document)), None, findings)
+    if document is None and type_ == STRATEGIC_PATCH:
+        document = {}
     if not isinstance(document, dict):
         raise status.bad_request("a merge patch must be an object")
     parts = None if any(name.startswith("$") for name in document) else frozenset(document)
@@ -124,9 +126,26 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
     return Patch(lambda old: strategic.apply(old, document, type_name), parts, doubles)
 
 
+def _json_patched(request: Request, old: Object, operations: list[Any]) -> Any:
+    """Apply a JSON patch to an object as the client has read it."""
+    with contextlib.suppress(PatchError):  # Few patches depend on the nulls.
+        return json_patch.apply(old, operations)
+    try:
+        return json_patch.apply(null_fields.added(old), operations)
+    except PatchError as error:
+        # Before release 0.5, an empty list did not become null, so patches could append to it.
+        try:
+            patched = json_patch.apply(null_fields.with_empty_lists(old), operations)
+        except PatchError:
+            raise error from None
+    text = "an operation that takes null for an empty list; add the whole list"
+    request.warnings.append(leniency.warning("patch", text))
+    return patched
+
+
 def _document(request: Request) -> Any:
     try:
-        return json_codec.decode_any(request.body)
+        return json_codec.decode_request(request.body)
     except BadRequest:
         return _from_yaml(request.body)
 

@@ -67,6 +67,7 @@ async def _plan(call: Call) -> Session:
         raise status.not_acceptable([f"{name};stream=watch" for name in (JSON, PROTOBUF)])
     version = request.parameter("resourceVersion")
     parameters.check_version(version)
+    parameters.warn_about_numbers(call)
     initial = _initial_events(call)
     selection = await offload.compute(parameters.selection, call)
     costly = selection if selection.is_costly or call.registry.form.uses_webhook else None
@@ -277,7 +278,7 @@ class Session:
         await context.seams.clock.sleep(context.seams.randomness.uniform(0, DRAINED_WITHIN_S))
 
     def _timeout_s(self) -> float:
-        asked_s = parameters.number(self.call, "timeoutSeconds")
+        asked_s = parameters.timeout_s(self.call)
         return asked_s or self.call.context.seams.randomness.uniform(*TIMEOUT_S)
 
     def _next_mark_s(self, left_s: float) -> float:

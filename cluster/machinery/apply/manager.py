@@ -249,21 +249,9 @@ def _entries_before(live: Object | None, writer: Writer, kind: MapType) -> list[
     entries: list[Entry] = live["metadata"].get("managedFields") or []
     if entries:
         return entries
-    fields, _ = compare({}, _without_empty_lists(_ownable(live, writer), kind), kind)
+    fields, _ = compare({}, _ownable(live, writer), kind)
     version, time = writer.api_version, writer.time
     return [managers.entry(BEFORE_FIRST_APPLY, UPDATE, version, time, fields, writer.subresource)]
-
-
-def _without_empty_lists(obj: Object, kind: MapType) -> Object:
-    """Return a stored struct without the empty lists that upstream would read as null."""
-    found = {}
-    for name, value in obj.items():
-        below = kind.fields.get(name)
-        if isinstance(value, dict) and isinstance(below, MapType):
-            found[name] = _without_empty_lists(value, below)
-        elif value != [] or name not in kind.zeros:
-            found[name] = value
-    return found
 
 
 def _bare(obj: Object) -> Object:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import json.scanner
+import re
 from contextvars import ContextVar
 from functools import cache
 from typing import Any
@@ -16,6 +17,12 @@ from cluster.machinery.errors import BadRequest
 _ESCAPES = ((b"&", b"\\u0026"), (b"<", b"\\u003c"), (b">", b"\\u003e"))
 
 _SAMPLE_BYTES = 1024
+_SURROGATE_ESCAPE = re.compile(
+    r"(?P<valid>\\\\|\\u[dD][89abAB]\w\w\\u[dD][c-fC-F]\w\w)|\\u[dD][89a-fA-F][0-9a-fA-F]{2}"
+)
+"""Escaped backslashes and surrogate pairs match too, so that no match starts inside them."""
+_REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
+_INVALID_BYTES = dict.fromkeys(range(0xDC80, 0xDD00), _REPLACEMENT)
 
 YIELD_GIL: ContextVar[bool] = ContextVar("yield_gil", default=False)
 """Set in worker threads: `loads` must not hold the GIL for long there."""
@@ -92,7 +99,7 @@ def decode(body: bytes) -> dict[str, Any]:
 
     As in Go, the last of duplicate keys wins.
     """
-    return _as_object(decode_any(body))
+    return as_object(decode_any(body))
 
 
 def decode_response(body: bytes) -> dict[str, Any]:
@@ -101,7 +108,7 @@ def decode_response(body: bytes) -> dict[str, Any]:
     There is no depth check, because a list or a watch event wraps objects that may already have the
     maximum depth.
     """
-    return _as_object(_parse(body))
+    return as_object(_parse(body))
 
 
 def decode_any(body: bytes) -> Any:
@@ -112,6 +119,20 @@ def decode_any(body: bytes) -> Any:
     return value
 
 
+def decode_request(body: bytes) -> Any:
+    """Decode like `decode_any`, but replace invalid UTF-8 and lone surrogates, as Go does."""
+    try:
+        return decode_any(body)
+    except BadRequest:
+        text = body.decode(errors="surrogateescape").translate(_INVALID_BYTES)
+        repaired = _SURROGATE_ESCAPE.sub(
+            lambda match: match["valid"] or _REPLACEMENT, text
+        ).encode()
+        if repaired == body:
+            raise
+    return decode_any(repaired)
+
+
 def _parse(body: bytes) -> Any:
     try:
         return loads(body)
@@ -119,7 +140,8 @@ def _parse(body: bytes) -> Any:
         raise BadRequest(f"invalid JSON: {error}") from error
 
 
-def _as_object(value: Any) -> dict[str, Any]:
+def as_object(value: Any) -> dict[str, Any]:
+    """Return a decoded value. Raises BadRequest unless it is an object."""
     if not isinstance(value, dict):
         raise BadRequest("the body must be a JSON object")
     return value

@@ -7,7 +7,7 @@ import contextlib
 from cluster.machinery import nulls, omitempty, schema, strict
 from cluster.machinery.errors import TooLarge
 from cluster.machinery.meta import Object
-from cluster.machinery.structural import Structural, defaulting, pruning
+from cluster.machinery.structural import Structural, defaulting, integers, pruning
 from cluster.machinery.structural.schema import default_sites
 
 CHEAP_GROWTH = 200_000
@@ -61,6 +61,7 @@ class CustomKind:
         defaulting.apply(obj, self.structural)
         if self.structural.has_embedded and self.structural.has_defaults:
             pruning.prune(obj, self.structural)  # Defaults of metadata may have unknown fields.
+        integers.convert(obj, self.structural)
         if nulls.contains_null(obj):
             defaulting.drop_nulls(obj, self.structural, typed=not applied)
 

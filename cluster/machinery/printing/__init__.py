@@ -62,7 +62,7 @@ def table(
 def _row(
     found: Printer, obj: meta.Object, now_s: float, include_object: str, api_version: str
 ) -> dict[str, Any]:
-    row: dict[str, Any] = {"cells": found.row(obj, now_s)}
+    row: dict[str, Any] = {"cells": found.row(obj, now_s), "object": None}
     if include_object == "Object":
         row["object"] = obj
     elif include_object == "Metadata":

@@ -11,6 +11,7 @@ from functools import partial
 
 from cluster.machinery.scale import at
 from cluster.machinery.structural import tolerated
+from cluster.machinery.typecheck import Findings
 from cluster.machinery.warnings.found import Object
 
 _Findings = Iterator[tuple[str, str]]
@@ -24,7 +25,23 @@ _EMPTY = "an empty value here; omit the field"
 def of(obj: Object) -> list[str]:
     """Return the warnings for a built-in object whose field types have been checked."""
     rule = _RULES.get(obj["kind"])
-    return [f"{path}: Kubernetes rejects {value}" for path, value in rule(obj)] if rule else []
+    return [warning(path, value) for path, value in rule(obj)] if rule else []
+
+
+def warning(path: str, value: str) -> str:
+    """Return the warning for a field or parameter, given the description of its value."""
+    return f"{path}: Kubernetes rejects {value}"
+
+
+def of_notations(findings: Findings, content_type: str) -> list[str]:
+    """Return the warnings for the values that a type check has converted."""
+    warnings = []
+    # Upstream re-encodes YAML and strategic patches before it decodes them, which drops ".0".
+    if findings.float_path and "yaml" not in content_type and "strategic" not in content_type:
+        warnings.append(warning(findings.float_path, "a float here; send an integer"))
+    if findings.byte_list_path and "apply-patch" in content_type:
+        warnings.append(warning(findings.byte_list_path, "a list in an apply; send base64"))
+    return warnings
 
 
 def _timestamps(paths: tuple[str, ...], obj: Object) -> _Findings:

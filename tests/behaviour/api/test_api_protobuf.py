@@ -15,7 +15,7 @@ from object_samples import SAMPLES, path_of
 from patience import eventually, seconds
 
 from cluster.apiserver.negotiation import PROTOBUF
-from cluster.machinery import resources, schema
+from cluster.machinery import null_fields, resources, schema
 from cluster.machinery.codec import protobuf, wire
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -120,7 +120,8 @@ def test_every_stored_kind_is_created_and_read_in_protobuf(api: Any, key: str) -
 
     def same() -> bool:
         in_json = untyped_claims(api.json("GET", path)[1])
-        return bool(without_blanks(decoded(api, "GET", path)[1]) == without_blanks(in_json))
+        in_protobuf = null_fields.added(decoded(api, "GET", path)[1])  # Protobuf has no nulls.
+        return bool(without_blanks(in_protobuf) == without_blanks(in_json))
 
     def same_lists() -> bool:
         listed, in_json = decoded(api, "GET", collection)[1], api.json("GET", collection)[1]

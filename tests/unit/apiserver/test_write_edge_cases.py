@@ -759,3 +759,78 @@ def test_a_job_update_needs_the_prefixed_labels_only_if_the_job_had_them(api: Ru
     assert job.patch("merge", {"spec": removal | {"manualSelector": True}}).code == 200
     assert job.patch("merge", {"spec": {"manualSelector": None}}).code == 422
     assert [cause["field"] for cause in job.body["details"]["causes"]] == ["spec.selector"]
+
+
+# -- habits of clients ---------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+def test_a_strategic_patch_of_the_scale_may_be_the_whole_parent(api: RunningApi, kind: str) -> None:
+    parent = Subject(api, kind).create(spec=WORKLOAD)
+    parent.patch("strategic", parent.manifest(spec=WORKLOAD | {"replicas": 3}), "/scale")
+    assert parent.body["kind"] == "Scale"
+    assert parent.get().body["spec"]["replicas"] == 3
+
+
+@pytest.mark.parametrize("kind", ["Pod", "Job", "Deployment"])
+def test_the_zeros_that_a_go_client_writes_back_change_nothing(api: RunningApi, kind: str) -> None:
+    reference: Object = {"resource": "limits.cpu"}
+    iscsi: Object = {"targetPortal": "a", "iqn": "iqn.2001-04.test.ex:a"}
+    container = CONTAINERS[0] | {
+        "env": [{"name": "A", "valueFrom": {"resourceFieldRef": reference}}]
+    }
+    pod = {"containers": [container], "volumes": [{"name": "a", "iscsi": iscsi}]}
+    spec = {
+        "Pod": pod,
+        "Job": {"template": {"spec": pod | {"restartPolicy": "Never"}}},
+        "Deployment": WORKLOAD | {"template": TEMPLATE | {"spec": pod}},
+    }[kind]
+    subject = Subject(api, kind).create(spec=spec)
+    reference["divisor"], iscsi["lun"] = "0", 0
+    metadata = subject.patch("strategic", {"spec": spec}).body["metadata"]
+    assert metadata["generation"] == 1
+    assert not subject.owned("patcher")
+    assert '"divisor": "0"' in json.dumps(subject.body)  # Otherwise GitOps tools report drift.
+    reference["divisor"] = None
+    assert subject.patch("strategic", {"spec": spec}).body["metadata"] == metadata
+    reference["divisor"] = "1m"
+    subject.patch("strategic", {"spec": spec})
+    assert subject.code == 422 or subject.body["metadata"]["generation"] == 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "type_", "is_rejected_upstream"),
+    [("Deployment", "merge", True), ("Deployment", "strategic", False), ("Box", "merge", False)],
+)
+def test_a_whole_float_is_stored_as_an_integer(
+    api: RunningApi, kind: str, type_: str, is_rejected_upstream: bool
+) -> None:
+    subject = Subject(api, kind).create(spec=WORKLOAD).patch(type_, {"spec": {"replicas": 2.0}})
+    assert ("spec.replicas: Kubernetes rejects" in subject.warnings) == is_rejected_upstream
+    assert repr(subject.get().body["spec"]["replicas"]) == "2"
+
+
+def test_lone_surrogates_byte_lists_and_null_options_are_accepted(api: RunningApi) -> None:
+    data = {"a": "\\ud800\ud800\U00010000"}
+    subject = Subject(api, "ConfigMap").create(data=data, binaryData={"b": [104, 105]})
+    assert subject.body["data"] == {"a": "\\ud800\ufffd\U00010000"}
+    assert subject.body["binaryData"] == {"b": "aGk="}
+    assert subject.patch("merge", {"binaryData": {"b": [256]}}).code == 422
+    path = f"/api/v1/namespaces/default/configmaps/{subject.name}"
+    assert api.raw("DELETE", path, b"null", {"Content-Type": "application/json"})[0] == 200
+
+
+@pytest.mark.parametrize("query", ["timeoutSeconds=1.0", "limit=", "watch=1&timeoutSeconds=0.01"])
+def test_a_parameter_that_is_no_integer_gets_a_warning(api: RunningApi, query: str) -> None:
+    code, headers, _ = api.raw("GET", f"/api/v1/podtemplates?{query}")
+    assert code == 200
+    assert "Kubernetes rejects" in headers["warning"]
+
+
+def test_the_empty_namespace_lists_all_namespaces(api: RunningApi) -> None:
+    Subject(api, "ConfigMap").create()
+    path = "/api/v1/namespaces//configmaps"
+    assert api.json("GET", path)[1]["items"] == api.json("GET", "/api/v1/configmaps")[1]["items"]
+    assert api.raw("GET", path, user=api.authority.issue("tenant"))[0] == 403
+    assert api.json("DELETE", path)[0] == 404
+    assert api.json("GET", "/api/v1/namespaces//nodes")[0] == 404

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.machinery import conversion, schema, strict
+from cluster.machinery import conversion, omitempty, schema, strict
 
 Object = dict[str, Any]
 WORDS = st.sampled_from(["a", "b", "c"])
@@ -126,6 +126,7 @@ EVENTS = st.fixed_dictionaries(
 
 @given(EVENTS)
 def test_an_event_survives_its_other_version(obj: Object) -> None:
+    omitempty.drop(obj, "k8s.io.api.core.v1.Event")  # Events are stored in this form.
     new = conversion.convert(obj, "events.k8s.io/v1")
     type_name = schema.type_for("events.k8s.io/v1", "Event")
     assert type_name is not None

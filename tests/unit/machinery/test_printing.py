@@ -142,4 +142,4 @@ def test_a_kind_without_a_printer_shows_name_and_creation():
     resource = resources.find("limitranges")
     obj = {"metadata": {"name": "high", "creationTimestamp": EARLIER}}
     table = printing.table(resource, [obj], NOW, include_object="None")
-    assert table["rows"] == [{"cells": ["high", EARLIER]}]
+    assert table["rows"] == [{"cells": ["high", EARLIER], "object": None}]
