@@ -15,11 +15,13 @@ from pathlib import Path
 
 import image_archives
 import pytest
+import workloads_at_rest
 from node_cluster import IDLE
 from other_user import PROJECT
 from patience import eventually, seconds, timeout
 from profile_hosts import login, profile_hosts
 from ray_machines import Machine, only_ray, ready_nodes
+from releases import LATEST, RELEASES, unpack
 from stateful_cluster import StatefulCluster, temporary
 
 from actors import control, state_files
@@ -33,21 +35,16 @@ pytestmark = [
     pytest.mark.timeout(600),
     pytest.mark.needs("cluster", "pod-networks", "other-user", "old-releases", "busybox"),
 ]
-LAST, USER = "ac3734fc", 12322
-BEFORE_STORE_IDS = "cbf0b376"
+USER = 12322
+BEFORE_STORE_IDS = "0.3"
 IMAGE = "loaded:1"
 
 
-def install(cluster: StatefulCluster, commit: str = "") -> None:
-    """Put a commit, or this checkout, at the path from which the cluster imports its code."""
-    source = cluster.home / commit if commit else PROJECT
-    if commit:
-        archive = subprocess.run(
-            ["git", "-C", PROJECT, "archive", commit, ":!tests"], capture_output=True
-        )
-        assert archive.returncode == 0, archive.stderr
-        source.mkdir()
-        subprocess.run(["tar", "-xC", source], input=archive.stdout, check=True)
+def install(cluster: StatefulCluster, release: str = "") -> None:
+    """Put a release, or this checkout, at the path from which the cluster imports its code."""
+    source = cluster.home / release if release else PROJECT
+    if release:
+        unpack(release, source)
         subprocess.run(["chown", "-R", str(cluster.user or 0), source], check=True)
     state_files.replace_link(cluster.home / "installed", str(source))
     cluster.environment["PYTHONPATH"] = str(cluster.home / "installed")
@@ -89,26 +86,30 @@ def start_image_pod(cluster: StatefulCluster, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("commit", "user"),
+    ("release", "user"),
     [
-        (LAST, None),
-        pytest.param(LAST, USER, marks=pytest.mark.more),
+        (LATEST, None),
+        ("0.2", None),
+        pytest.param(LATEST, USER, marks=pytest.mark.more),
+        pytest.param("0.2", USER, marks=pytest.mark.more),
         pytest.param(BEFORE_STORE_IDS, None, marks=pytest.mark.more),
     ],
 )
 def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
-    commit: str, user: int | None
+    release: str, user: int | None
 ) -> None:
     """Invariant: An upgrade loses no acknowledged write and restarts no pod.
 
     Implemented in `upgrade`.
     """
     with temporary(user) as cluster:
-        install(cluster, commit)
+        install(cluster, release)
         cluster.raykube("up", "--nodes=1", "--chaos", "--no-ingress")
         cluster.fill()
         cluster.raykube("image", "load", str(image_archives.busybox(cluster.home / "a.tar", IMAGE)))
         start_image_pod(cluster, "before")
+        with cluster.api() as api:
+            workloads = workloads_at_rest.start(api, IMAGE)
         old = {
             pid
             for pid, command in cluster.processes().items()
@@ -124,6 +125,8 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
         assert cluster.components()["node-0"]["certificates_expire_s"]  # Only new code reports it.
         assert spec_file.read(cluster.directory).store_ids
         cluster.assert_whole()
+        with cluster.api() as api:
+            workloads_at_rest.assert_undisturbed(api, IMAGE, workloads)
         start_image_pod(cluster, "after")
         other = image_archives.busybox(cluster.home / "b.tar", IMAGE, User="guest")
         cluster.raykube("images", "load", str(other))  # Replacing the tag collects garbage.
@@ -137,16 +140,16 @@ def test_an_upgrade_under_writes_replaces_every_process_and_loses_nothing(
 
 @pytest.mark.more
 @pytest.mark.parametrize(
-    ("commit", "user"),
-    [("1390259", None), ("580ab481", None), (LAST, None), (LAST, USER), (BEFORE_STORE_IDS, None)],
+    ("release", "user"),
+    [*((each, None) for each in RELEASES), ("0.2", USER), (LATEST, USER)],
 )
-def test_directories_and_backups_open_whole(commit: str, user: int | None) -> None:
+def test_directories_and_backups_open_whole(release: str, user: int | None) -> None:
     with temporary(user) as cluster:
-        install(cluster, commit)
+        install(cluster, release)
         cluster.raykube("up", "--nodes=1")
         cluster.fill()
         cluster.raykube("store", "snapshot", "backup.db")
-        if commit == "1390259":  # This release has no `stop`.
+        if release == "0.1":  # This release has no `stop`.
             install(cluster)
         cluster.raykube("stop")
         eventually(lambda: not cluster.processes())
@@ -195,19 +198,20 @@ class UpgradedHead(Machine):
 @pytest.mark.timeout(1200)
 @pytest.mark.needs("hosts", "host-profiles")
 @pytest.mark.parametrize(
-    ("commit", "profile", "is_shipped", "options"),
+    ("release", "profile", "is_shipped", "options"),
     [
         (BEFORE_STORE_IDS, "root", False, "--nodes=2 --no-metrics --no-ingress"),
         pytest.param(BEFORE_STORE_IDS, "root", True, "--nodes=auto", marks=pytest.mark.more),
         pytest.param(BEFORE_STORE_IDS, "user", False, "--nodes=2", marks=pytest.mark.more),
-        pytest.param(LAST, "root", False, "--nodes=2", marks=pytest.mark.more),
+        pytest.param("0.2", "root", False, "--nodes=2", marks=pytest.mark.more),
+        pytest.param(LATEST, "root", False, "--nodes=2", marks=pytest.mark.more),
     ],
 )
 def test_an_upgrade_on_several_hosts_restarts_each_component_once_and_no_pod(
-    tmp_path: Path, commit: str, profile: str, is_shipped: bool, options: str
+    tmp_path: Path, release: str, profile: str, is_shipped: bool, options: str
 ) -> None:
     installation, python = StatefulCluster(tmp_path), tmp_path / "bin/python"
-    install(installation, commit)
+    install(installation, release)
     python.parent.mkdir()
     python.write_text(f'#!/bin/sh\nPYTHONPATH={tmp_path}/installed exec {sys.executable} "$@"')
     for path in (tmp_path, python):
@@ -224,7 +228,7 @@ def test_an_upgrade_on_several_hosts_restarts_each_component_once_and_no_pod(
             head.run(*head.command("image", "load", str(archive)), number=number)
         head.start_servers("before")
         head.assert_pods_connect(2)
-        assert not spec_file.read(directory).store_ids
+        assert bool(spec_file.read(directory).store_ids) == (release == LATEST)
         install(installation)
         head.raykube("upgrade", f"--wait={seconds(150):.0f}s")
         components = control.call(str(directory), {"verb": "picture"})
@@ -279,17 +283,6 @@ def test_containers_under_proot_survive_an_upgrade_and_proot_stays_available() -
         user.run(*raykube, "down")
 
 
-OPTIONS = """
-from cluster.cli.main import cli
-def show(command, path):
-    print(path)
-    for option in command.params:
-        for flag in (*option.opts, *option.secondary_opts):
-            print(path, flag)
-    for name, child in getattr(command, "commands", {}).items():
-        show(child, f"{path} {name}")
-show(cli, "raykube")
-"""
 SESSION = (
     "status", "start", "down", "up --name=UPPER", "up --restore=garbage",
     "up --members=1 --nodes=1", "up", "start", "kill typo", "kill store-0 --power-off",
@@ -308,10 +301,12 @@ except raykube.CommandFailed as error:
 
 
 @pytest.mark.more
-def test_commands_exit_codes_and_exceptions_are_those_of_the_last_release() -> None:
-    def observe(commit: str) -> tuple[set[str], list[tuple[str, int]]]:
+def test_exit_codes_and_exceptions_with_a_cluster_are_those_of_the_releases() -> None:
+    """`test_released_interfaces.py` compares the flags, and the codes that need no cluster."""
+
+    def observe(release: str) -> list[tuple[str, int]]:
         with temporary() as cluster:
-            install(cluster, commit)
+            install(cluster, release)
             (cluster.home / "garbage").write_text("not a backup")
             cluster.environment["TMPDIR"] = str(cluster.home)  # A failed `up` keeps logs there.
             codes = []
@@ -319,10 +314,10 @@ def test_commands_exit_codes_and_exceptions_are_those_of_the_last_release() -> N
                 codes.append((line, cluster.python("-m", "raykube", *line.split()).returncode))
                 if line in ("status", "up"):
                     codes.append(("connect", cluster.python("-c", CONNECT).returncode))
-            return set(cluster.python("-c", OPTIONS).stdout.splitlines()), codes
+            return codes
 
-    (old_options, old_codes), (options, codes) = observe(LAST), observe("")
-    assert "raykube up --restore" in old_options
-    assert old_options <= options
-    assert codes == old_codes
+    codes = observe("")
+    for release in RELEASES:
+        if not release.startswith("0.1"):  # These releases lack many of the session's commands.
+            assert codes == observe(release), release
     assert {code for _, code in codes} == {0, 1, 2, 3, 4, 6, 103, 106}
