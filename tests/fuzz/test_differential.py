@@ -13,7 +13,8 @@ from fuzz.differential.runner import Runner, Server
 from fuzz.differential.scenarios import Request
 from unit.apiserver.api_fixture import RunningApi
 
-DOCS = Path(__file__).parents[2] / "docs/reference/differences.md"
+DOCS = Path(__file__).parents[2] / "docs"
+PAGES = ("reference/differences.md", "internals/differential-fuzzing.md")
 
 
 def unexplained(ours: Response, peer: Response) -> list[str]:
@@ -70,9 +71,8 @@ def test_an_empty_value_explains_only_its_own_field(spec: dict[str, Any], is_kno
 
 
 def test_every_known_difference_is_documented() -> None:
-    rows = {
-        line.split("|")[1].strip() for line in DOCS.read_text().splitlines() if line[:2] == "| "
-    }
+    lines = [line for page in PAGES for line in (DOCS / page).read_text().splitlines()]
+    rows = {line.split("|")[1].strip() for line in lines if line[:2] == "| "}
     assert {entry["name"] for entry in known.table()} <= rows
 
 
