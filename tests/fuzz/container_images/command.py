@@ -9,6 +9,7 @@ import os
 import random
 import shutil
 import subprocess
+import sys
 
 from containerd import Containerd
 from fuzz.container_images import (
@@ -81,3 +82,7 @@ def _run_pull(daemon: Containerd, mock: MockRegistry, seed: int) -> tuple[str, l
     differences = comparison.compare_pulls(case, theirs, result)
     report = [str(case), *differences] if differences else []
     return recordings.encode_pull(seed, case, theirs), report
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
