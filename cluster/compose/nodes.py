@@ -156,11 +156,12 @@ def node_actor(
 def _host_features(cluster: ClusterSpec, index: int, node: Instance) -> HostFeatures:
     """Return the features that a node's kubelet cannot observe by itself."""
     limitations = cluster.host_limitations.get(node.machine.address) or ()
-    lacks_nftables = any(each["reason"] == "NoNftables" for each in limitations)
+    reasons = {each["reason"] for each in limitations}
     published = [each for each in cluster.port_mappings if each.protocol == "TCP"]
     return HostFeatures(
+        ipc_namespaces="NoIsolation" not in reasons,
         pod_networks=cluster.pod_networks,
-        network_policies="policies" in cluster.tables(index) and not lacks_nftables,
+        network_policies="policies" in cluster.tables(index) and "NoNftables" not in reasons,
         published_ports=tuple(each.node_port for each in published),
         # The kubelet replaces the usual limit with its host's.
         lowest_balancer_port=1024 if cluster.cloud_provider in ("local", "ray") else 0,

@@ -19,7 +19,7 @@ RUNTIME_SOCKETS = (
     "/run/dockershim.sock",
     "/run/k3s/containerd/containerd.sock",
 )
-HOST_FILES = ("/dev/fuse", "/dev/kvm", "/dev/net/tun", "/etc/machine-id", "/lib/modules")
+HOST_FILES = ("/dev/fuse", "/dev/kvm", "/dev/net/tun", "/lib/modules")
 """Other paths that charts expect on every node."""
 SYSCTL_LIMITS = (
     "fs.aio-max-nr",
@@ -49,6 +49,7 @@ class HostFeatures:
     """The `RUNTIME_SOCKETS` and `HOST_FILES` that a hostPath volume would not find."""
     root_propagates: bool = True
     """Whether `/` is a shared or slave mount, which `mountPropagation` requires."""
+    ipc_namespaces: bool = True
     pod_networks: bool = True
     """Whether each pod has a network namespace."""
     network_policies: bool = True

@@ -76,8 +76,6 @@ def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatu
         features = replace(features, sets_sysctls=False, sysctl_limits=tuple(_sysctl_limits()))
     if features.pod_networks:  # Without namespaces, volumes are not mounts.
         features = replace(features, root_propagates=_root_propagates())
-    if not ids.is_complete:
-        features = replace(features, user_namespaces=False)
     if not ids.is_single:  # With a single ID, all users are emulated.
         features = replace(features, highest_uid=_highest(ids.uids), highest_gid=_highest(ids.gids))
     return features

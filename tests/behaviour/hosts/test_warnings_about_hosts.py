@@ -65,7 +65,16 @@ PROPAGATING = {
     "readOnly": True,
     "mountPropagation": "HostToContainer",
 }
+
+
+def with_sysctl(name: str, value: str) -> Object:
+    spec = pod_spec(f"test $(sysctl -n {name}) = {value}")
+    return spec | {"securityContext": {"sysctls": [{"name": name, "value": value}]}}
+
+
 PODS = {
+    "ipc-sysctl": with_sysctl("kernel.shm_rmid_forced", "1"),
+    "network-sysctl": with_sysctl("net.ipv4.tcp_fin_timeout", "17"),
     "propagation": pod_spec(volumeMounts=[PROPAGATING])
     | {"volumes": [{"name": "v", "hostPath": {"path": "/"}}]},
     "highest-id": pod_spec(securityContext={"runAsUser": 65_535}),

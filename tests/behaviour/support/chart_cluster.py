@@ -92,8 +92,6 @@ class ChartCluster:
 @contextmanager
 def chart_cluster(*options: str, profile: str = "user") -> Iterator[ChartCluster]:
     with profile_hosts(profile, 1, ray=False, registry=False) as hosts:
-        # Every host with systemd has this file, but the container that runs the tests may not.
-        (hosts.system(1) / "etc/machine-id").touch()
         cluster = ChartCluster(hosts)
         cluster.up(*options)
         yield cluster

@@ -27,7 +27,7 @@ USER = HostFeatures(
     block_volumes=False,
     nfs=False,
     root_propagates=False,
-    missing_paths=("/run/docker.sock", "/etc/machine-id"),
+    missing_paths=("/run/docker.sock", "/lib/modules"),
     lowest_balancer_port=1024,
     network_id="laptop",
 )
@@ -108,7 +108,7 @@ def claim(mode: str = "ReadWriteOnce", **fields: Any) -> Object:
         (pod(hostUsers=False), "spec.hostUsers"),
         (pod(volumes=[{"name": "v", "nfs": SHARE}]), "spec.volumes[0].nfs"),
         (host_path("/var/run/docker.sock"), "no container runtime at /var/run/docker.sock"),
-        (host_path("/etc/machine-id", "File"), "--mount HOST_PATH:/etc/machine-id"),
+        (host_path("/lib/modules", "Directory"), "--mount HOST_PATH:/lib/modules"),
     ],
 )
 def test_a_pod_gets_a_warning_unless_a_node_has_the_feature(
@@ -129,12 +129,21 @@ def test_a_pod_gets_a_warning_unless_a_node_has_the_feature(
         privileged("if [ `sysctl -n fs.file-max` -lt 9 ]; then sysctl -w fs.file-max=9; fi"),
         privileged("sysctl -w fs.file-max=9 || true"),
         host_path("/run/containerd/containerd.sock"),
-        host_path("/etc/machine-id", "FileOrCreate"),
+        host_path("/lib/modules", "DirectoryOrCreate"),
     ],
 )
 def test_a_pod_that_works_without_root_gets_no_warning(api: Any, spec: Object) -> None:
     set_nodes(api, USER)
     assert not dry_run(api, f"{CORE}/pods", spec)
+
+
+@pytest.mark.parametrize("name", ["kernel/shm_rmid_forced", "net.ipv4.tcp_syncookies"])
+def test_a_pods_sysctl_needs_its_namespace(api: Any, name: str) -> None:
+    spec = pod(securityContext={"sysctls": [{"name": name, "value": "1"}]})
+    set_nodes(api, USER)
+    assert not dry_run(api, f"{CORE}/pods", spec)
+    set_nodes(api, HostFeatures(ipc_namespaces=False, pod_networks=False))
+    assert "spec.securityContext.sysctls[0]" in dry_run(api, f"{CORE}/pods", spec)
 
 
 def test_every_kind_of_template_is_checked(api: Any) -> None:

@@ -91,7 +91,8 @@ def _check_propagation(spec: Object, host: HostFeatures) -> Iterator[Gap]:
 
 
 CHECKS: Sequence[Callable[[Object, HostFeatures], Iterator[Gap]]] = (
-    sysctls.check,
+    sysctls.check_pod,
+    sysctls.check_containers,
     _check_ids,
     _check_user_namespace,
     _check_volumes,

@@ -1,4 +1,4 @@
-"""Recognizes privileged containers that set the host's kernel parameters.
+"""Checks a pod's sysctls, and privileged containers that set the host's kernel parameters.
 
 Only a container's command and arguments are visible here, not scripts in its image or volumes.
 """
@@ -25,7 +25,21 @@ _WORKAROUNDS = {
 }
 
 
-def check(spec: Object, host: HostFeatures) -> Iterator[Gap]:
+def check_pod(spec: Object, host: HostFeatures) -> Iterator[Gap]:
+    """Yield a gap for each sysctl of a namespace that the pod would not have."""
+    for index, sysctl in enumerate((spec.get("securityContext") or {}).get("sysctls") or ()):
+        name = sysctl["name"].replace("/", ".")
+        if name.startswith("net.") and not host.pod_networks:
+            problem = f"the pod cannot start, because {name} needs a network namespace"
+        elif name.startswith(_NAMESPACED) and not host.ipc_namespaces:
+            problem = f"{name} will not be set, because the pod has no IPC namespace"
+        else:
+            continue
+        remedy = "remove the sysctl, or use `--pod-network own` on hosts that allow user namespaces"
+        yield Gap(f"securityContext.sysctls[{index}]", problem, remedy)
+
+
+def check_containers(spec: Object, host: HostFeatures) -> Iterator[Gap]:
     """Yield a gap for each kernel parameter that a container would fail to set."""
     if host.sets_sysctls:
         return
