@@ -44,10 +44,13 @@ _CLEANUP = 'rm -r "$1/usr/share/doc" "$1/usr/share/locale"'
 
 def platform(path: Path, tags: Sequence[str]) -> Path:
     """Write an image with JupyterHub, its proxy, a notebook server, Dask and Ansible."""
+    commands = Layer()
+    for role in ("scheduler", "worker"):  # The chart uses names that Dask has since removed.
+        commands.add(f"/usr/local/bin/dask-{role}", f'#!/bin/sh\nexec dask {role} "$@"\n', 0o755)
     return image_archives.archive(
         path,
         tags,
-        [_debian_layer(_PLATFORM_PACKAGES, _PLATFORM_SETUP)],
+        [_debian_layer(_PLATFORM_PACKAGES, _PLATFORM_SETUP), commands.packed()],
         Env=[PATH.replace("=", "=/opt/venv/bin:"), "LANG=C.UTF-8"],
         Entrypoint=["tini", "--"],
         Cmd=["jupyterhub-singleuser"],
@@ -65,6 +68,7 @@ def syslog_ng(path: Path, tags: Sequence[str]) -> Path:
 def scheduler(path: Path, tags: Sequence[str]) -> Path:
     """Write an image with the kube-scheduler from PATH."""
     layer = Layer()
+    layer.program("/bin/true")  # Some builds need the dynamic loader, although ldd lists nothing.
     layer.program(shutil.which("kube-scheduler") or "", "/usr/local/bin/kube-scheduler")
     return image_archives.archive(path, tags, [layer.packed()])
 
