@@ -23,6 +23,7 @@ spec:
       expression: |
         variables.containers.map(c, [
           JSONPatch{op: "add", path: c.path + "image", value: "stand-in:1"},
+          JSONPatch{op: "add", path: c.path + "terminationMessagePolicy", value: "FallbackToLogsOnError"},
           JSONPatch{op: "add", path: c.path + "imagePullPolicy", value: "Never"}
         ] + ["startupProbe", "readinessProbe", "livenessProbe", "lifecycle"]
           .filter(name, c.spec[?name].hasValue())

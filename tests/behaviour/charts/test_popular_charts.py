@@ -93,12 +93,19 @@ def _wait_for_containers(cluster: ChartCluster, chart: str) -> set[str]:
     """Wait until every pod serves or has failed, and return the warnings that failures require."""
 
     def outcomes() -> set[str]:
-        workloads = cluster.get(chart, "deployments,statefulsets,daemonsets")["items"]
+        objects = cluster.get(chart, "deployments,statefulsets,daemonsets,pods")["items"]
+        workloads = [each for each in objects if each["kind"] != "Pod"]
+        pods = [each for each in objects if each["spec"].get("restartPolicy") == "Always"]
         assert all(each["status"].get("observedGeneration") for each in workloads)
-        desired = sum(map(_count_desired_pods, workloads))
-        pods = cluster.get(chart, "pods", "--field-selector=status.phase!=Succeeded")["items"]
-        assert len(pods) == desired
-        return {_read_outcome(cluster, pod) for pod in pods}
+        assert len(pods) == sum(map(_count_desired_pods, workloads))
+        results = [_read_outcome(pod) for pod in pods]
+        # A container is ready for a moment even if it then fails to open its ports.
+        logs = cluster.logs(chart) if "serving" in results else ""
+        for pod, result in zip(pods, results, strict=True):
+            if result == "serving":
+                for container in pod["spec"]["containers"]:
+                    assert f"{meta.name(pod)}/{container['name']}] serving" in logs
+        return set(results)
 
     return set(eventually(outcomes, f"the containers of {chart} start", 60)) - {"serving"}
 
@@ -109,20 +116,17 @@ def _count_desired_pods(workload: Object) -> int:
     return int(workload["spec"]["replicas"])
 
 
-def _read_outcome(cluster: ChartCluster, pod: Object) -> str:
+def _read_outcome(pod: Object) -> str:
     """Return "serving", or the warning for a known failure. Raises AssertionError otherwise."""
-    logs = ("logs", "-n", meta.namespace(pod), meta.name(pod))
     status = pod["status"]
     for container in (*status.get("initContainerStatuses", ()), *status["containerStatuses"]):
         states = container["lastState"] | container["state"]
         if states.get("terminated", {}).get("exitCode"):
-            log = cluster.user.kubectl(*logs, "-c", container["name"])
+            log = states["terminated"].get("message", "")
             warnings = [warning for symptom, warning in WARNINGS.items() if symptom in log]
             assert warnings, log
             return warnings[0]
     assert meta.condition_is(pod, "Ready"), meta.name(pod)
-    log = cluster.user.kubectl(*logs, "--all-containers")
-    assert log.count("serving") >= len(pod["spec"]["containers"]), log
     return "serving"
 
 

@@ -44,6 +44,12 @@ while (message := json.loads(channel.recv()))["msg_type"] not in ("stream", "err
     pass
 print(message["content"])
 """
+AGGREGATOR_CONFIG = """@version: current
+log {
+  source { network(port(1514) flags(no-parse)); };
+  destination { file("/var/log/syslog"); };
+};
+"""
 DASK_CLIENT = """
 import os
 from distributed import Client, wait
@@ -93,9 +99,10 @@ def test_jupyterhub_starts_a_notebook_with_its_own_scheduler(cluster: ChartClust
 
 
 def test_a_collector_ships_a_pods_log_with_its_labels(cluster: ChartCluster) -> None:
-    # Only the chart's own build of syslog-ng has this source, which the collector does not use.
-    without_otlp = "--set=aggregator.config.sources.axosyslogOtlp.enabled=false"
-    with cluster.installed("axosyslog", "--wait", without_otlp):
+    # The aggregator's default listeners need the chart's own build of syslog-ng.
+    config = cluster.shared / "aggregator.conf"
+    config.write_text(AGGREGATOR_CONFIG)
+    with cluster.installed("axosyslog", "--wait", f"--set-file=aggregator.config.raw={config}"):
         options = ("-n", "axosyslog", f"--image={PAUSE}", "--labels=team=platypus")
         script = f"echo order $((6 * 7)) shipped; {IDLE}"
         cluster.user.kubectl("run", "shop", *options, "--", "sh", "-c", script)

@@ -48,6 +48,11 @@ class ChartCluster:
     def get(self, namespace: str, *words: str) -> Any:
         return json.loads(self.user.kubectl("get", "-n", namespace, "-o", "json", *words))
 
+    def logs(self, namespace: str) -> str:
+        """Return the last lines of every container's log, each after "[pod/POD/CONTAINER] "."""
+        options = ("--selector=!absent", "--all-containers", "--prefix", "--ignore-errors")
+        return self.user.tried("kubectl", "logs", "-n", namespace, "--tail=40", *options).stdout
+
     def images(self, chart: str) -> list[str]:
         """Return the names of the images in a chart's manifests."""
         manifests = self.user.run("helm", "template", self._copy(chart), "--skip-tests")
@@ -81,12 +86,9 @@ class ChartCluster:
         return str(copy)
 
     def _print_diagnosis(self, namespace: str) -> None:
-        for words in (
-            ("get", "pods", "-o", "wide"),
-            ("events", "--types=Warning"),
-            ("logs", "--selector=!absent", "--all-containers", "--prefix", "--ignore-errors"),
-        ):
+        for words in (("get", "pods", "-o", "wide"), ("events", "--types=Warning")):
             print(self.user.tried("kubectl", "-n", namespace, *words).stdout)
+        print(self.logs(namespace))
 
 
 @contextmanager

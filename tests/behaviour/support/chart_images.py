@@ -60,7 +60,11 @@ def platform(path: Path, tags: Sequence[str]) -> Path:
 
 
 def syslog_ng(path: Path, tags: Sequence[str]) -> Path:
-    layers = [_debian_layer(_SYSLOG_PACKAGES)]
+    # The source kubernetes() counts messages with a module that these packages lack.
+    counter = Layer()
+    block = 'block parser metrics-probe(...) { channel { rewrite { set-tag("seen"); }; }; };\n'
+    counter.add("/usr/share/syslog-ng/include/scl/metrics-probe/plugin.conf", block)
+    layers = [_debian_layer(_SYSLOG_PACKAGES), counter.packed()]
     entry_point = ["syslog-ng", "--foreground", "--stderr", "--no-caps"]
     return image_archives.archive(path, tags, layers, Env=[PATH], Entrypoint=entry_point)
 
