@@ -25,7 +25,14 @@ from actors import syscalls
 from actors.tasks import Tasks, wait_for
 from actors.version import VERSION
 from cluster.engine import records
-from cluster.engine.bundles import host_system, isolation, proot, root_copies, writer
+from cluster.engine.bundles import (
+    cgroup_placement,
+    host_system,
+    isolation,
+    proot,
+    root_copies,
+    writer,
+)
 from cluster.engine.bundles.oci_config import Placement
 from cluster.engine.cgroups import views
 from cluster.engine.cgroups.limits import UNLIMITED_GROUP, container_limits
@@ -459,13 +466,13 @@ class ProcessRuntime:
             shares_host_kernel=executor.shares_host_kernel,
             has_single_id=kind == "user" or (kind == "root" and ids.is_single),
             is_host_root=is_host_root,
-            has_device_cgroup=is_host_root and is_runc_like and self._groups is not None,
+            has_device_cgroup=is_host_root and is_runc_like,
         )
         tree = self._groups if sandbox.cgroup_parent else None
         path = f"{sandbox.cgroup_parent}/{spec.container_id}"
         if tree is not None:
-            record["cgroup"] = writer.cgroup_record(tree, path)
-        placement = writer.with_cgroups(placement, folder, spec, tree, path)
+            record["cgroup"] = cgroup_placement.cgroup_record(tree, path)
+        placement = cgroup_placement.with_cgroups(placement, folder, spec, tree, path)
         await asyncio.to_thread(writer.write, folder, spec, image, placement, record, self.data_dir)
         try:
             if tree is not None:

@@ -89,6 +89,8 @@ class Placement:
     cgroups_path: str = ""
     cgroup_mounts: Mapping[str, str] = field(default_factory=dict)
     """The container's view of /sys/fs/cgroup (see `cgroups.views`), or empty for the host's."""
+    needs_own_sysfs: bool = False
+    """Whether the view replaces the host's cgroup mounts, so that /sys cannot be the host's."""
     devices: Sequence[Device] = ()
     """The host's devices that the container gets besides the standard ones."""
     shares_host_kernel: bool = True
@@ -231,17 +233,16 @@ def _sys_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
     sysfs = _new("sysfs", "/sys", *new_options)
     if not placement.shares_host_kernel:
         return [sysfs]
-    # A user namespace may only mount sysfs for a network namespace that it owns.
-    has_cgroup = placement.isolation == "root" and bool(placement.cgroups_path)
-    is_new = "network" in placement.namespaces or has_cgroup
+    is_new = "network" in placement.namespaces or placement.needs_own_sysfs
     mounts = [sysfs if is_new else _bind("/sys", "/sys", *bind_options)]
     view = placement.cgroup_mounts
     if not view:
         return [*mounts, _bind(views.TOP, views.TOP, *bind_options)] if is_new else mounts
-    if has_cgroup and placement.has_device_cgroup and views.TOP not in view:
-        # With cgroup v1, only the executor knows its cgroups in the other hierarchies.
-        return [*mounts, _new("cgroup", views.TOP, *new_options)]
-    if views.TOP not in view:
+    if is_new and placement.has_device_cgroup:
+        # Such an executor always creates cgroups, and only it knows all of their paths.
+        mounts.append(_new("cgroup", views.TOP, *new_options))
+        view = {path: source for path, source in view.items() if not source.startswith(views.TOP)}
+    elif is_new and views.TOP not in view:
         mounts.append(_new("tmpfs", views.TOP, *new_options, "mode=755"))
     # The cgroups that a container inherits are not its own to change, even if it is privileged.
     options = new_options if placement.cgroups_path else (*_SAFE, "ro")

@@ -10,7 +10,7 @@ import os
 import resource
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cache, lru_cache, partial
+from functools import cache, partial
 
 from actors import state_files
 from cluster.engine import records
@@ -24,8 +24,7 @@ from cluster.engine.bundles import (
     traced_root,
 )
 from cluster.engine.bundles.oci_config import Limits, Placement, Program, Volume
-from cluster.engine.cgroups import detection, views
-from cluster.engine.cgroups.tree import Tree
+from cluster.engine.cgroups import views
 from cluster.engine.executors import bundle, users
 from cluster.engine.executors.bundle import Json
 from cluster.engine.images import layer_stack
@@ -261,57 +260,3 @@ def _device_rules(mount: Mount) -> Iterator[Json]:
     for device in devices.find(os.path.realpath(mount.source), skipped=["shm"], follows_links=True):
         numbers = {"major": device.major, "minor": device.minor}
         yield {"allow": True, "type": device.kind, **numbers, "access": access}
-
-
-def cgroup_record(tree: Tree, path: str) -> Json:
-    """Return the cgroup paths that the helper processes need for a container."""
-    record = {"path": path, "members": tree.members_files(path), "kills": tree.kills_file(path)}
-    parents = tree.members_files(os.path.dirname(path)) if tree.version == 1 else []
-    return record | {"parents": parents}
-
-
-def _cgroups_path(tree: Tree, path: str) -> str:
-    """Return the `cgroupsPath` for an OCI runtime.
-
-    With cgroup v1 the path is relative, because each hierarchy may have a different prefix.
-    """
-    if tree.version == 1:
-        return os.path.basename(path)
-    return tree.folders(path)[0].removeprefix(views.TOP)
-
-
-def with_cgroups(
-    placement: Placement, folder: str, spec: ContainerSpec, tree: Tree | None, path: str
-) -> Placement:
-    """Add the container's cgroup, which is `path` in `tree`, and its view of /sys/fs/cgroup."""
-    if tree is not None:
-        placement = replace(placement, cgroups_path=_cgroups_path(tree, path))
-        if spec.privileged and tree.version == 2:  # As with containerd, it sees all cgroups.
-            return placement
-        # A JVM ignores all limits if a hierarchy is missing, even one that the node does not use.
-        others = _own_cgroups().directories.values() if tree.version == 1 else ()
-        view = views.of_cgroups(tree.version, [*others, *tree.folders(path)])
-        if not placement.has_mounts:  # /proc/self/cgroup has the host's paths, which must work too.
-            view |= {directory: directory for directory in view.values()}
-        has_namespace = tree.version == 2
-    elif spec.resources.memory_limit_bytes:
-        view = views.with_generated_files(folder, _own_cgroups(), has_mounts=placement.has_mounts)
-        has_namespace = True
-    else:
-        return placement
-    namespaces = dict(placement.namespaces)
-    if has_namespace and view and placement.has_mounts and placement.shares_host_kernel:
-        namespaces["cgroup"] = ""  # It makes the path in /proc/self/cgroup match the view.
-    return replace(placement, cgroup_mounts=view, namespaces=namespaces)
-
-
-def _own_cgroups() -> detection.OwnCgroups:
-    with contextlib.suppress(FileNotFoundError), open("/proc/self/cgroup", "rb") as file:
-        return _cached_cgroups(file.read())
-    return _cached_cgroups(b"")
-
-
-@lru_cache(maxsize=1)
-def _cached_cgroups(_membership: bytes) -> detection.OwnCgroups:
-    """Read the mount table, which grows with the pods, only after this process has been moved."""
-    return detection.own_cgroups()

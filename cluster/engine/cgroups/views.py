@@ -41,20 +41,32 @@ def of_cgroups(version: int, cgroups: Iterable[str]) -> View:
     return view
 
 
-def with_generated_files(bundle: str, own: OwnCgroups, *, has_mounts: bool) -> View:
+def with_generated_files(bundle: str, own: OwnCgroups) -> View:
     """Return the view of a container without a cgroup. Call `write_memory` before mounting it."""
-    generated = os.path.join(bundle, _GENERATED)
-    hierarchy = TOP if own.version == 2 else f"{TOP}/memory"
-    inherited = own.directories.get(hierarchy, hierarchy)
-    names = _memory_files(0, 0)[own.version]
-    files = {f"{hierarchy}/{name}": f"{generated}/{name}" for name in names}
-    if not has_mounts:
-        # Such a container reads the host's path in /proc/self/cgroup, and looks there too.
-        return files | {f"{inherited}/{name}": f"{generated}/{name}" for name in names}
+    hierarchy, inherited = _memory_directories(own)
     view = of_cgroups(own.version, own.directories.values())
-    if all(os.path.exists(f"{inherited}/{name}") for name in names):
-        return view | files
-    return view | {hierarchy: generated}  # A mount point cannot be created in a cgroup.
+    if all(map(os.path.exists, _generated_in(inherited, bundle, own.version))):
+        return view | _generated_in(hierarchy, bundle, own.version)
+    # A mount point cannot be created in a cgroup, so the whole directory is replaced.
+    return view | {hierarchy: os.path.join(bundle, _GENERATED)}
+
+
+def generated_at_host_paths(bundle: str, own: OwnCgroups) -> View:
+    """Return the view of such a container if its /proc/self/cgroup shows the host's path."""
+    hierarchy, inherited = _memory_directories(own)
+    at_top = _generated_in(hierarchy, bundle, own.version)
+    return at_top | _generated_in(inherited, bundle, own.version)
+
+
+def _memory_directories(own: OwnCgroups) -> tuple[str, str]:
+    """Return the top of the memory hierarchy, and the inherited cgroup in the hierarchy."""
+    hierarchy = TOP if own.version == 2 else f"{TOP}/memory"
+    return hierarchy, own.directories.get(hierarchy, hierarchy)
+
+
+def _generated_in(directory: str, bundle: str, version: int) -> View:
+    names = _memory_files(0, 0)[version]
+    return {f"{directory}/{name}": os.path.join(bundle, _GENERATED, name) for name in names}
 
 
 def write_memory(bundle: str, limit_bytes: int, used_bytes: int) -> None:

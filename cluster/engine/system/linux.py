@@ -84,6 +84,16 @@ def setns(path: str) -> None:
         os.close(descriptor)
 
 
+def owns_network() -> bool:
+    """Return whether this process's network namespace belongs to its user namespace."""
+    try:
+        with open("/proc/self/ns/net", "rb") as namespace:
+            os.close(fcntl.ioctl(namespace, _NS_GET_USERNS))
+    except OSError:  # The owner is an outer user namespace.
+        return False
+    return True
+
+
 def enter_owner_of(path: str) -> None:
     """Enter the user namespace that owns a namespace, unless this process is already in it."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

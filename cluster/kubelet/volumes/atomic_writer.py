@@ -94,5 +94,7 @@ def _link_names(folder: str, wanted: set[str]) -> None:
         if not os.path.lexists(link):
             os.symlink(os.path.join(_DATA, name), link)
     for name in os.listdir(folder):
-        if not name.startswith("..") and name not in wanted:
-            os.unlink(os.path.join(folder, name))
+        path = os.path.join(folder, name)
+        # An entry that is not a link is the mount point of a nested volume.
+        if not name.startswith("..") and name not in wanted and os.path.islink(path):
+            os.unlink(path)

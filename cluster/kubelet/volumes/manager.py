@@ -272,6 +272,11 @@ class VolumeManager:
             source = os.path.realpath(placed.path)
             target = device["devicePath"]
             found.append(Mount(source, target, placed.read_only, is_device=True))
+        for mount in container.get("volumeMounts") or ():
+            volume = volumes[mount["name"]]
+            is_whole = not (mount.get("subPath") or mount.get("subPathExpr"))
+            if is_whole and payload.kind_of(volume) in payload.WRITTEN:
+                projected_files.create_mount_points(self._folder(pod, volume), mount, found)
         return sorted(found, key=lambda mount: mount.target)
 
     def _mount(

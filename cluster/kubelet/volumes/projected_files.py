@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from cluster.engine.interface.containers import Mount
 from cluster.engine.system import id_maps
-from cluster.kubelet.volumes import atomic_writer, mounting, ownership, payload
+from cluster.kubelet.volumes import atomic_writer, mounting, ownership, payload, sub_paths
 from cluster.machinery.meta import Object
 
 
@@ -43,6 +44,19 @@ def bring_up_to_date(
     files = {path: replace(file, mode=file.mode | 0o440) for path, file in files.items()}
     if atomic_writer.write(folder, files):
         ownership.give(folder, group, "Always", read_only=True)
+
+
+def create_mount_points(folder: str, volume_mount: Object, mounts: Sequence[Mount]) -> None:
+    """Create directories for the mounts inside a volume, which is read-only for the runtime.
+
+    Raises ConfigError or OSError.
+    """
+    prefix = os.path.normpath(os.path.join("/", volume_mount["mountPath"])) + "/"
+    for mount in mounts:
+        target = os.path.normpath(mount.target)
+        if target.startswith(prefix) and os.path.isdir(mount.source):
+            path = sub_paths.resolve(folder, target.removeprefix(prefix), volume_mount["name"])
+            os.close(sub_paths.open_inside(folder, path))
 
 
 def _is_sensitive(volume: Object) -> bool:

@@ -14,7 +14,7 @@ from fuzz.containers.facts import Facts
 from cluster.machinery.meta import Object
 
 RECORDING = Path(__file__).with_name("recorded.jsonl")
-_FIRST_STATE = "status.first.main.state"
+_FIRST_STATES = ("status.first.init.state", "status.first.main.state")
 Results = dict[int, Facts]
 
 
@@ -51,8 +51,8 @@ def compare(mode: str, upstream: Results, raykube: Results) -> list[Difference]:
         names = sorted(name for name in theirs | ours if theirs.get(name) != ours.get(name))
         if "error" in theirs | ours:  # Two failed observations are no agreement.
             names = ["error"]
-        elif _FIRST_STATE in names:  # All other differences follow from this one.
-            names = [_FIRST_STATE]
+        elif states := [name for name in _FIRST_STATES if name in names]:
+            names = states[:1]  # All other differences follow from this one.
         for name in names:
             values = theirs.get(name), ours.get(name)
             cause = privileges.explain(mode, case, name, *values)

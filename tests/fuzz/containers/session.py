@@ -88,7 +88,9 @@ class _PodRun:
         self.observed["log"] = await _until(self._log, lambda log: "observed" in log)
         self.observed["exec"] = await self._output("exec", self._case.exec_streams)
         async with self._command("abandoned", self._case.exec_streams) as command:
-            await command.read()
+            # Output that is still in flight at the disconnect can make containerd hang up.
+            while (output := await command.read()) and not output[1].endswith(b"\n"):
+                pass
         await asyncio.sleep(_DISCONNECT_S)
         self.observed["exec"] += await self._output("survivors")
         if self._case.ending == "deletion":

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.engine.bundles import writer
+from cluster.engine.bundles import cgroup_placement
 from cluster.engine.bundles.oci_config import Placement
 from cluster.engine.cgroups import views
 from cluster.engine.cgroups.detection import OwnCgroups
@@ -20,8 +20,10 @@ def test_cgroup_v2_gives_unprivileged_containers_a_namespace(
 ) -> None:
     spec = ContainerSpec("u", "main", 0, "c", ["true"], {}, "log", privileged=privileged)
     tree = Tree(2, {"memory": "/sys/fs/cgroup/node"})
-    placement = Placement(isolation="root", rootfs="/root", namespaces={"mount": ""})
-    placement = writer.with_cgroups(placement, "/bundle", spec, tree, "pod/c")
+    placement = Placement(
+        isolation="root", rootfs="/root", namespaces={"mount": "", "network": "/net"}
+    )
+    placement = cgroup_placement.with_cgroups(placement, "/bundle", spec, tree, "pod/c")
     assert ("cgroup" in placement.namespaces) == has_namespace
     own = {"/sys/fs/cgroup": "/sys/fs/cgroup/node/pod/c"}
     assert placement.cgroup_mounts == (own if has_namespace else {})
@@ -34,18 +36,18 @@ def test_generated_files_cover_the_inherited_ones_if_those_exist(
     monkeypatch.setattr(views, "TOP", top)
     (tmp_path / "session").mkdir()
     own = OwnCgroups(2, {top: f"{top}/session"})
-    assert views.with_generated_files("/bundle", own, has_mounts=True) == {top: "/bundle/cgroup"}
+    assert views.with_generated_files("/bundle", own) == {top: "/bundle/cgroup"}
 
     for name in ("memory.max", "memory.current", "memory.stat"):
         (tmp_path / "session" / name).touch()
-    view = views.with_generated_files("/bundle", own, has_mounts=True)
+    view = views.with_generated_files("/bundle", own)
     assert view[top] == f"{top}/session"
     assert view[f"{top}/memory.max"] == "/bundle/cgroup/memory.max"
 
 
 def test_without_namespaces_the_limit_is_also_at_the_hosts_path() -> None:
     own = OwnCgroups(2, {"/sys/fs/cgroup": "/sys/fs/cgroup/session"})
-    view = views.with_generated_files("/bundle", own, has_mounts=False)
+    view = views.generated_at_host_paths("/bundle", own)
     assert view["/sys/fs/cgroup/session/memory.max"] == view["/sys/fs/cgroup/memory.max"]
 
 

@@ -549,3 +549,17 @@ def test_a_failing_volume_does_not_hold_back_the_others(
     with pytest.raises(NotMounted, match='"broken"'):
         set_up(manager, obj)
     assert Path(mount(manager, obj).source, "name").read_text() == "p"
+
+
+def test_a_volume_inside_a_projected_volume_keeps_its_mount_point(manager: VolumeManager) -> None:
+    labels = {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}
+    obj = pod(
+        {"name": "outer", "downwardAPI": {"items": [labels]}}, {"name": "inner", "emptyDir": {}}
+    )
+    entries = [{"name": "inner", "mountPath": "/m/a/b"}, {"name": "outer", "mountPath": "/m/"}]
+    set_up(manager, obj)
+    outer, _ = manager.mounts(obj, {"name": "main", "volumeMounts": entries}, {})
+    obj["metadata"]["labels"] = {"new": "label"}
+    set_up(manager, obj)
+    assert "new" in Path(outer.source, "labels").read_text()
+    assert Path(outer.source, "a/b").is_dir()
