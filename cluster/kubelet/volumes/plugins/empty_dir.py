@@ -38,10 +38,10 @@ class EmptyDir:
         return MountedVolume(self.name, uid, wanted.name, wanted.identity, wanted.folder)
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
+        in_memory = wanted.source["emptyDir"].get("medium") == "Memory"
         if not os.path.isdir(placed.path):
             _create(placed.path)
-            os.chmod(placed.path, 0o777)
-        in_memory = wanted.source["emptyDir"].get("medium") == "Memory"
+            os.chmod(placed.path, 0o1777 if in_memory else 0o777)
         # Without root it stays a directory, which is still deleted with the pod.
         if in_memory and mounting.can_mount() and not mounting.is_mounted(placed.path):
             size = self._size_bytes(wanted)
