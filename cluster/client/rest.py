@@ -7,7 +7,8 @@ from __future__ import annotations
 import contextlib
 import copy
 import dataclasses
-from collections.abc import AsyncIterator, Mapping
+import re
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 
 from actors.seams import Seams
@@ -33,6 +34,7 @@ PATCH_TYPES = {
     "json": "application/json-patch+json",
     "apply": "application/apply-patch+yaml",
 }
+_WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
 _METADATA = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1,application/json"
 
 
@@ -65,6 +67,8 @@ class Client:
         self.user_agent = user_agent
         self.timeout_s = timeout_s
         self.term = term
+        self.on_warning: Callable[[str], None] | None = None
+        """Receives the text of each Warning header."""
         self._tls = config.tls()
         self.metrics = metrics or RequestMetrics()
         self._transport = Transport(
@@ -324,6 +328,9 @@ class Client:
             if wait_s is None:
                 break
             await self.seams.clock.sleep(wait_s)
+        if self.on_warning is not None:
+            for quoted in _WARNING.findall(response.headers.get("warning", "")):
+                self.on_warning(re.sub(r"\\(.)", r"\1", quoted))
         if 200 <= response.status < 300:
             return json_codec.decode_response(response.body)
         raise _error_of(response.status, response.body)

@@ -10,6 +10,7 @@ import shlex
 import shutil
 import subprocess
 import tempfile
+import warnings
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -18,7 +19,7 @@ from typing import IO, Any
 from actors.tasks import wait_for
 from cluster.client import Client, pod_exec, port_forward
 from cluster.client.paths import resource_of
-from cluster.handle import archives, blocking, causes, diagnostics, pod_specs, waits
+from cluster.handle import archives, blocking, causes, diagnostics, notices, pod_specs, waits
 from cluster.handle.pod_specs import Command
 from cluster.handle.process import AsyncProcess, Process, to_bytes
 from cluster.handle.session import Session, until_reachable
@@ -193,12 +194,27 @@ class AsyncPod:
 
     async def _await_start(self, timeout_s: float) -> None:
         try:
-            await self._until(pod_specs.has_started, "start", timeout_s)
+            pod = await self._until(pod_specs.has_started, "start", timeout_s)
         except RuntimeError as error:
             find = partial(causes.pod_warnings, name=self.name, namespace=self.namespace)
             for warning in await self._session.call(find):
                 error.add_note(f"event {warning}")
             raise
+        await self._warn_about_images(pod)
+
+    async def _warn_about_images(self, pod: Object) -> None:
+        images = notices.replaced_images(pod)
+        if not images:
+            return
+        is_default = partial(notices.replaces_images_by_default, node_name=pod["spec"]["nodeName"])
+        if await self._session.call(is_default):
+            warnings.warn(
+                f"the host's files have replaced the image {', '.join(images)}, because its "
+                "registry is unreachable; run `raykube images load`, or start the cluster with "
+                "`--host-files never`",
+                RuntimeWarning,
+                stacklevel=1,
+            )
 
     async def _until(self, check: Callable[[Object], bool], verb: str, timeout_s: float) -> Object:
         def passes(pod: Object | None) -> bool:

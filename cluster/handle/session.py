@@ -21,6 +21,7 @@ from typing import NoReturn, TypeVar
 from actors import tasks
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig, Unreachable
+from cluster.handle import notices
 
 T = TypeVar("T")
 Call = Callable[[Client], Awaitable[T]]
@@ -36,6 +37,7 @@ class _Thread(threading.Thread):
     def __init__(self, config: ClientConfig) -> None:
         super().__init__(name="raykube", daemon=True)
         self.client = Client(config, system_seams(), MANAGER, timeout_s=REQUEST_S)
+        self.client.on_warning = notices.log_api_warning
         self.loop = asyncio.new_event_loop()
         self.start()
 

@@ -390,6 +390,9 @@ class Kubelet:
         )
         agent.start()
         self._parts.append(agent.stop)
+        if isinstance(images := self._runtime.images, LocalImages):
+            watch = partial(feature_probe.report_image_changes, images, seams.clock, agent.report)
+            self._tasks.keep("image features", watch, self._name)
         return agent
 
     def _watch_resources(self, seams: Seams, config: Config, data_dir: str) -> None:

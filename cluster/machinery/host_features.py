@@ -56,6 +56,10 @@ class HostFeatures:
     """The lowest port on which a load balancer can listen for clients outside the cluster."""
     published_ports: tuple[int, ...] = ()
     """The TCP ports to which `--publish` forwards."""
+    replaces_images: bool = False
+    """Whether the host's files replace an image whose registry is unreachable."""
+    irreplaceable_images: tuple[str, ...] = ()
+    """The exceptions: registries, repositories, full image names, or "*" for all images."""
     network_id: str = field(default="", compare=False)
     """Equal on nodes whose `hostNetwork` pods compete for ports, and otherwise unique or ""."""
 

@@ -8,15 +8,17 @@ import contextlib
 import os
 import socket
 import stat
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from actors.component import Config
-from actors.seams import Seams
+from actors.seams import Clock, Seams
 from actors.seams.network import SystemNetwork
+from cluster.engine.images.local import LocalImages
 from cluster.engine.interface.containers import Runtime
+from cluster.engine.interface.images import HOST_NAME
 from cluster.engine.system import id_maps
 from cluster.engine.system.host import find_program
 from cluster.kubelet.host import host_info
@@ -27,6 +29,9 @@ from cluster.machinery.host_features import HostFeatures
 
 _LOCALHOST = "127.0.0.1"
 _UPLINK_TIMEOUT_S = 10.0
+_IMAGE_POLL_S = 0.5
+_LOADED_NAMES_MAX = 200
+"""Bounds the annotation's size. Further images get a needless warning."""
 
 
 async def probe_at_start(seams: Seams, config: Config) -> HostFeatures:
@@ -72,6 +77,9 @@ def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatu
     )
     if config["runtime"] != "process":
         return features  # A daemon's containers do not depend on the kubelet's privileges.
+    if isinstance(runtime.images, LocalImages) and runtime.images.may_use_host_files:
+        exceptions = (HOST_NAME, *(config["registries"] or ()), *_loaded_names(runtime.images))
+        features = replace(features, replaces_images=True, irreplaceable_images=exceptions)
     if not os.access("/proc/sys/vm/max_map_count", os.W_OK):
         features = replace(features, sets_sysctls=False, sysctl_limits=tuple(_sysctl_limits()))
     if features.pod_networks:  # Without namespaces, volumes are not mounts.
@@ -81,6 +89,31 @@ def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatu
     if not ids.is_single:  # With a single ID, all users are emulated.
         features = replace(features, highest_uid=_highest(ids.uids), highest_gid=_highest(ids.gids))
     return features
+
+
+async def report_image_changes(
+    images: LocalImages, clock: Clock, report: Callable[[], Awaitable[None]]
+) -> None:
+    """Update the Node after a load or the first pull, which make the warnings about images wrong.
+
+    Other processes write to the image store too, so it is polled.
+    """
+    loaded = images.store.catalog()
+    may_use_host_files = images.may_use_host_files
+    while may_use_host_files:
+        await clock.sleep(_IMAGE_POLL_S)
+        may_use_host_files = images.may_use_host_files
+        if not may_use_host_files or images.store.catalog() != loaded:
+            loaded = images.store.catalog()
+            await report()
+
+
+def _loaded_names(images: LocalImages) -> list[str]:
+    catalog = images.store.catalog()
+    names = {name for name, entry in catalog.items() if entry.manifest}
+    for image in images.store.images():
+        names.update(image.tags, image.digests)
+    return sorted(names)[:_LOADED_NAMES_MAX]
 
 
 def _highest(ranges: id_maps.Ranges) -> int:

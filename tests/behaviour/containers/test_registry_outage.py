@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 import socket
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +15,12 @@ from fuzz.container_images import mock_registry
 from fuzz.container_images.registry_cases import RegistryCase
 from node_cluster import Cluster, pod
 from patience import eventually
+
+from cluster.engine.images import packing
+from cluster.engine.images.names import parse
+from cluster.engine.images.store import ImageStore
+from cluster.engine.system.host import architecture
+from cluster.handle.cluster import Cluster as Handle
 
 pytestmark = pytest.mark.needs("kubectl", "containers")
 
@@ -39,6 +48,32 @@ def wait_for_text(cluster: Cluster, subject: str, text: str) -> None:
     eventually(lambda: text in cluster.kubectl("describe", *subject.split()), text)
 
 
+def kubectl_warns(cluster: Cluster, image: str) -> bool:
+    command = cluster.command("create", "--dry-run=server", "--validate=ignore", "-f", "-")
+    manifest = json.dumps(task("dry-run", image))
+    result = subprocess.run(command, input=manifest, capture_output=True, text=True, check=True)
+    return "the host's files replace the image" in result.stderr
+
+
+def test_callers_are_warned_until_the_image_is_loaded(
+    cluster: Cluster, image: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    eventually(lambda: kubectl_warns(cluster, image))
+    handle = Handle(Path(cluster.kubeconfig), None)
+    options: dict[str, Any] = {"spec": {"nodeName": "node-1"}, "owner": None}
+    with contextlib.closing(handle):
+        with handle.run("raykube.dev/host-files", ["true"], **options):
+            assert "the host's files" not in caplog.text
+        with pytest.warns(RuntimeWarning, match=image), handle.run(image, ["true"], **options):
+            assert f"the host's files replace the image {image}" in caplog.text
+
+    (tmp_path / "root").mkdir()
+    (tmp_path / "root" / "file").touch()
+    store = ImageStore(f"{cluster.data_dir}/images")
+    packing.from_root(store, str(tmp_path / "root"), architecture(), parse(image), {})
+    eventually(lambda: not kubectl_warns(cluster, image))
+
+
 def test_an_outage_does_not_swap_the_image_even_on_a_new_host(cluster: Cluster, image: str) -> None:
     cluster.apply(task("offline", image))
     cluster.wait("offline", "jsonpath={.status.phase}=Succeeded")
@@ -48,6 +83,7 @@ def test_an_outage_does_not_swap_the_image_even_on_a_new_host(cluster: Cluster, 
         registry.play(RegistryCase(fault="manifests-404"))
         cluster.apply(task("online", registry.reference))
         wait_for_text(cluster, "configmaps --namespace=kube-system", "registry-reached")
+    eventually(lambda: not kubectl_warns(cluster, image))
 
     cluster.add_node(2)
     cluster.apply(task("outage", image, "node-2"))

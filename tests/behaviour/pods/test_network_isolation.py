@@ -1,19 +1,22 @@
 """NetworkPolicies apply from before a pod's first container starts until its last one exits.
 
-The authority is the section "Pod lifecycle" of Kubernetes' page on NetworkPolicies.
+See the section "Pod lifecycle" of Kubernetes' page on NetworkPolicies.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from node_cluster import Cluster, pod
 from patience import eventually, timeout
 
+from cluster.client import Client
 from cluster.client.reflector import Reflector
 from cluster.kubelet.pods.network_isolation import NetworkIsolation
 from cluster.kubelet.pods.sandbox import Sandboxes
@@ -176,3 +179,24 @@ def test_a_pod_stays_isolated_through_a_node_restart_and_a_forced_deletion(
     cluster.apply(*probes("last"))
     assert traffic(cluster, "last") == (1, 1)
     assert not {"stays", "stays-0"} & senders(cluster)
+
+
+@pytest.mark.more
+def test_only_a_static_pod_starts_while_the_policies_cannot_be_read(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def time_out(*_: object, **__: object) -> None:
+        raise TimeoutError
+
+    (impostor,) = probes("unread")
+    impostor["metadata"]["annotations"] = {"kubernetes.io/config.hash": "1"}
+    manifest = Path(cluster.data_dir, "manifests", "static.json")
+    manifest.parent.mkdir(exist_ok=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(Client, "list", time_out)
+        cluster.apply(impostor)
+        manifest.write_text(json.dumps(probes("static")[0]))
+        eventually(lambda: "static-0-node-1" in senders(cluster))
+        eventually(lambda: "failed to read" in cluster.kubectl("describe", "pod/unread-0"))
+        assert "unread-0" not in senders(cluster)
+    assert traffic(cluster, "unread") == (1, 1)

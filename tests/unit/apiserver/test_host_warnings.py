@@ -252,3 +252,22 @@ def test_a_claim_is_checked_against_its_provisioner(api: Any) -> None:
     static = volume | {"storageClassName": "local", "hostPath": {"path": "/shared"}}
     create(api, "/api/v1/persistentvolumes", {"metadata": {"name": "v"}, "spec": static})
     assert not dry_run(api, path, shared)
+
+
+@pytest.mark.parametrize(
+    ("container", "warns"),
+    [
+        ({"image": "python:3"}, True),
+        ({"image": "loaded:2"}, True),
+        ({"image": "loaded"}, False),
+        ({"image": "configured.test/app"}, False),
+        ({"image": "Invalid"}, False),
+        ({"command": []}, False),
+        ({"imagePullPolicy": "Never"}, False),
+    ],
+)
+def test_images_that_the_hosts_files_may_replace(api: Any, container: Object, warns: bool) -> None:
+    exceptions = ("configured.test", "docker.io/library/loaded:latest")
+    set_nodes(api, HostFeatures(replaces_images=True, irreplaceable_images=exceptions))
+    warning = dry_run(api, f"{CORE}/pods", pod({"command": ["true"]} | container))
+    assert ("the host's files replace" in warning) == warns

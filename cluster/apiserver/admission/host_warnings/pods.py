@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Callable, Iterator, Sequence
 
-from cluster.apiserver.admission.host_warnings import storage, sysctls
+from cluster.apiserver.admission.host_warnings import images, storage, sysctls
 from cluster.apiserver.admission.host_warnings.gaps import Gap, containers
 from cluster.machinery.host_features import RUNTIME_SOCKETS, HostFeatures
 from cluster.machinery.meta import Object
@@ -96,4 +96,5 @@ CHECKS: Sequence[Callable[[Object, HostFeatures], Iterator[Gap]]] = (
     _check_user_namespace,
     _check_volumes,
     _check_propagation,
+    images.check,
 )
