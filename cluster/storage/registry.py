@@ -15,7 +15,7 @@ from typing import NamedTuple, cast
 from weakref import WeakValueDictionary
 
 from actors.seams import Seams
-from cluster.machinery import apply, equality, gated_fields, keys, resources, status
+from cluster.machinery import apply, equality, gated_fields, keys, null_fields, resources, status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.fencing import Fence
 from cluster.machinery.resources import Resource
@@ -28,7 +28,7 @@ from cluster.machinery.strategy import (
 from cluster.storage import claims as claiming
 from cluster.storage import deletion, encoding, offload
 from cluster.storage.binding_conflicts import BindingConflicts, Writer
-from cluster.storage.cache import ResourceCache
+from cluster.storage.cache import ExpectedWrite, ResourceCache
 from cluster.storage.claims import Allocator
 from cluster.storage.encoding import Object
 from cluster.storage.encryption import Stale
@@ -119,15 +119,24 @@ async def _of_copy(change: Change, old: Object) -> Object:
     return await change(await offload.compute(encoding.copied, old))
 
 
-def _encoded_update(new: Object, old: Object, previous_bytes: int) -> bytes:
+def _encoded_update(new: Object, old: Object, previous_bytes: int) -> tuple[Object, bytes]:
+    """Return the object to store, and its encoding."""
     if json_codec.same(new, old):  # A different order of keys is not a change.
-        return encoding.encode(old)
-    return encoding.encode_bounded(new, previous_bytes)
+        return old, encoding.encode(old)
+    return new, encoding.encode_bounded(new, previous_bytes)
 
 
 def _is_same(one: bytes, other: bytes) -> bool:
-    """Compare two stored objects, whose keys a webhook may have put in any order."""
-    return len(one) == len(other) and json_codec.same(encoding.decode(one), encoding.decode(other))
+    """Return whether two stored objects look the same to clients.
+
+    A conversion may have reordered the keys, and some empty lists are served as null.
+    """
+    if one == other:
+        return True
+    has_same_unset = all(one.count(text) == other.count(text) for text in (b"[]", b"null"))
+    if has_same_unset and len(one) != len(other):
+        return False
+    return json_codec.same(*(null_fields.added(encoding.decode(data)) for data in (one, other)))
 
 
 @dataclass(frozen=True)
@@ -250,7 +259,22 @@ class Registry:
         if not current.is_cached:
             (data,) = await self.form.load([current.stored])
             current = Stored(current.revision, data)
-        return await offload.compute(current.decode)
+        return await offload.compute(self._decode, current)
+
+    def _decode(self, current: Stored) -> Object:
+        obj = current.decode()
+        if not current.is_cached:  # Empty lists become unset, as they are in the cache.
+            obj = self.cache.nulls.added(obj)
+        elif b"null" not in current.stored:
+            return obj
+        self.cache.nulls.remove(obj)
+        return obj
+
+    async def _served(self, data: bytes, obj: Object) -> bytes:
+        """Add the null fields to `data`, which is the encoding of `obj`."""
+        if self.cache.nulls is null_fields.NONE:
+            return data
+        return await offload.compute(encoding.with_nulls, data, obj, self.cache.nulls)
 
     # -- creating ----------------------------------------------------------------------------
 
@@ -317,6 +341,9 @@ class Registry:
             self._refuse_invalid(name, self._env.allocator.out_of_range(wanted))
         compares, ops = self._claim_operations(key, {}, wanted)
         data = await offload.compute(encoding.encode_bounded, obj)
+        served = await self._served(data, obj)
+        if not dry_run:
+            self.cache.expect(key.decode(), ExpectedWrite(obj, data, served))
         reads: list[Op] = [Range(key), *map(Range, map(str.encode, wanted))]
         put = await self._put(key, await self.form.dump(data))
         compares = [Compare(key, "create", "=", 0), *checks, *compares]
@@ -324,7 +351,7 @@ class Registry:
             compares, ops = [*compares, *charge.compares], [put, *ops, *charge.ops]
             revision, succeeded, responses = await self._commit(compares, ops, reads, dry_run)
         if succeeded:
-            data = await self._read_back(data, put.value)
+            data = await self._read_back(served, put.value)
             return self._written(data, revision, dry_run, created=True)
         existing, *claimed = responses
         assert isinstance(existing, RangeResult)
@@ -525,6 +552,8 @@ class Registry:
 
     def _prepare_update(self, new: Object, old: Object, subresource: str, now_s: float) -> None:
         equality.align(old, new)
+        if subresource != "status":
+            equality.align_zeros(old, new)
         self._check_identity(new, old)
         keep_system_metadata(new, old)
         gated_fields.drop(new, old, self._gated)
@@ -561,24 +590,27 @@ class Registry:
         name, namespace = old["metadata"]["name"], old["metadata"].get("namespace", "")
         key = self.key(namespace, name).encode()
         new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
-        data = await offload.compute(_encoded_update, new, old, len(current.stored))
-        if current.is_cached and (data == current.stored or self.form.is_lossy) and not finished:
+        obj, data = await offload.compute(_encoded_update, new, old, len(current.stored))
+        served = await self._served(data, obj)
+        if current.is_cached and (served == current.stored or self.form.is_lossy) and not finished:
             found = await self._read(namespace, name)
             if found.revision != current.revision:
                 return found
             current = found
         stored = await self.form.dump(data)
-        if self.form.is_lossy and await offload.compute(_is_same, stored, current.stored):
+        if not current.is_cached and await offload.compute(_is_same, stored, current.stored):
             stored = bytes(current.stored)
         stale = isinstance(current.stored, Stale)  # Rewrite it with the current encryption key.
         if stored == current.stored and not (finished or stale or current.is_cached):
-            shown = encoding.splice(await self._read_back(data, stored), current.revision)
+            shown = encoding.splice(await self._read_back(served, stored), current.revision)
             return Written(shown, revision=current.revision, unchanged=True)
         held, wanted = self.strategy.claims(old), self.strategy.claims(new)
         compares, ops = self._claim_operations(key, held, {} if finished else wanted)
         write: Op = Delete(key) if finished else await self._put(key, stored)
         added = {k: v for k, v in wanted.items() if k not in held}
         kept = None if finished else new
+        if not (finished or dry_run):
+            self.cache.expect(key.decode(), ExpectedWrite(obj, data, served))
         async with self._env.quotas.charge(self.resource, kept, old, self.cache) as charge:
             revision, succeeded, responses = await self._commit(
                 [
@@ -597,7 +629,7 @@ class Registry:
                 self._refuse_taken(name, added, added, responses[1:])
             return newer
         revision = current.revision if dry_run else revision
-        data = await self._read_back(data, stored)
+        data = await self._read_back(served, stored)
         return Written(encoding.splice(data, revision), removed=finished, revision=revision)
 
     # -- deleting ----------------------------------------------------------------------------
@@ -631,7 +663,8 @@ class Registry:
             old = {**obj, "metadata": dict(obj["metadata"])}
             outcome = deletion.begin(obj, self.strategy, options, self._env.seams.clock.wall())
             if outcome == "keep" and not current.is_cached:
-                return self._written(encoding.encode(obj), current.revision, options.dry_run)
+                served = await self._served(encoding.encode(obj), obj)
+                return self._written(served, current.revision, options.dry_run)
             if outcome == "keep":
                 current = None
                 continue
@@ -646,10 +679,9 @@ class Registry:
     ) -> Written | Stored:
         name = obj["metadata"]["name"]
         key = self.key(obj["metadata"].get("namespace", ""), name).encode()
-        data = encoding.encode(obj)
         ops: list[Op] = [Delete(key)]
         if not remove:
-            ops = [await self._put(key, await self.form.dump(data))]
+            ops = [await self._put(key, await self.form.dump(encoding.encode(obj)))]
         else:
             ops += self._claim_operations(key, self.strategy.claims(obj), {})[1]
         kept = None if remove else obj
@@ -661,5 +693,6 @@ class Registry:
             )
         if not succeeded:
             return self._found(responses[0], name)
-        written = self._written(data, current.revision if dry_run else revision, dry_run)
-        return Written(written.data, removed=remove)
+        served = encoding.encode(self.cache.nulls.added(obj))
+        revision = current.revision if dry_run else revision
+        return Written(encoding.splice(served, revision), removed=remove)
