@@ -49,7 +49,7 @@ def stored(**fields: Any) -> Response:
         (invalid("a"), Response(400, {}), ["status 422, peer 400"]),
         (invalid("a"), invalid("a", "b"), ["cause b FieldValueInvalid (only peer)"]),
         (stored(a=1), stored(a=True), ["object a"]),
-        (stored(), stored(a=None), []),
+        (stored(), stored(a=None), ["object a"]),
         (stored(a=1), stored(a=None), ["object a"]),
         (stored(), stored(a={}), ["object a"]),
         (owned("alpha"), owned("beta"), ["managedFields spec.a"]),

@@ -94,7 +94,7 @@ class HorizontalPodAutoscalerController(Controller):
         memory = state.memory = state.memory or decision.Memory.starting_at(current, now_s)
         low, high = int(spec.get("minReplicas", 1)), int(spec["maxReplicas"])
         status["currentReplicas"] = current
-        status.pop("currentMetrics", None)
+        status["currentMetrics"] = None
         if current == 0:
             message = "scaling is disabled since the replica count of the target is zero"
             self._set_condition(scaler, "ScalingActive", False, "ScalingDisabled", message)
