@@ -44,11 +44,18 @@ while (message := json.loads(channel.recv()))["msg_type"] not in ("stream", "err
     pass
 print(message["content"])
 """
-AGGREGATOR_CONFIG = """@version: current
-log {
-  source { network(port(1514) flags(no-parse)); };
-  destination { file("/var/log/syslog"); };
-};
+COLLECTOR_VALUES = r"""
+# The default template has neither the message nor a line break.
+collector: {config: {destinations: {syslog: {template: "$(format-json .* MESSAGE)\n"}}}}
+# The default listeners need the chart's own build of syslog-ng.
+aggregator:
+  config:
+    raw: |
+      @version: current
+      log {
+        source { network(port(1514) flags(no-parse)); };
+        destination { file("/var/log/syslog"); };
+      };
 """
 DASK_CLIENT = """
 import os
@@ -99,10 +106,9 @@ def test_jupyterhub_starts_a_notebook_with_its_own_scheduler(cluster: ChartClust
 
 
 def test_a_collector_ships_a_pods_log_with_its_labels(cluster: ChartCluster) -> None:
-    # The aggregator's default listeners need the chart's own build of syslog-ng.
-    config = cluster.shared / "aggregator.conf"
-    config.write_text(AGGREGATOR_CONFIG)
-    with cluster.installed("axosyslog", "--wait", f"--set-file=aggregator.config.raw={config}"):
+    values = cluster.shared / "values.yaml"
+    values.write_text(COLLECTOR_VALUES)
+    with cluster.installed("axosyslog", "--wait", f"--values={values}"):
         options = ("-n", "axosyslog", f"--image={PAUSE}", "--labels=team=platypus")
         script = f"echo order $((6 * 7)) shipped; {IDLE}"
         cluster.user.kubectl("run", "shop", *options, "--", "sh", "-c", script)
