@@ -44,6 +44,7 @@ CONSEQUENCES = (
     Consequence("subordinate IDs", _SINGLE_ID, r"content\./volume/file:  -> .+"),
     Consequence("subordinate IDs", _SINGLE_ID, r"may\.chown: no -> yes"),
     Consequence("subordinate IDs", _SINGLE_ID, r"security\.Seccomp: 0 -> 2"),
+    Consequence("subordinate IDs", ("single-id",), r"sysctl\.ping: .* -> (?!65534)(\d+)\s\1"),
     Consequence("subordinate IDs", ("single-id",), r"user\.groups: .* -> \d+"),
     Consequence("subordinate IDs", ("single-id",), r"status\..*\.user: (\S+) .* -> \1 \[\d+\]"),
     Consequence("namespaces", _TRACED, r"(capabilities|mounts|sysctl|size)\..*"),
