@@ -13,9 +13,9 @@ from collections.abc import Callable
 from figures import tell
 
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.roots import Roots
 from cluster.engine.images.store import ImageStore
+from cluster.machinery.image_names import parse
 
 
 def cpu_s(work: Callable[[], object]) -> float:

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from typing import IO, Any
 
 from cluster.cli.errors import CommandError
-from cluster.engine.images.names import InvalidName, parse
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
 from cluster.kubelet.runtimes.docker.images import tagged
+from cluster.machinery.image_names import InvalidName, parse
 
 
 def save(kind: str, name: str, file: IO[bytes]) -> None:

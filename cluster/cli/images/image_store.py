@@ -19,12 +19,12 @@ from cluster.compose import copies
 from cluster.engine.images import packing
 from cluster.engine.images.documents import BadImage
 from cluster.engine.images.layers import Bounds
-from cluster.engine.images.names import InvalidName, Reference, parse
 from cluster.engine.images.roots import InUse, Roots
 from cluster.engine.images.store import ALL_BLOBS, ImageStore
 from cluster.engine.system.host import architecture
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import NoCluster
+from cluster.machinery.image_names import InvalidName, Reference, parse
 from cluster.rootless import namespaces
 
 

@@ -15,7 +15,6 @@ from cluster.cli.images.load_progress import LoadProgress
 from cluster.client import Client
 from cluster.compose import copies
 from cluster.engine.images import catalog
-from cluster.engine.images.names import parse
 from cluster.engine.images.roots import Roots
 from cluster.engine.images.store import ImageStore
 from cluster.kubelet.images import catalog_sync, peers
@@ -23,6 +22,7 @@ from cluster.lifecycle.api_client import with_api
 from cluster.lifecycle.directory import clusters
 from cluster.lifecycle.errors import LifecycleError
 from cluster.machinery import meta
+from cluster.machinery.image_names import parse
 
 _NODE_TIMEOUT_S, _POLL_S = 30.0, 0.05
 _PIECE_BYTES = 2 << 20

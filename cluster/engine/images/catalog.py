@@ -12,7 +12,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cluster.engine.images.names import Reference, is_digest, parse
+from cluster.machinery.image_names import Reference, is_digest, parse
 from cluster.machinery.meta import Object
 
 NAMESPACE, CONFIG_MAP = "kube-system", "raykube-images"

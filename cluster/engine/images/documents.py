@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.engine.images.names import is_digest
+from cluster.machinery.image_names import is_digest
 from cluster.machinery.meta import Object
 
 OCI_INDEX = "application/vnd.oci.image.index.v1+json"

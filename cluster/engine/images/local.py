@@ -20,7 +20,6 @@ from actors.state_files import DamagedFile
 from cluster.engine.images import catalog, settings
 from cluster.engine.images.documents import BadImage, ImageConfig
 from cluster.engine.images.layers import Bounds
-from cluster.engine.images.names import InvalidName, Reference, parse
 from cluster.engine.images.pulling import Puller
 from cluster.engine.images.roots import Roots
 from cluster.engine.images.sharing import PeerFinder, SharedCatalog
@@ -34,6 +33,7 @@ from cluster.engine.interface.images import (
     PullFailed,
     Unreachable,
 )
+from cluster.machinery.image_names import InvalidName, Reference, parse
 
 log = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from typing import IO
 from cluster.engine.images import documents
 from cluster.engine.images.documents import BadImage, Descriptor
 from cluster.engine.images.layers import decompressed
-from cluster.engine.images.names import InvalidName, Reference, parse
 from cluster.engine.images.store import ALL_BLOBS, ImageStore, StoredImage, read_chunks
+from cluster.machinery.image_names import InvalidName, Reference, parse
 from cluster.machinery.meta import Object
 
 Open = Callable[[str], IO[bytes]]

@@ -13,7 +13,6 @@ from cluster.engine.images import file_locks, http
 from cluster.engine.images.documents import BadImage, Descriptor
 from cluster.engine.images.downloading import Download
 from cluster.engine.images.layers import Bounds
-from cluster.engine.images.names import Reference, parse
 from cluster.engine.images.registry import RegistryError, RepositoryClient
 from cluster.engine.images.settings import Registries
 from cluster.engine.images.sharing import Offer, PeerFinder
@@ -21,6 +20,7 @@ from cluster.engine.images.store import ImageStore, StoredImage
 from cluster.engine.images.transfers import Phase, Transfer, Transfers
 from cluster.engine.interface.images import Credentials, PullFailed, Unreachable
 from cluster.engine.system.host import architecture
+from cluster.machinery.image_names import Reference, parse
 
 UNREACHABLE_S = 30.0
 """Retry an unreachable registry after this time. Until then, pulls fail immediately."""

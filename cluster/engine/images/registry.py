@@ -17,10 +17,10 @@ from actors.seams import Seams
 from cluster.engine.images import challenge, documents, file_locks, http
 from cluster.engine.images.documents import Descriptor
 from cluster.engine.images.http import RequestFailed, StreamedResponse
-from cluster.engine.images.names import Reference, is_digest
 from cluster.engine.images.settings import Endpoint
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.images import Credentials
+from cluster.machinery.image_names import Reference, is_digest
 
 _ACCEPT = ", ".join([*documents.INDEXES, *documents.MANIFESTS])
 _ERROR_SIZE_BYTES_MAX = 64 << 10

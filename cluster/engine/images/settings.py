@@ -21,10 +21,10 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from cluster.engine.images.names import DEFAULT_REGISTRY
 from cluster.engine.interface.images import Credentials
 from cluster.machinery import config_files
 from cluster.machinery.config_files import FieldError
+from cluster.machinery.image_names import DEFAULT_REGISTRY
 
 log = logging.getLogger(__name__)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from cluster.engine.images.names import Reference
 from cluster.engine.images.registry import RepositoryClient
 from cluster.engine.images.transfers import Phase, Transfer
+from cluster.machinery.image_names import Reference
 
 
 @dataclass(frozen=True)

@@ -27,7 +27,7 @@ from actors import files, state_files
 from cluster.engine.images import catalog, documents
 from cluster.engine.images.catalog import Catalog, CatalogEntry
 from cluster.engine.images.documents import BadImage, Descriptor, ImageConfig, Manifest
-from cluster.engine.images.names import Reference, parse
+from cluster.machinery.image_names import Reference, parse
 from cluster.machinery.meta import Object
 
 _NAME = "io.containerd.image.name"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cluster.engine.images.names import Reference
+from cluster.machinery.image_names import Reference
 
 
 class Phase(StrEnum):

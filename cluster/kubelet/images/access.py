@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from actors.seams import Clock
-from cluster.engine.images.names import Reference, parse
 from cluster.engine.interface.images import (
     HOST_IMAGE,
     Credentials,
@@ -23,6 +22,7 @@ from cluster.kubelet.images import credentials, docker_login
 from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import Access, PullSecret, Source, Verification
+from cluster.machinery.image_names import Reference, parse
 from cluster.machinery.meta import Object
 
 Secrets = Callable[[], Awaitable[Sequence[Object]]]

@@ -10,9 +10,9 @@ import hashlib
 import json
 from collections.abc import Iterable
 
-from cluster.engine.images.names import DEFAULT_REGISTRY, Reference
 from cluster.engine.interface.images import Credentials
 from cluster.kubelet.images.verification import PullSecret
+from cluster.machinery.image_names import DEFAULT_REGISTRY, Reference
 from cluster.machinery.meta import Object
 
 _KEYS = {

@@ -7,9 +7,9 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.engine.images.names import Reference
 from cluster.engine.interface.images import Credentials
 from cluster.kubelet.images import credentials
+from cluster.machinery.image_names import Reference
 
 log = logging.getLogger(__name__)
 

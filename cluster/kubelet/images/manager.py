@@ -14,10 +14,10 @@ from typing import Any
 from actors.seams import Clock
 from actors.tasks import Tasks, alongside, end
 from cluster.engine.images.local import LocalImages
-from cluster.engine.images.names import InvalidName, parse
 from cluster.engine.interface.images import HOST_IMAGE, Image, PullFailed, Unreachable
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.images.access import ImageAccess, Secrets
+from cluster.machinery.image_names import InvalidName, parse
 from cluster.machinery.meta import Object
 
 _ON_ITS_WAY = ("ContainerCreating", "", 60.0)

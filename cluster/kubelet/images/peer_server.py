@@ -16,11 +16,11 @@ from collections.abc import AsyncIterator
 
 from cluster.client.reviews import identity
 from cluster.engine.images.documents import BadImage, Descriptor
-from cluster.engine.images.names import Reference, parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.images.transfers import Transfers
 from cluster.kubelet.images.peers import PREFIX
 from cluster.kubelet.serving.http_server import Request, Response, once
+from cluster.machinery.image_names import Reference, parse
 
 USER = "system:images"
 _ROUTE = re.compile(rf"{PREFIX}/v2/(.+)/(offers|manifests|blobs)/(sha256:[0-9a-f]{{64}})")

@@ -11,12 +11,12 @@ from dataclasses import replace
 from actors.seams import Seams
 from cluster.client import Client, ClientError
 from cluster.engine.images import http
-from cluster.engine.images.names import Reference
 from cluster.engine.images.registry import RepositoryClient
 from cluster.engine.images.settings import Endpoint
 from cluster.engine.images.sharing import Offer
 from cluster.engine.images.transfers import Phase, Transfer
 from cluster.machinery import meta
+from cluster.machinery.image_names import Reference
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 

@@ -17,13 +17,13 @@ from typing import Any
 
 from actors.seams import Clock
 from cluster.client import Client, ClientError
-from cluster.engine.images.names import Reference
 from cluster.engine.interface.images import Credentials
 from cluster.kubelet.images.credentials import fits
 from cluster.kubelet.images.provider_config import API, Provider, TokenWish
 from cluster.kubelet.images.verification import PullAccount, Source
 from cluster.kubelet.pods.tokens import DEFAULT_S, Tokens
 from cluster.machinery import durations
+from cluster.machinery.image_names import Reference
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
-from cluster.engine.images.names import InvalidName, parse
+from cluster.machinery.image_names import InvalidName, parse
 
 DEFAULT = "NeverVerifyPreloadedImages"
 _ALLOWLIST = "NeverVerifyAllowlistedImages"

@@ -14,8 +14,8 @@ from unprivileged_runtime import Node, equal, run
 
 from cluster.engine.images import documents
 from cluster.engine.images.documents import Descriptor
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
+from cluster.machinery.image_names import parse
 
 pytestmark = pytest.mark.needs("other-user", "busybox")
 

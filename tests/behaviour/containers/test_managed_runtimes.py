@@ -29,7 +29,6 @@ import capabilities
 from actors.seams import system_seams
 from cluster.engine.cgroups import detection
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.containers import (
     Container,
@@ -50,6 +49,7 @@ from cluster.kubelet.runtimes.cri.client import CriClient
 from cluster.kubelet.runtimes.cri.runtime import CriRuntime
 from cluster.kubelet.runtimes.docker.runtime import DockerRuntime
 from cluster.kubelet.runtimes.reap import power_off, reap
+from cluster.machinery.image_names import parse
 
 Manager = Containerd | Crio | Dockerd
 

@@ -19,9 +19,9 @@ from patience import eventually, output_with, seconds, timeout
 from registries import PASSWORD, USER, docker_registry
 
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.system.host import architecture
+from cluster.machinery.image_names import parse
 
 pytestmark = pytest.mark.needs("kubectl", "cri")
 

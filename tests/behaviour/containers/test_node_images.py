@@ -16,9 +16,9 @@ from patience import eventually, output_with, timeout
 from registries import PASSWORD, USER, DockerRegistry, docker_registry
 
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.system.host import architecture
+from cluster.machinery.image_names import parse
 
 pytestmark = pytest.mark.needs("kubectl", "mounts", "docker-registry", "busybox")
 

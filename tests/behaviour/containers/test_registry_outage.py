@@ -17,10 +17,10 @@ from node_cluster import Cluster, pod
 from patience import eventually
 
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.system.host import architecture
 from cluster.handle.cluster import Cluster as Handle
+from cluster.machinery.image_names import parse
 
 pytestmark = pytest.mark.needs("kubectl", "containers")
 

@@ -17,9 +17,9 @@ from unprivileged_runtime import HOST_ADDRESS, Node, equal, run
 
 from actors import state_files
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.containers import Mount, PodSandbox
+from cluster.machinery.image_names import parse
 from cluster.translation.addresses import NodeMap
 from cluster.translation.pod import MAP_FILE
 

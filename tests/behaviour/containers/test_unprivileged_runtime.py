@@ -14,13 +14,13 @@ from patience import comes_true
 from unprivileged_runtime import Node, equal, run
 
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.containers import Mount, RuntimeFailure, Seccomp
 from cluster.engine.interface.interactive import StreamOptions
 from cluster.engine.system import landlock
 from cluster.engine.system.host import architecture
 from cluster.kubelet.eviction import measurements
+from cluster.machinery.image_names import parse
 
 BUSYBOX = "/bin/busybox"
 IMAGE = "busybox:1"

@@ -19,9 +19,9 @@ from patience import eventually, seconds, timeout
 
 from capabilities import fixture_needs
 from cluster.engine.images import packing
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.system.host import architecture
+from cluster.machinery.image_names import parse
 from cluster.proxy import modes
 
 pytestmark = pytest.mark.needs("kubectl", "pod-networks")

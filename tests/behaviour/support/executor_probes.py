@@ -19,7 +19,6 @@ from typing import Any
 from cluster.engine.cgroups import detection
 from cluster.engine.images import packing, settings
 from cluster.engine.images.local import LocalImages
-from cluster.engine.images.names import parse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.containers import (
     ContainerSpec,
@@ -33,6 +32,7 @@ from cluster.engine.interface.interactive import StreamOptions
 from cluster.engine.runtime import ProcessRuntime
 from cluster.engine.sandboxes.pod_networks import PodNetworks
 from cluster.kubelet.runtimes.reap import reap
+from cluster.machinery.image_names import parse
 
 BUSYBOX = "/bin/busybox"
 IMAGE = "example.com/probes:1"

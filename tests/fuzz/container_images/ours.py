@@ -18,12 +18,12 @@ from actors.seams import SystemClock, system_seams
 from cluster.engine.images import flattening, layers, settings
 from cluster.engine.images.documents import BadImage
 from cluster.engine.images.layers import Bounds, UnpackTotals
-from cluster.engine.images.names import parse
 from cluster.engine.images.pulling import Puller
 from cluster.engine.images.store import ImageStore
 from cluster.engine.images.transfers import Transfers
 from cluster.engine.interface.images import PullFailed
 from cluster.engine.system import linux
+from cluster.machinery.image_names import parse
 
 
 def unpack(case: LayerCase, parent: Path, *, may_mount: bool) -> dict[str, Unpacked]:

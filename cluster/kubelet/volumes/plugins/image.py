@@ -14,13 +14,13 @@ from actors import state_files
 from cluster.engine import records
 from cluster.engine.images.flattening import flatten
 from cluster.engine.images.local import LocalImages, UnpackedImage
-from cluster.engine.images.names import InvalidName
 from cluster.engine.interface.images import PullFailed
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.manager import policy_of, pull_secrets
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, NotReady, Object, VolumeSpec
+from cluster.machinery.image_names import InvalidName
 
 
 class ImageVolume:

@@ -8,9 +8,9 @@ from typing import Any
 
 from cluster.engine.images import catalog, packing
 from cluster.engine.images.catalog import CatalogEntry
-from cluster.engine.images.names import parse
 from cluster.engine.images.roots import Roots
 from cluster.engine.images.store import ImageStore, StoredImage
+from cluster.machinery.image_names import parse
 
 NAME, DIGEST = "docker.io/library/app:1", "sha256:" + "a" * 64
 FUTURE = 2**50

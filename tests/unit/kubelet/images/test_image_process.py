@@ -20,7 +20,6 @@ from cluster.engine import records
 from cluster.engine.bundles import image_process
 from cluster.engine.images import packing, settings
 from cluster.engine.images.local import LocalImages
-from cluster.engine.images.names import parse
 from cluster.engine.images.roots import InUse
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.containers import (
@@ -34,6 +33,7 @@ from cluster.engine.interface.interactive import StreamOptions
 from cluster.engine.runtime import ProcessRuntime
 from cluster.engine.system import linux
 from cluster.kubelet.runtimes.reap import reap
+from cluster.machinery.image_names import parse
 
 BUSYBOX = "/bin/busybox"
 pytestmark = pytest.mark.needs("mounts", "busybox")

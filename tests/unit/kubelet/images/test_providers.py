@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from cluster.engine.images.names import parse
 from cluster.engine.interface.images import Credentials, Image, PullFailed
 from cluster.kubelet.images import provider_config
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import PullAccount, Verification
+from cluster.machinery.image_names import parse
 
 IMAGE = "1234.dkr.ecr.eu-west-1.amazonaws.com/team/app:1"
 TOKEN = "token of a for cloud"

@@ -24,12 +24,12 @@ from actors.seams import system_seams
 from cluster.engine.images import documents, settings
 from cluster.engine.images.layers import Bounds
 from cluster.engine.images.local import LocalImages
-from cluster.engine.images.names import parse
 from cluster.engine.images.registry import RETRIES, retry_delay_s
 from cluster.engine.images.roots import Roots
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.images import Credentials, Image, PullFailed
 from cluster.kubelet.images import credentials
+from cluster.machinery.image_names import parse
 from cluster.pki import Authority
 
 KNOWN = Credentials(USER, PASSWORD)

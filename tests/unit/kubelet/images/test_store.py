@@ -20,10 +20,10 @@ from actors.seams import system_seams
 from cluster.engine.images import packing, settings
 from cluster.engine.images.documents import BadImage, ManifestSearch
 from cluster.engine.images.local import LocalImages
-from cluster.engine.images.names import InvalidName, parse
 from cluster.engine.images.roots import InUse, Roots
 from cluster.engine.images.store import ALL_BLOBS, ImageStore, StoredImage
 from cluster.engine.interface.images import PullFailed
+from cluster.machinery.image_names import InvalidName, parse
 
 
 def test_names_are_completed_as_docker_does() -> None:
