@@ -22,6 +22,8 @@ LEASE_NAMESPACE = "kube-node-lease"
 LOOK_AGAIN_S = 5.0  # For nodes that are not ready.
 AWAY_S = 1.0
 """A slower response means that the API was unavailable, so nodes could not renew either."""
+NEW_NODE_S = 300.0
+"""Older nodes get no RegisteredNode event, so that a new leader does not write thousands."""
 KUBELET_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 
@@ -52,10 +54,23 @@ class NodeLifecycleController(Controller):
         self._evictions = Evictions()
         self._pods = self.informers.indexed("pods", "node", index_by_node)
         self.informers.of(LEASES).subscribe(self._on_lease)
+        self.informers.of("nodes").subscribe(self._on_node)
 
     def watches(self) -> Sequence[Watch]:
         # Leases have their own handler, but the controller must wait for their cache.
         return [Watch("nodes"), Watch(LEASES, lambda _lease: ()), Watch("pods", self._silent_node)]
+
+    def _on_node(self, kind: str, old: Object | None, new: Object | None) -> None:
+        if old is not None and new is None:
+            name = meta.name(old)
+            message = f"Node {name} event: Removing Node {name} from Controller"
+            self.events.event(old, "Normal", "RemovingNode", message)
+        elif old is None and new is not None:
+            age_s = self.clock.wall() - meta.parse_time(new["metadata"]["creationTimestamp"])
+            if age_s < NEW_NODE_S:
+                name = meta.name(new)
+                message = f"Node {name} event: Registered Node {name} in Controller"
+                self.events.event(new, "Normal", "RegisteredNode", message)
 
     def _on_lease(self, kind: str, old: Object | None, new: Object | None) -> None:
         """Enqueue a Lease's node, unless it is enough to record the heartbeat.

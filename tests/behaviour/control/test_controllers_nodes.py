@@ -217,3 +217,21 @@ def test_a_manager_that_loses_its_lease_stops_at_once(control_plane):
             await plane.until(stands_by)
 
     control_plane(test)
+
+
+def test_events_report_added_and_removed_nodes(control_plane, make):
+    async def test(plane):
+        def reported(reason):
+            async def check():
+                selector = f"reason={reason},involvedObject.kind=Node,involvedObject.name=n1"
+                return (await plane.client.list("events", field_selector=selector))["items"]
+
+            return check
+
+        await plane.client.create("nodes", make.node("n1"))
+        await plane.manager()
+        await plane.until(reported("RegisteredNode"))
+        await plane.client.delete("nodes", "n1")
+        await plane.until(reported("RemovingNode"))
+
+    control_plane(test)

@@ -73,7 +73,7 @@ def controller_of(world: World) -> NodeLifecycleController:
 
 def test_a_renewal_of_a_ready_node_is_recorded_without_a_reconciliation() -> None:
     controller = controller_of(world := World(0))
-    (on_lease,) = world.handlers
+    on_lease, _on_node = world.handlers
     asyncio.run(controller.reconcile("node-1"))
     world.now_s, world.lease = 10, LEASE | {"spec": {"renewTime": "2026-01-01T00:00:10.000000Z"}}
     on_lease("update", LEASE, world.lease)
