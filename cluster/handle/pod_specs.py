@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster.handle import causes, diagnostics
-from cluster.machinery import meta
+from cluster.machinery import lifetimes, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 
@@ -61,6 +61,8 @@ def pod(metadata: Object, main: Object, spec: Mapping[str, Any]) -> Object:
     }
     merged = merge_patch.apply(defaults, dict(spec))
     merged["containers"] = [main, *merged.get("containers", ())]
+    # An idle shell ignores SIGTERM, and would hold the pod's resources for 2 s after its deletion.
+    metadata = merge_patch.apply(metadata, {"annotations": {lifetimes.KILL_AT_ONCE: "true"}})
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": merged}
 
 

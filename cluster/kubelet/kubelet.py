@@ -516,6 +516,8 @@ class Kubelet:
                 self._reservations.release(uid)
         elif latest is None or latest["metadata"]["uid"] != uid:
             self._devices.take_back(uid)
+            if self._node.cpus is not None:
+                self._node.cpus.take_back(uid)
             if self._reservations is not None and uid in self._reservations.uids():
                 self._end_orphan(uid)
         else:

@@ -83,6 +83,10 @@ class CpuManager:
     def has_own(self, uid: str) -> bool:
         return bool(self._given.get(uid))
 
+    def would_assign(self, pod: Object) -> bool:
+        """Whether a pod qualifies for exclusive CPUs on this node."""
+        return self._is_static and any(_wanting(pod))
+
     def refusal(self, pod: Object) -> Refusal | None:
         """Assign exclusive CPUs to a new pod, or return why that is impossible."""
         uid = pod["metadata"]["uid"]

@@ -15,6 +15,9 @@ from cluster.machinery import host_ports
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
+_DELETED_PODS_TIMEOUT_S = 15.0
+_POLL_S = 0.05
+
 
 class PodAdmission:
     """Runs the kubelet's admission checks on pods.
@@ -37,6 +40,10 @@ class PodAdmission:
     async def admits(self, pod: Object) -> bool:
         """Whether the pod may run here. A rejection is written to its status."""
         uid = pod["metadata"]["uid"]
+        if any(runner.is_gone for runner in self._runners()) and self._may_be_exclusive(pod):
+            await self._wait_for_deleted_pods()
+            if any(runner.uid == uid for runner in self._runners()):
+                return True  # An update of the pod has admitted it meanwhile.
         is_new = not self._node.runtime.containers(uid) and not pod_worker.is_terminal(pod)
         if is_new and uid not in self._refused:
             refusal = await self._node.devices.refusal(pod)
@@ -52,6 +59,20 @@ class PodAdmission:
             self._reject(pod, *self._refused[uid])
             return False
         return True
+
+    def _may_be_exclusive(self, pod: Object) -> bool:
+        """Whether a pod may need devices, host ports or CPUs that no other pod uses."""
+        has_devices = any("/" in name for name in admission.requests(pod))
+        has_cpus = self._node.cpus is not None and self._node.cpus.would_assign(pod)
+        return has_devices or has_cpus or any(host_ports.of_pod(pod["spec"]))
+
+    async def _wait_for_deleted_pods(self) -> None:
+        """Wait until force-deleted pods have stopped. The scheduler no longer counts them."""
+        clock = self._node.seams.clock
+        deadline_s = clock.now() + _DELETED_PODS_TIMEOUT_S
+        deleted = {runner.uid for runner in self._runners() if runner.is_gone}
+        while clock.now() < deadline_s and any(r.uid in deleted for r in self._runners()):
+            await clock.sleep(_POLL_S)
 
     async def _latest_node(self) -> Object:
         """Fetch the Node from the API server, because the cached labels may be stale."""

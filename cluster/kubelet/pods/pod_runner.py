@@ -435,9 +435,12 @@ class PodRunner:
         )
         return observed.with_intent(recovery.recover_intent(self.pod, observed))
 
-    def _report(self, pod: Object, decision: Decision) -> None:
+    def _report(self, pod: Object, decision: Decision, starting_id: str = "") -> None:
         now_s = self._node.seams.clock.wall()
         observed = self._observed()
+        if starting_id:
+            started = [each for each in observed.containers if each.container_id != starting_id]
+            observed = replace(observed, containers=started)
         for name in decision.waiting:
             if name not in observed.failures and observed.latest(name) is not None:
                 self._event_once_back_off(pod, observed, name)
@@ -529,7 +532,8 @@ class PodRunner:
 
     async def _post_start(self, target: Target) -> bool:
         """Run a postStart hook until the pod is stopping, and return False if the hook failed."""
-        self._report(self._current(), Decision(self._observed().intent))
+        # The hook may need the pod's IP to be published, but the container is not Running yet.
+        self._report(self._current(), Decision(self._observed().intent), target.container_id)
         try:
             async with self._stopping.interrupts():
                 return await hooks.run(hooks.POST_START, target, self._node.handlers, self.warn)

@@ -16,7 +16,7 @@ from cluster.kubelet.allocation.resizing import AllocatedResources
 from cluster.kubelet.containers import backoff
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods.intent import IMMEDIATELY, KillReason, PodIntent, deadline_after
-from cluster.machinery import meta
+from cluster.machinery import lifetimes, meta
 
 Object = dict[str, Any]
 
@@ -347,11 +347,16 @@ def is_terminal(pod: Object) -> bool:
 
 
 def grace_period_s(pod: Object) -> float:
-    """Return the grace period of the pod's deletion, or its terminationGracePeriodSeconds."""
+    """Return the grace period of the pod's deletion, or its terminationGracePeriodSeconds.
+
+    As upstream, a grace period of 0 still runs the preStop hook and sends SIGTERM.
+    """
     grace = pod["metadata"].get("deletionGracePeriodSeconds")
     if grace is None:
         grace = pod["spec"].get("terminationGracePeriodSeconds")
-    return 30.0 if grace is None else float(grace)
+    annotations = pod["metadata"].get("annotations") or {}
+    shortest_s = 0.0 if annotations.get(lifetimes.KILL_AT_ONCE) == "true" else 1.0
+    return 30.0 if grace is None else max(shortest_s, float(grace))
 
 
 def decide(

@@ -88,6 +88,19 @@ def test_a_pod_gets_devices_and_keeps_them_when_the_kubelet_starts_again(
     cluster.kubectl("delete", "pod", "two", "another", "last")
 
 
+def test_a_pod_gets_the_devices_of_a_force_deleted_pod_that_is_still_stopping(
+    cluster: Cluster, plugin: DevicePlugin
+) -> None:
+    stubborn = user("stubborn", 3)
+    stubborn["spec"]["containers"][0]["command"] = ["sh", "-c", "trap '' TERM; sleep 1000"]
+    cluster.apply(stubborn)
+    cluster.wait("stubborn", "condition=Ready")
+    cluster.kubectl("delete", "pod", "stubborn", "--force")
+    cluster.apply(user("successor", 3))
+    cluster.wait("successor", "condition=Ready")
+    cluster.kubectl("delete", "pod", "successor")
+
+
 def test_an_unhealthy_device_is_not_allocated(cluster: Cluster, plugin: DevicePlugin) -> None:
     cluster.apply(user("unlucky", 1))
     cluster.wait("unlucky", "condition=Ready")

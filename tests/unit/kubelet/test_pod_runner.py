@@ -13,6 +13,7 @@ from patience import eventually
 from cluster.engine import records
 from cluster.kubelet.pods import pod_status
 from cluster.kubelet.runtimes.reap import reap
+from cluster.machinery.lifetimes import KILL_AT_ONCE
 
 IDLE = ("sh", "-c", 'trap "exit 0" TERM; sleep 1000 & wait')
 
@@ -113,5 +114,47 @@ def test_a_pod_that_was_force_deleted_before_its_node_saw_it_fails(rig: Rig) -> 
     async def test() -> None:
         rig.create("a", *IDLE, metadata=deleted | {"finalizers": ["example.com/kept"]})
         await rig.until_phase("a", "Failed")
+
+    run(rig, test)
+
+
+def test_a_container_is_running_only_after_its_post_start_hook(rig: Rig, tmp_path) -> None:
+    script = f"cd {tmp_path}; touch begun; until test -e finish; do sleep 0.1; done"
+    container = {
+        "lifecycle": {"postStart": {"exec": {"command": ["sh", "-c", script]}}},
+        "volumeMounts": [{"name": "v", "mountPath": str(tmp_path)}],
+    }
+    volumes = [{"name": "v", "hostPath": {"path": str(tmp_path)}}]
+
+    async def test() -> None:
+        rig.create("a", *IDLE, container=container, volumes=volumes)
+        await rig.until(lambda: (tmp_path / "begun").exists())
+        await rig.until(lambda: rig.pod("a").get("status", {}).get("podIP"))
+        assert rig.pod("a")["status"]["phase"] == "Pending"
+        assert status(rig, "a")["state"] == {"waiting": {"reason": "ContainerCreating"}}
+        (tmp_path / "finish").touch()
+        await rig.until_phase("a", "Running")
+
+    run(rig, test)
+
+
+@pytest.mark.parametrize(("annotations", "code"), [({}, 0), ({KILL_AT_ONCE: "true"}, 137)])
+def test_a_grace_period_of_zero_still_sends_sigterm(rig: Rig, tmp_path, annotations, code) -> None:
+    script = f'trap "exit 0" TERM; touch {tmp_path}/trapped; sleep 1000 & wait'
+    fields = {
+        "metadata": {"annotations": annotations},
+        "container": {"volumeMounts": [{"name": "v", "mountPath": str(tmp_path)}]},
+        "volumes": [{"name": "v", "hostPath": {"path": str(tmp_path)}}],
+    }
+
+    async def test() -> None:
+        rig.create("a", "sh", "-c", script, terminationGracePeriodSeconds=0, **fields)
+        await rig.until_phase("a", "Running")
+        await rig.until((tmp_path / "trapped").exists)
+        pod = rig.pod("a")
+        pod["spec"]["activeDeadlineSeconds"] = 1  # Unlike a deletion, this leaves a status.
+        rig.api.put("pods", pod)
+        await rig.until_phase("a", "Failed")
+        assert status(rig, "a")["state"]["terminated"]["exitCode"] == code
 
     run(rig, test)
