@@ -23,6 +23,7 @@ from cluster.compose.layout import (
 from cluster.engine.sandboxes.pod_networks import gateways
 from cluster.kubelet.allocation import ray_resources
 from cluster.machinery import ip_families
+from cluster.machinery.host_features import HostFeatures
 
 
 def _extended(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
@@ -73,6 +74,7 @@ def node_actor(
         "node_ip": address,
         "tunnel_endpoint": _tunnel_endpoint(builder, index, node),
         "host_limitations": builder.cluster.host_limitations.get(node.machine.address),
+        "host_features": _host_features(builder.cluster, index, node).encode(),
         "port": own_port(builder.layout.nodes, node, KUBELET_PORT),
         "client": kubelet_client,
         "data_dir": builder.cluster.node_folder(node.name),
@@ -106,6 +108,7 @@ def node_actor(
             each.node_path: {"path": each.host_path, "read_only": each.read_only} for each in mounts
         }
     tables = builder.cluster.tables(index)
+    kubelet["policy_table"] = tables.get("policies", "")
     kubelet |= builder.cluster.kubelet_network(
         _overlay_number(builder),
         tables.values(),
@@ -148,6 +151,21 @@ def node_actor(
         files += ingress_files
     spec = _with_namespaces(builder, builder.spec(node, "node", components, files))
     return translation.with_router(builder, spec, kubelet, proxy_client)
+
+
+def _host_features(cluster: ClusterSpec, index: int, node: Instance) -> HostFeatures:
+    """Return the features that a node's kubelet cannot observe by itself."""
+    limitations = cluster.host_limitations.get(node.machine.address) or ()
+    reasons = {each["reason"] for each in limitations}
+    published = [each for each in cluster.port_mappings if each.protocol == "TCP"]
+    return HostFeatures(
+        ipc_namespaces="NoIsolation" not in reasons,
+        pod_networks=cluster.pod_networks,
+        network_policies="policies" in cluster.tables(index) and "NoNftables" not in reasons,
+        published_ports=tuple(each.node_port for each in published),
+        # The kubelet replaces the usual limit with its host's.
+        lowest_balancer_port=1024 if cluster.cloud_provider in ("local", "ray") else 0,
+    )
 
 
 def _with_namespaces(builder: ActorSpecBuilder, node: ActorSpec) -> ActorSpec:
@@ -228,7 +246,14 @@ def _policies(
     if not table and node != builder.layout.nodes[0]:
         return []
     families = ip_families.of_list(builder.cluster.pods_cidr)
-    config = {"node_name": node.name, "client": client, "table": table, "families": families}
+    config: dict[str, Any] = {
+        "node_name": node.name,
+        "client": client,
+        "table": table,
+        "families": families,
+    }
+    if builder.cluster.proxy_mode == "ipvs":
+        config["uses_ipvs"] = True
     return [ComponentSpec("cluster.proxy.policies.server:NetworkPolicies", config)]
 
 

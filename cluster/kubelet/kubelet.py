@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from actors import process_names
@@ -32,7 +33,7 @@ from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.eviction import thresholds
 from cluster.kubelet.faults.catalogue import PodFaults
-from cluster.kubelet.host import host_info, node_object
+from cluster.kubelet.host import feature_probe, host_info, node_object
 from cluster.kubelet.host.node_agent import NodeAgent, NodeFacts
 from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.host.plugin_registry import PluginRegistry
@@ -43,6 +44,7 @@ from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import pod_worker, static_pods
 from cluster.kubelet.pods.admission import Refusal, amounts
+from cluster.kubelet.pods.network_isolation import NetworkIsolation
 from cluster.kubelet.pods.pod_admission import PodAdmission
 from cluster.kubelet.pods.pod_runner import PodRunner
 from cluster.kubelet.pods.references import References
@@ -147,6 +149,7 @@ class Kubelet:
         tls = _with_current(config["tls"] or {}, serving)
         await self._server.start(config["node_ip"], config["port"], tls)
         self.address = f"{config['node_ip']}:{self._server.port}"
+        self._host_features = await feature_probe.probe_at_start(seams, config)
         self._watch_resources(seams, config, data_dir)
         for shipper in wiring.shippers(seams.on_host(), config, data_dir, stats):
             shipper.start()
@@ -234,6 +237,15 @@ class Kubelet:
             resolvers=wiring.resolvers(config),
         )
         sandboxes.load()
+        network_isolation = None
+        if table := config["policy_table"]:
+            network_isolation = NetworkIsolation(
+                table,
+                seams.clock,
+                sandboxes,
+                self._find_pod,
+                chooses_addresses=config["pod_network"] == "own",
+            )
         events = EventRecorder(client, seams, "kubelet", self._name)
         events.start()
         statuses = StatusManager(client, seams)
@@ -258,6 +270,7 @@ class Kubelet:
             seams=seams,
             runtime=self._runtime,
             sandboxes=sandboxes,
+            network_isolation=network_isolation,
             volumes=self._make_volumes(
                 client, data_dir, capacity, volume_images, config["mounts"], events
             ),
@@ -280,6 +293,13 @@ class Kubelet:
             groups=wiring.pod_groups(groups, for_all_pods, config, cpus),
             unsafe_sysctls=config["unsafe_sysctls"],
         )
+
+    def _find_pod(self, uid: str) -> Object | None:
+        runner = self._runners.get(uid)
+        # An orphan's runner has only a placeholder, which is not bound to a node.
+        if runner is None or not runner.pod["spec"].get("nodeName"):
+            return None
+        return runner.pod
 
     def _images_of_volumes(
         self, data_dir: str, config: Config, events: EventRecorder
@@ -339,6 +359,7 @@ class Kubelet:
         return self._own_node.get(self._name) or own
 
     def _start_agent(self, seams: Seams, config: Config, client: Client) -> NodeAgent:
+        probe_host = partial(feature_probe.probe, self._host_features, config, self._runtime)
         facts = NodeFacts(
             name=self._name,
             ips=wiring.node_ips(config),
@@ -357,6 +378,7 @@ class Kubelet:
             is_external=config["cloud_provider"] == "external",
             tunnel_endpoint=config["tunnel_endpoint"],
             limitations=config["host_limitations"],
+            host_features=lambda: probe_host().encode(),
         )
         agent = NodeAgent(
             client,
@@ -368,6 +390,9 @@ class Kubelet:
         )
         agent.start()
         self._parts.append(agent.stop)
+        if isinstance(images := self._runtime.images, LocalImages):
+            watch = partial(feature_probe.report_image_changes, images, seams.clock, agent.report)
+            self._tasks.keep("image features", watch, self._name)
         return agent
 
     def _watch_resources(self, seams: Seams, config: Config, data_dir: str) -> None:

@@ -64,12 +64,16 @@ class KubeletSettings:
     """`own` (a namespace per pod), `cni` or `host`."""
     network: Section | None = None
     """The cluster's CIDRs, if pods have their own networks."""
+    policy_table: str = ""
+    """The `table` of the node's network policies. If set, containers wait for their policies."""
     close_ray_ports: bool = False
     """Whether to reject connections from pods to Ray's ports."""
     tunnel_endpoint: str = ""
     """The host's `ADDRESS:PORT` for pod traffic, if the node has its own network namespace."""
     host_limitations: Sequence[Section] | None = None
     """What the condition `HostLimited` reports: each entry's `reason`, `message` and `remedy`."""
+    host_features: str = "{}"
+    """The part of the annotation `raykube.dev/host-features` that the cluster's options decide."""
     image_store: str = ""
     """The image directory, which nodes may share. The default is `images` in `data_dir`."""
     image_size_bytes_max: int = 128 << 30

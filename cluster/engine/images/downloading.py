@@ -33,7 +33,8 @@ class Download:
     own_blobs: Collection[str]
     """The blobs that the store has of the image's repository."""
     offers: Sequence[Offer]
-    registry: RepositoryClient | None
+    registries: Sequence[RepositoryClient]
+    """The mirrors and the registry, in order. A mirror may have only some of the blobs."""
     manifests: dict[str, bytes] = field(default_factory=dict)
     """The indexes and the manifest that have been read, by digest."""
 
@@ -96,6 +97,10 @@ class Download:
                 log.warning("failed to fetch image %s from %s", self.transfer.name, cause)
                 if not isinstance(error, BadImage):  # Each further blob would wait for the peer.
                     self.offers = [each for each in self.offers if each is not offer]
-        if self.registry is None:
-            raise RegistryError(cause)
-        return await get(self.registry)
+        failures = []
+        for registry in self.registries:
+            try:
+                return await get(registry)
+            except (RegistryError, RequestFailed, BadImage) as error:
+                failures.append(str(error))
+        raise RegistryError("; ".join(failures) or cause)

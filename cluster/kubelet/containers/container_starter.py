@@ -28,6 +28,7 @@ from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
 from cluster.machinery.meta import Object
+from cluster.netfilter.policy_gate import NotIsolated, PoliciesUnknown
 
 Tell = Callable[[str, str, str, str], None]
 """Records a pod event: (type, reason, message, container)."""
@@ -77,6 +78,21 @@ class ContainerStarter:
             self._tell("Warning", "SecurityContextIgnored", warning, spec.name)
         return await self._run(pod, await self._with_devices(pod, container, spec))
 
+    async def _wait_for_policies(self, pod: Object, ips: Sequence[str]) -> None:
+        if self._node.network_isolation is None:
+            return
+        containers = self._node.runtime.containers(pod["metadata"]["uid"])
+        try:
+            async with self._stopping.interrupts():
+                await self._node.network_isolation.wait(pod, ips, containers)
+        except NotIsolated as error:
+            text = f"Failed to apply the pod's NetworkPolicies: {error}; see `raykube status`"
+            if not isinstance(error, PoliciesUnknown):
+                raise SandboxFailure(text) from error
+            # An API server's failover is short, so the pod retries without the usual back-off.
+            self._tell("Warning", "FailedCreatePodSandBox", text, "")
+            raise NotYet from error
+
     async def _prepare_devices(self, pod: Object) -> None:
         try:
             await self._node.devices.prepare(pod)
@@ -109,11 +125,18 @@ class ContainerStarter:
         ips = node.sandboxes.set_up(pod)
         shared = container_config.sandbox(pod, node.data_dir, name, handler, self._group(pod), ips)
         shared = replace(shared, first_user=self._first_user(pod, handler))
+        # Where possible, the rules precede the link, on which packets could queue up for the pod.
+        isolation = node.network_isolation
+        isolates_first = isolation is not None and isolation.chooses_addresses
+        if isolates_first:
+            await self._wait_for_policies(pod, ips)
         with node.operations.runtime.timed("run_podsandbox"):
             assigned = await node.runtime.run_pod(shared)
         if assigned:
             ips = node.sandboxes.set_up(pod, assigned)
         node.sandboxes.sandbox_runs(pod["metadata"]["uid"])
+        if not isolates_first:
+            await self._wait_for_policies(pod, ips)
         pod["status"] |= pod_status.addresses("pod", ips) | pod_status.addresses("host", node.ips)
         return shared
 
@@ -196,10 +219,16 @@ class ContainerStarter:
 
     async def _run(self, pod: Object, spec: ContainerSpec) -> Container:
         runtime, name = self._node.runtime, spec.name
-        self._tell("Normal", "Created", "Container created", name)
+        report_creation = partial(self._tell, "Normal", "Created", "Container created", name)
         self._resizer.first(pod)
-        with self._node.operations.runtime.timed("start_container"):
-            started = await runtime.run(spec)
+        try:
+            with self._node.operations.runtime.timed("start_container"):
+                started = await runtime.run(spec)
+        except RuntimeFailure as failure:
+            if failure.reason == "RunContainerError":  # With other reasons, the creation failed.
+                report_creation()
+            raise
+        report_creation()
         self._resizer.started(name)
         log_links.tidy(self._node.data_dir, pod)
         log_links.add(self._node.data_dir, pod, name, started.container_id, started.log_path)
