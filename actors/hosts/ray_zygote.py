@@ -56,7 +56,9 @@ def serve(path: str) -> None:
         # Imported objects are permanent, and scanning them adds a tenth to the import time.
         gc.disable()
         for name in filter(None, os.environ.get(PRELOAD, "").split(",")):
-            importlib.import_module(name)
+            # After an upgrade, the list is still that of the release which started Ray.
+            with contextlib.suppress(ModuleNotFoundError):
+                importlib.import_module(name)
         _serve_fork_requests(listener, lock)
 
 

@@ -18,11 +18,12 @@ def is_served(path: Path) -> bool:
         return connection.connect_ex(str(path)) == 0
 
 
-def test_the_zygote_starts_despite_a_stale_socket(tmp_path: Path) -> None:
+def test_the_zygote_starts_despite_a_stale_socket_and_a_moved_module(tmp_path: Path) -> None:
     path = tmp_path / "zygote"
     with socket.socket(socket.AF_UNIX) as old:
         old.bind(str(path))
     own = {ray_zygote.ROLE: str(path), "RAY_RAYLET_PID": str(os.getpid())}
+    own[ray_zygote.PRELOAD] = "actors.of_an_older_release"
     with subprocess.Popen([sys.executable, ray_zygote.__file__], env=os.environ | own) as zygote:
         try:
             eventually(lambda: is_served(path))
