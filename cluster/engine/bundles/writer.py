@@ -74,7 +74,7 @@ def write(
         image_volumes = image_process.volumes(spec, image)
         if placement.isolation in ("traced", "proot"):
             pod_folder = os.path.join(data_dir, "pods", spec.pod_uid)
-            with_system = replace(spec, mounts=[*_traced_mounts(placement), *spec.mounts])
+            with_system = replace(spec, mounts=[*_traced_mounts(spec, placement), *spec.mounts])
             root = traced_root.create(
                 folder, pod_folder, with_system, record, image_volumes, program.cwd
             )
@@ -141,11 +141,14 @@ def _create_root(
     return replace(spec, mounts=[*mounts, *spec.mounts])
 
 
-def _traced_mounts(placement: Placement) -> list[Mount]:
+def _traced_mounts(spec: ContainerSpec, placement: Placement) -> list[Mount]:
     """Return the cgroups and devices of a container without namespaces."""
     cgroups = placement.cgroup_mounts.items()
     mounts = [Mount(source, target, read_only=True) for target, source in cgroups]
-    return mounts + [Mount(each.path, each.path) for each in placement.devices]
+    mounts += [Mount(each.path, each.path) for each in placement.devices]
+    # A real mount of a volume would hide the earlier mounts below its path.
+    covered = tuple(f"{each.target.rstrip('/')}/" for each in spec.mounts)
+    return [each for each in mounts if not each.target.startswith(covered)]
 
 
 def _check_ids(program: Program, placement: Placement) -> None:

@@ -87,7 +87,7 @@ class NodePaths:
             else:
                 substitute = os.path.join(self.substitutes, quote(prefix, safe=""))
             # Pods must not lose their data because the host's administrator has created the path.
-            if _is_out_of_reach(prefix) or _has_files(substitute):
+            if _is_out_of_reach(prefix) or has_files(substitute):
                 return substitute + path.removeprefix(prefix)
         return ""
 
@@ -102,7 +102,8 @@ def _is_out_of_reach(path: str) -> bool:
     return is_known_missing and not os.access(parent, os.W_OK)
 
 
-def _has_files(path: str) -> bool:
+def has_files(path: str) -> bool:
+    """Return whether a substitute holds any data."""
     if os.path.islink(path):  # It leads to one of the host's logs.
         return False
     return os.path.isfile(path) or any(files for _, _, files in os.walk(path))

@@ -15,7 +15,7 @@ from cluster.client import Client
 from cluster.engine import records
 from cluster.engine.interface.containers import Mount
 from cluster.kubelet.containers.environment import ConfigError, expand
-from cluster.kubelet.host.node_paths import HOST_LOGS
+from cluster.kubelet.host.node_paths import HOST_LOGS, has_files
 from cluster.kubelet.stats.snapshot import VolumeUsage
 from cluster.kubelet.volumes import (
     claims,
@@ -429,10 +429,11 @@ def _innermost(root: str, sub_path: str, inside: Mapping[str, str]) -> tuple[str
 
     `inside` has the directories that are mounted inside the volume at `root`.
     """
-    first, _, rest = sub_path.partition("/")
+    first, _, rest = sub_path.removeprefix("./").partition("/")
     if first in inside:
         return os.path.realpath(inside[first]), rest or "."
-    if HOST_LOGS in inside and os.path.lexists(os.path.join(inside[HOST_LOGS], first)):
+    is_on_host = HOST_LOGS in inside and os.path.lexists(os.path.join(inside[HOST_LOGS], first))
+    if is_on_host and not has_files(os.path.join(root, first)):
         return inside[HOST_LOGS], sub_path
     return root, sub_path
 

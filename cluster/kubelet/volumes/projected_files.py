@@ -54,8 +54,12 @@ def create_mount_points(folder: str, volume_mount: Object, mounts: Sequence[Moun
     prefix = os.path.normpath(os.path.join("/", volume_mount["mountPath"])) + "/"
     for mount in mounts:
         target = os.path.normpath(mount.target)
-        if target.startswith(prefix) and os.path.isdir(mount.source):
-            path = sub_paths.resolve(folder, target.removeprefix(prefix), volume_mount["name"])
+        if not (target.startswith(prefix) and os.path.isdir(mount.source)):
+            continue
+        inner = target.removeprefix(prefix)
+        # An update replaces the directories of the volume's items, and would detach the mount.
+        if not os.path.islink(os.path.join(folder, inner.partition("/")[0])):
+            path = sub_paths.resolve(folder, inner, volume_mount["name"])
             os.close(sub_paths.open_inside(folder, path))
 
 

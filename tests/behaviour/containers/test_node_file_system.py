@@ -36,7 +36,10 @@ async def output(node: Node, path: str, script: str, kind: str = "", **options: 
 async def use_node_paths(node: Node) -> None:
     await output(node, "/var/lib/not-there/data", "echo kept > /v/file")
     equal(await output(node, "/var/lib/not-there", "cat /v/data/file", "Directory"), ["kept"])
-    equal(await output(node, "/etc/machine-id", "test -f /v", "File"), [])
+    for kind in ("", "File"):
+        await output(node, "/etc/machine-id", "test -f /v", kind)
+    Path(NodePaths(node.data_dir).own_logs, "removed").symlink_to(".host/removed")
+    await output(node, "/var/log/removed", "test -d /v", "DirectoryOrCreate")
 
     log = Path(node.data_dir, "logs/pods/ns_web_u/main/0.log")
     log.parent.mkdir(parents=True)
@@ -46,7 +49,7 @@ async def use_node_paths(node: Node) -> None:
     collect = "cat /v/containers/web_*.log /v/not-there/log; echo 1 > /v/position"
     equal(await output(node, "/var/log", collect), ["of a pod", "of an app"])
     equal(await output(node, "/var/log", "cat /v/position", readOnly=True), ["1"])
-    equal(await output(node, "/var/log", "ls /v", subPath="pods"), ["ns_web_u"])
+    equal(await output(node, "/var/log", "ls /v", subPath="./pods"), ["ns_web_u"])
 
     on_host = {each.name for each in Path("/var/log").glob("[!.]*") if not each.is_symlink()}
     reachable = await output(

@@ -44,7 +44,8 @@ class HostPath:
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
         uid, path = wanted.pod["metadata"]["uid"], str(wanted.source["hostPath"]["path"])
         kind = wanted.source["hostPath"].get("type") or ""
-        place, read_only = self._paths.of_volume(path, creates=kind in _CREATING_KINDS)
+        creates = kind in _CREATING_KINDS and path != _MACHINE_ID
+        place, read_only = self._paths.of_volume(path, creates=creates)
         if place == _MACHINE_ID and not os.path.exists(place):
             place = self._machine_id
         inside = self._paths.below(path)
@@ -74,8 +75,8 @@ class HostPath:
         log.info("the node cannot create hostPath %s on the host, and uses %s", path, placed.path)
         directories.create(self._paths.substitutes)
         directories.create(self._paths.own_logs)
-        if HOST_LOGS in placed.inside:
-            _link_host_logs(placed)
+        if host_logs := self._paths.below("/var/log").get(HOST_LOGS):
+            _link_host_logs(self._paths.own_logs, host_logs)
         if placed.path == self._machine_id and not os.path.exists(placed.path):
             identifier = hashlib.sha256(f"{os.uname().nodename}:{placed.path}".encode())
             Path(placed.path).write_text(f"{identifier.hexdigest()[:32]}\n", encoding="ascii")
@@ -141,16 +142,16 @@ class Local:
         return None
 
 
-def _link_host_logs(placed: MountedVolume) -> None:
+def _link_host_logs(own_logs: str, host_logs: str) -> None:
     """Show the host's logs in a node's own /var/log. Unlike mounts, links survive a rotation."""
-    names = set(os.listdir(placed.inside[HOST_LOGS])) - placed.inside.keys()
-    for entry in Path(placed.path).iterdir():
+    names = set(os.listdir(host_logs)) - {"pods", "containers", HOST_LOGS}
+    for entry in Path(own_logs).iterdir():
         is_ours = entry.is_symlink() and entry.readlink() == Path(HOST_LOGS, entry.name)
         if is_ours and entry.name not in names:
             entry.unlink()
     for name in names:
         with contextlib.suppress(FileExistsError):
-            Path(placed.path, name).symlink_to(Path(HOST_LOGS, name))
+            Path(own_logs, name).symlink_to(Path(HOST_LOGS, name))
 
 
 def _is_device(path: str) -> bool:
