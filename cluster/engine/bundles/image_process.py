@@ -9,6 +9,7 @@ from typing import Any
 
 from cluster.engine.images.local import UnpackedImage
 from cluster.engine.interface.containers import ContainerSpec, RuntimeFailure
+from cluster.engine.interface.images import HOST_NAME
 from cluster.engine.interface.users import refuse_root
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -70,6 +71,9 @@ def stop_signal(name: str) -> int:
 
 
 def _on_host(spec: ContainerSpec) -> dict[str, Any]:
+    if not spec.command and spec.image.partition(":")[0] == HOST_NAME:
+        text = f"{HOST_NAME} has no entry point: give the container a `command`"
+        raise RuntimeFailure("CreateContainerError", text)
     if not spec.command:
         raise RuntimeFailure(
             "CreateContainerError",

@@ -82,6 +82,8 @@ class NodePaths:
         for name in PurePosixPath(path).parts[1:]:
             parent = prefix
             prefix = os.path.join(parent, name)
+            if prefix == _LOGS and os.path.isdir(_LOGS):
+                continue  # Each of its entries is either the host's or the node's.
             if parent == _LOGS:  # A collector that mounts /var/log must see what other pods log.
                 substitute = os.path.join(self.own_logs, name)
             else:

@@ -56,6 +56,9 @@ async def use_node_paths(node: Node) -> None:
         node, "/var/log", 'cd /v; for n in *; do [ ! -e "$n" ] || echo $n; done'
     )
     equal(on_host - set(reachable), set())
+    for name in on_host - {"pods", "containers"}:
+        path = f"/var/log/{name}"
+        equal(NodePaths(node.data_dir).of_volume(path, creates=True), (path, False))
 
 
 @pytest.mark.parametrize("host", ["subordinate", "restricted"])

@@ -594,7 +594,8 @@ def test_a_pod_can_be_deleted_during_its_post_start_hook(rig: Rig) -> None:
     async def test() -> None:
         hook = {"lifecycle": {"postStart": {"exec": {"command": ["sleep", "1000"]}}}}
         rig.create("a", "sleep", "1000", container=hook)
-        await rig.until_phase("a", "Running")
+        await rig.until(lambda: "Started" in rig.reasons())
+        await rig.until_phase("a", "Pending")  # As upstream, it is Running only after the hook.
         rig.delete("a", 1)
         await rig.until(lambda: rig.pod("a") is None)
 
