@@ -147,7 +147,7 @@ async def _cut(cluster: Cluster) -> None:
         each._transport.abort()
 
 
-def test_a_new_kubelet_has_no_old_exec_sessions_and_can_attach_to_containers(
+def test_a_kubelet_restart_disconnects_commands_and_keeps_containers_attachable(
     cluster: Cluster,
 ) -> None:
     mark = f"76{os.getpid()}.25"
@@ -158,8 +158,8 @@ def test_a_new_kubelet_has_no_old_exec_sessions_and_can_attach_to_containers(
         try:
             eventually(lambda: len(running(mark)) == 1)
             cluster.restart_kubelet()
-            eventually(lambda: not running(mark))
             assert client.wait(seconds()) != 0
+            assert len(running(mark)) == 1
         finally:
             client.kill()
 
