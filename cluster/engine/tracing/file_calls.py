@@ -54,6 +54,7 @@ class FileCalls:
         if flags & os.O_DIRECTORY:
             self._view.on_enter(target)
         if flags & os.O_PATH or not flags & (_WRITING | os.O_CREAT):
+            self._view.on_open_for_reading(call, target)
             return
         if flags & os.O_TMPFILE == os.O_TMPFILE:
             directory = target

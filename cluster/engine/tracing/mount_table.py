@@ -39,6 +39,21 @@ class MountTable:
                 parent = parent.rpartition(b"/")[0]
         self._points = {source: point for point, source in reversed(self.sources.items())}
         self._entered: dict[bytes, bytes] = {}
+        self._read_only_aliases = {
+            source: point
+            for point, source in self.sources.items()
+            if point in self.read_only_points and self._overlaps_writable(source + b"/")
+        }
+        self.has_read_only_aliases = bool(self._read_only_aliases)
+
+    def _overlaps_writable(self, source: bytes) -> bool:
+        return any(source.startswith(each) or each.startswith(source) for each in self._writable)
+
+    def read_only_alias(self, path: bytes) -> bytes | None:
+        """Return the read-only path in the container of a file that may have a writable one too."""
+        source = _longest_prefix(path, self._read_only_aliases)
+        point = self._read_only_aliases.get(source)
+        return None if point is None else point + path[len(source) :]
 
     def mount_point(self, inside: bytes) -> bytes:
         return _longest_prefix(inside, self.sources)

@@ -11,7 +11,7 @@ from cluster.engine.tracing import loader
 from cluster.engine.tracing.call_table import AT_FDCWD, FILES, Last
 from cluster.engine.tracing.threads import Call, Handler, error
 from cluster.engine.tracing.translated_view import DELETED, TranslatedView
-from cluster.engine.tracing.views import descriptor_path
+from cluster.engine.tracing.views import Target, descriptor_path
 
 _IN_DONT_FOLLOW = 0x2000000
 _CAPABILITY_VERSION_1 = 0x19980330
@@ -34,6 +34,8 @@ class PathCalls:
             "uname": self._uname,
             "capget": self._get_capabilities,
         }
+        if self._view.mounts.has_read_only_aliases:
+            groups["fchdir"] = self._change_to_descriptor
         return {name: handler for names, handler in groups.items() for name in names.split()}
 
     def _translate(self, call: Call) -> None:
@@ -57,7 +59,18 @@ class PathCalls:
         return len(text)
 
     def _change_directory(self, call: Call) -> None:
-        self._view.on_enter(self._view.locate(call))
+        target = self._view.locate(call)
+        self._view.on_enter(target)
+        self._record_directory(call, target)
+
+    def _change_to_descriptor(self, call: Call) -> None:
+        self._record_directory(call, Target(descriptor_path(call.thread, call.integer(0))))
+
+    def _record_directory(self, call: Call, target: Target) -> None:
+        def record(_result: int) -> None:
+            call.thread.process.has_read_only_cwd = self._view.is_via_read_only_mount(target)
+
+        call.on_success = record
 
     def _get_directory(self, call: Call) -> int | None:
         on_host = os.readlink(descriptor_path(call.thread, AT_FDCWD))

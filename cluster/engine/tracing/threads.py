@@ -34,6 +34,8 @@ class Process:
         """The executable's path on the host, if paths are translated."""
         self.root = root
         """The container's directory that the process has entered with chroot, or b""."""
+        self.has_read_only_cwd = False
+        """Whether the working directory was entered through a read-only mount."""
 
     def close_memory(self) -> None:
         if self in _memories:

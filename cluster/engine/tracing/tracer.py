@@ -155,6 +155,7 @@ class _Tracer:
         new, process = ptrace.event_message(creator.id), creator.process
         if not os.access(b"%d/task/%d" % (process.pid, new), os.F_OK):
             process = Process(new, process.scratch, process.program, process.root)
+            process.has_read_only_cwd = creator.process.has_read_only_cwd
         self._threads[new] = Thread(new, process, creator.credentials)
         if new in self._early:
             self._handle(new, self._early.pop(new))
@@ -166,6 +167,7 @@ class _Tracer:
         self._forget(caller)
         self._forget(leader)
         process = Process(leader.id, root=caller.process.root)
+        process.has_read_only_cwd = caller.process.has_read_only_cwd
         thread = self._threads[leader.id] = Thread(leader.id, process, caller.credentials)
         self._view.on_exec(thread)
         if on_exec is not None:

@@ -21,6 +21,12 @@ _LINKS_MAX = 40
 _IRREGULAR = re.compile(rb"//|/\.\.?(?:/|\Z)|/\Z|\A/proc/")
 _PROCESS_LINK = re.compile(rb"/proc/(\d+)(?:/task/\d+)?/(exe|cwd|root|(?:fd|ns|map_files)/[^/]+)")
 _SOCKET_LIST = re.compile(rb"/proc/\d+/net/(?:tcp|udp)6?")
+_DESCRIPTOR = re.compile(rb"(\d+)/fd/(\d+)")
+_READ_ONLY_MARK = os.O_DSYNC
+"""Marks a descriptor that was opened through the read-only one of two mounts of a volume.
+
+The flag has no effect on reads, and the kernel keeps it through dup, fork and exec.
+"""
 _RESOLVE_NO_SYMLINKS = 4
 _OPEN_HOW = {
     follows: struct.pack(
@@ -61,6 +67,9 @@ class TranslatedView(View):
             unchanged, inside = base + b"/" + path, self.mounts.from_host(base)
             if inside is None or base.endswith(DELETED) or len(unchanged) >= PATH_BYTES_MAX:
                 return super().resolve(thread, directory, path, last)
+            if alias := self._read_only_base(thread, directory, base):
+                inside = alias
+                names_its_mount = True
             start, path = inside, b"/" + path
         inside = start + path
         on_host = self.mounts.to_host(inside)
@@ -72,6 +81,16 @@ class TranslatedView(View):
             elif follows and _PROCESS_LINK.match(on_host):  # Only the kernel can follow this link.
                 return Target(on_host, is_translated=True)
         return Target(on_host, follows, inside, on_host != unchanged, names_its_mount)
+
+    def _read_only_base(self, thread: Thread, directory: int, on_host: bytes) -> bytes | None:
+        """Return a directory's path if the thread has reached it through a read-only alias."""
+        if not self.mounts.has_read_only_aliases:
+            return None
+        if directory == AT_FDCWD:
+            is_read_only = thread.process.has_read_only_cwd
+        else:
+            is_read_only = _is_marked(descriptor_path(thread, directory))
+        return self.mounts.read_only_alias(on_host) if is_read_only else None
 
     def read_link(self, thread: Thread, path: bytes) -> bytes:
         """Return the text of a link on the host as the thread should see it. Raises OSError."""
@@ -102,6 +121,18 @@ class TranslatedView(View):
         if directory.inside is not None:
             self.mounts.remember(directory.inside)
 
+    def on_open_for_reading(self, call: Call, target: Target) -> None:
+        if not self.mounts.has_read_only_aliases:
+            return
+        index = FILES[call.name].following
+        flags = call.arguments[index] & ~_READ_ONLY_MARK & ~os.O_SYNC
+        if self.is_via_read_only_mount(target):
+            flags |= _READ_ONLY_MARK
+            if flags & os.O_DIRECTORY and os.access(target.path, os.R_OK):
+                flags &= ~os.O_PATH  # With this flag, the kernel would drop the mark.
+        if flags != call.arguments[index]:
+            call.replaced[index] = flags
+
     def check_writable(self, target: Target, status: os.stat_result) -> None:
         is_stored = stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
         if is_stored and status.st_nlink and self._is_read_only(target, real_path(target)):
@@ -131,12 +162,14 @@ class TranslatedView(View):
             raise error(errno.EROFS)
 
     def _is_read_only(self, target: Target, on_host: bytes) -> bool:
-        if self.mounts.is_read_only(on_host):
-            return True
-        # The file has a writable mount, but the path may lead through a second, read-only one.
-        if target.inside is None or not target.names_its_mount:
-            return False
-        return self.mounts.mount_point(target.inside) in self.mounts.read_only_points
+        return self.mounts.is_read_only(on_host) or self.is_via_read_only_mount(target)
+
+    def is_via_read_only_mount(self, target: Target) -> bool:
+        """Whether a call names a file through a read-only mount, even if another is writable."""
+        if target.inside is None:
+            return self.mounts.has_read_only_aliases and _is_marked(target.path)
+        point = self.mounts.mount_point(target.inside)
+        return target.names_its_mount and point in self.mounts.read_only_points
 
     def _walk(self, thread: Thread, start: bytes, path: bytes, follows: bool) -> bytes:
         """Resolve links and `..`. Components that do not exist are kept."""
@@ -192,6 +225,15 @@ def _directory_on_host(thread: Thread, descriptor: int) -> bytes:
         raise error(errno.EBADF) from None
     except OSError:  # The path is too long.
         return b""
+
+
+def _is_marked(path: bytes) -> bool:
+    """Whether a path in /proc names a descriptor that has `_READ_ONLY_MARK`."""
+    if not (descriptor := _DESCRIPTOR.fullmatch(path)):
+        return False
+    with open(b"%s/fdinfo/%s" % descriptor.groups(), "rb") as file:
+        flags = int(file.read().partition(b"flags:")[2].split()[0], 8)
+    return flags & (os.O_ACCMODE | _READ_ONLY_MARK) == _READ_ONLY_MARK
 
 
 def _has_no_links(path: bytes, follows: bool) -> bool:

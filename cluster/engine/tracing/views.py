@@ -31,7 +31,7 @@ class Target(NamedTuple):
     is_translated: bool = False
     """Whether the kernel needs `path` instead of the call's own path."""
     names_its_mount: bool = False
-    """Whether `inside` is certain. A descriptor does not show by which mount it was opened."""
+    """Whether `inside` certainly leads through a mount that is as writable as the path's."""
 
     @property
     def parent(self) -> Target:
@@ -110,6 +110,9 @@ class View:
 
     def on_enter(self, directory: Target) -> None:
         """Observe that later paths may be relative to a directory."""
+
+    def on_open_for_reading(self, call: Call, target: Target) -> None:
+        """Observe that later calls may name a file by a descriptor."""
 
     def check_writable(self, target: Target, status: os.stat_result) -> None:
         """Raise OSError if a file is in a read-only mount that the kernel does not know of."""

@@ -147,6 +147,15 @@ import ctypes
 vector = dict(struct.iter_unpack("QQ", open("/proc/self/auxv", "rb").read()))
 assert ctypes.string_at(vector[31]).decode() == os.readlink("/proc/self/exe")  # AT_EXECFN
 assert fails(write, "/read-only/new") == fails(os.mkdir, "/read-only/new") == "EROFS"
+write("/v/new")
+for flags in (os.O_RDONLY, os.O_PATH | os.O_DIRECTORY):
+    mounts = [os.dup(os.open(path, flags)) for path in ("/read-only", "/v")]
+    for mount, expected in zip(mounts, ("EROFS", None)):
+        assert fails(lambda: os.open("new", os.O_CREAT | os.O_WRONLY, dir_fd=mount)) == expected
+        os.fchdir(mount)
+        assert fails(write, "new") == fails(os.utime, os.open("new", os.O_RDONLY)) == expected
+assert os.system("cd /read-only; (cd /v; touch new) && ! touch new 2>/dev/null") == 0
+os.unlink("/v/new")
 
 for name in "abcdefg":
     status = os.stat(f"/etc/{name}")
