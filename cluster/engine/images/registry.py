@@ -139,10 +139,12 @@ class RepositoryClient:
             return
         headers = {"range": f"bytes={have}-"} if have else {}
         async with self._get(self._target("blobs", blob.digest), headers) as response:
-            if response.status == 200 and have:  # The registry ignored the Range header.
-                on_read(-have)
-                have = part.truncate(0)
-            async for chunk in response.chunks():
+            # A registry that ignores the Range header repeats the stored bytes. They are kept, so
+            # that another interruption loses no progress.
+            repeated_bytes = have if response.status == 200 else 0
+            async for received in response.chunks():
+                chunk = received[repeated_bytes:]
+                repeated_bytes = max(0, repeated_bytes - len(received))
                 have += len(chunk)
                 if have > blob.size_bytes:
                     part.truncate(0)
