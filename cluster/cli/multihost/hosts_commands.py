@@ -18,9 +18,16 @@ from cluster.lab.harness.hosts import Hosts, quick
 from cluster.lifecycle.directory import clusters
 
 FILE = ".hosts.json"
-NOT_SHARED = ("RAYKUBE_HOME", "RAYKUBE_NAME", "KUBECONFIG")
-"""Environment variables that emulated hosts do not inherit, since each has its own home
-directory.
+NOT_SHARED = (
+    "RAYKUBE_HOME",
+    "RAYKUBE_NAME",
+    "KUBECONFIG",
+    "RAY_gcs_storage",
+    "RAY_gcs_storage_path",
+)
+"""Environment variables that commands on emulated hosts do not inherit.
+
+Each host has its own home directory, and a second Ray head must not open the first one's storage.
 """
 
 
