@@ -62,7 +62,7 @@ class ApiServerSettings:
     """The API server URL to publish for joining nodes."""
     service_account: Section | None = None
     """Service account tokens: `issuer`, `key`, `keys`, `audiences` and `extend_expiration` (if
-    true, pod tokens are valid for a year, for programs that read them only once). Instead of keys,
+    false, pod tokens are valid for an hour instead of a year). Instead of keys,
     `signing_endpoint` can name the socket of an external signer. `max_expiration_s` limits
     requested lifetimes, and `jwks_uri` is published instead of this server's own.
     """

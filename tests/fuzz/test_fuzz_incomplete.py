@@ -172,7 +172,8 @@ class Writer:
             **self._trust,
         )
         self.codes[answer.status_code] = self.codes.get(answer.status_code, 0) + 1
-        if answer.status_code == 500:
+        # Upstream also uses the status 500 for an apply that does not match the schema.
+        if answer.status_code == 500 and "failed to create typed patch" not in answer.text:
             message = answer.json().get("message")
             self._stumbles.found.setdefault(message, self._stumbles.doing)
         return answer.status_code

@@ -60,7 +60,7 @@ class Issuer:
     """Issues service account tokens.
 
     The config keys are `issuer` (a URL), `audiences` (the API server's audiences, by default the
-    issuer) and `extend_expiration` (false by default; see `life_s`).
+    issuer) and `extend_expiration` (true by default; see `life_s`).
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any], signer: Signer) -> None:
@@ -69,7 +69,7 @@ class Issuer:
         self._seams, self.signer = seams, signer
         self.jwks_uri = str(config.get("jwks_uri") or "")
         self.longest_s = float(config.get("max_expiration_s") or "inf")
-        self._extends = bool(config.get("extend_expiration"))
+        self._extends = bool(config.get("extend_expiration", True))
         self.uses = Counter(stale=0, valid=0)
         """The uses of pod tokens. A stale token is one that its program has failed to reload."""
 

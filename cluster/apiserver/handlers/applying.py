@@ -129,7 +129,7 @@ def _conformed(call: Call, merged: Object, *, is_checked: bool = False) -> Objec
 def onto(
     call: Call, live: Object | None, config: Object, writer: Writer, versions: Versions
 ) -> Object:
-    """Apply a configuration to the live object. Raises a 409 on conflicts, or a 400.
+    """Apply a configuration to the live object. Raises a 409 on conflicts, or a 500.
 
     kubectl may take over the fields that client-side apply has set. The last-applied annotation is
     kept up to date, so that users can switch back to client-side apply.
@@ -179,10 +179,13 @@ def _merged(
 
 
 def untyped(call: Call, error: Exception) -> ApiError:
-    """Build the 400 for a configuration that does not match its kind's merge type."""
+    """Build the error for a configuration that does not match its kind's merge type."""
     kind = f"{call.resource.api_version}, Kind={call.resource.kind}"
     shown = f"{call.namespace}/{call.target.name}" if call.namespace else call.target.name
-    return status.bad_request(f"failed to create typed patch object ({shown}; {kind}): {error}")
+    # The client is at fault, but operators recognize this error by upstream's status 500.
+    return status.failure(
+        500, "", f"failed to create typed patch object ({shown}; {kind}): {error}"
+    )
 
 
 def _last_applied(live: Object | None) -> Object | None:
@@ -226,7 +229,7 @@ def read(call: Call) -> Object:
 
 
 def require_declared(call: Call, config: Object, form: Kind | None, versions: Versions) -> None:
-    """Raise 400 for values of the wrong type and for unknown fields, in every validation mode."""
+    """Reject values of the wrong type and unknown fields, in every validation mode."""
     try:
         unknown = bodies.unknown_fields(call.request, config, form)
         if unknown:
@@ -239,7 +242,7 @@ def require_declared(call: Call, config: Object, form: Kind | None, versions: Ve
 
 
 def _check_discarded(call: Call, config: Object, root: Structural) -> None:
-    """Raise 400 for wrong types in the parts of a custom resource that validation never sees."""
+    """Reject wrong types in the parts of a custom resource that validation never sees."""
     discarded = call.registry.strategy.unowned(call.target.subresource) - {"metadata"}
     try:
         for name in discarded & root.properties.keys():

@@ -49,8 +49,6 @@ def problem(obj: Object) -> str:
     if signer == KUBELET_CLIENT:
         return _usages(usages, "client auth") or _node(request) or _no_names(request)
     if signer == KUBELET_SERVING:
-        if spec.get("username") != common_name(request):
-            return "the requesting user does not match the common name"
         return _usages(usages, "server auth") or _node(request) or _server_names(request)
     return ""
 
@@ -107,6 +105,8 @@ def node_of(obj: Object) -> str:
 def is_node_server(obj: Object, node: Object) -> bool:
     """Whether a node requests a serving certificate for only its own names and addresses."""
     if obj["spec"]["signerName"] != KUBELET_SERVING or problem(obj):
+        return False
+    if obj["spec"].get("username") != common_name(request_of(obj)):
         return False
     addresses = (node.get("status") or {}).get("addresses") or ()
     own = {node["metadata"]["name"], *(str(each["address"]) for each in addresses)}

@@ -139,7 +139,9 @@ async def run(
     except TimeoutError:
         return ExecResult(_TIMED_OUT_CODE, bytes(output), timed_out=True)
     except RuntimeFailure as failure:
-        return ExecResult(CANNOT_START, failure.message.encode()[:output_bytes_max])
+        return ExecResult(
+            CANNOT_START, failure.message.encode()[:output_bytes_max], has_started=False
+        )
     finally:
         if command is not None:
             await command.close()

@@ -222,6 +222,8 @@ class ExecResult:
     exit_code: int
     output: bytes = b""
     timed_out: bool = field(default=False)
+    has_started: bool = True
+    """False if the runtime failed to start the command. `output` then has the cause."""
 
 
 @dataclass(frozen=True)

@@ -92,6 +92,8 @@ class Handlers:
             )
         except OSError as error:
             raise HandlerNotRun(str(error)) from error
+        if not result.has_started:
+            raise HandlerNotRun(result.output.decode(errors="replace"))
         if result.timed_out:
             raise HandlerFailed(f"command timed out after {timeout_s:g}s")
         if result.exit_code != 0:

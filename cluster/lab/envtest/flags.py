@@ -214,7 +214,7 @@ def translate(words: Sequence[str], *, whole_cluster: bool) -> Translation:
     settings: dict[str, Any] = {
         "name": "api-server",
         "service_cidr": "10.0.0.0/24",
-        "service_account": {"extend_expiration": True},
+        "service_account": {},
         "request_header": {"uid_headers": []},
         "tls": {},
     }

@@ -195,7 +195,7 @@ def test_apply_to_status_and_scale_owns_only_that(api: Any) -> None:
         (
             "?fieldManager=m&fieldValidation=Ignore",
             {"apiVersion": "v1", "kind": "ConfigMap", "dota": {}},
-            "yaml", 400, "failed to create typed patch object (default/wrong; v1, Kind=ConfigMap): "
+            "yaml", 500, "failed to create typed patch object (default/wrong; v1, Kind=ConfigMap): "
             ".dota: field not declared in schema",
         ),
         (
@@ -398,4 +398,8 @@ def test_any_request_body_is_applied_or_rejected(
         query = "?fieldManager=fuzz" + ("&force=true" if "apply" in type_ else "")
         path = f"{collection}/fuzzed{query}"
         status, answer = api.json("PATCH", path, body, Content_Type=type_)
-    assert status < 500, (body, answer)
+    # Upstream also uses the status 500 for an apply that does not match the schema.
+    assert status < 500 or answer["message"].startswith("failed to create typed patch"), (
+        body,
+        answer,
+    )

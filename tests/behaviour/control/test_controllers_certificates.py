@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from cluster.client import Client, ClientConfig
+from cluster.controllers.access import signing_rules
 from cluster.machinery.status import ApiError
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
@@ -82,6 +83,16 @@ def test_an_approved_request_becomes_a_certificate_that_names_its_user(control_p
         assert (info["username"], info["groups"]) == ("jane", groups)
 
     control_plane(scenario)
+
+
+@pytest.mark.parametrize("user", ["system:node:a", "system:node:b", "system:serviceaccount:ns:a"])
+def test_a_serving_request_of_another_user_can_be_signed_but_needs_an_approver(user):
+    pem = csr("system:node:a", ["system:nodes"], names=["a"])
+    serving = request("serving", pem, "kubelet-serving", ["server auth"])
+    serving["spec"]["username"] = user
+    assert signing_rules.problem(serving) == ""
+    is_approved = signing_rules.is_node_server(serving, {"metadata": {"name": "a"}})
+    assert is_approved == (user == "system:node:a")
 
 
 def test_a_request_that_the_signer_rejects_fails_with_a_reason(control_plane):

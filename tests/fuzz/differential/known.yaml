@@ -8,11 +8,6 @@
 - name: status of malformed patches
   verb: apply
   aspect: status
-  ours: 400 failed to create typed patch object .*
-  peer: 500 failed to ((create typed (patch|live)|convert new( typed)?) object|create manager for) .*
-- name: status of malformed patches
-  verb: apply
-  aspect: status
   place: (409|422), peer 500
   peer: "500 failed to create typed patch object .*: (expected |duplicate entries|element \\d+:).*"
 - name: status of malformed patches
@@ -23,8 +18,8 @@
 - name: status of malformed patches
   verb: apply
   aspect: status
-  place: 400, peer 409
-  ours: 400 failed to create typed patch object .*(parsing time|quantit|illegal base64|cannot unmarshal).*
+  place: 500, peer 409
+  ours: 500 failed to create typed patch object .*(parsing time|quantit|illegal base64|cannot unmarshal).*
 - name: status of malformed patches
   verb: strategic-patch
   body: '.*\{"\$patch": "replace"\}\].*'

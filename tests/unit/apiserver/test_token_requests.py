@@ -24,8 +24,7 @@ PATH = f"{SPACE}/serviceaccounts/robot/token"
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    extending = {"extend_expiration": True}
-    running = RunningApi(tmp_path_factory.mktemp("api"), service_account=extending)
+    running = RunningApi(tmp_path_factory.mktemp("api"))
     running.json("POST", f"{SPACE}/serviceaccounts", {"metadata": {"name": "robot"}})
     yield running
     running.close()
@@ -77,8 +76,10 @@ def test_extended_tokens_keep_working_for_programs_that_read_them_once(api: Any)
     assert life_s(boundObjectRef=bound, expirationSeconds=3600) == (3600, 3600)
 
 
-def test_pod_tokens_have_the_requested_lifetime_unless_extended() -> None:
-    issuer = Issuer(system_seams(), {}, OwnKeys(jwt.new_signing_key(), ()))
+def test_pod_tokens_have_the_requested_lifetime_if_the_extension_is_off() -> None:
+    issuer = Issuer(
+        system_seams(), {"extend_expiration": False}, OwnKeys(jwt.new_signing_key(), ())
+    )
     of_pod = Binding("Pod", "p", "u")
     assert issuer.life_s(INJECTED_S, issuer.audiences, of_pod) == INJECTED_S
 

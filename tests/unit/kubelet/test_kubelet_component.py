@@ -600,3 +600,15 @@ def test_a_pod_can_be_deleted_during_its_post_start_hook(rig: Rig) -> None:
         await rig.until(lambda: rig.pod("a") is None)
 
     run(rig, test)
+
+
+def test_a_probe_whose_command_cannot_start_does_not_restart_the_container(rig: Rig) -> None:
+    async def test() -> None:
+        probe = {"exec": {"command": ["/missing"]}, "periodSeconds": 1, "failureThreshold": 1}
+        rig.create("a", "sleep", "1000", container={"livenessProbe": probe})
+        await rig.until(lambda: "Unhealthy" in rig.reasons())
+        rig.create("b", "true", restartPolicy="Never")  # A kill would precede this pod's exit.
+        await rig.until_phase("b", "Succeeded")
+        assert "Killing" not in rig.reasons()
+
+    run(rig, test)

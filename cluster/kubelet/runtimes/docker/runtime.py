@@ -330,7 +330,9 @@ class DockerRuntime(ManagedRuntime):
         except RuntimeFailure as error:
             if isinstance(cause := error.__cause__, EngineError) and not cause.status:
                 raise cause from None
-            return ExecResult(CANNOT_START, error.message.encode()[:output_bytes_max])
+            return ExecResult(
+                CANNOT_START, error.message.encode()[:output_bytes_max], has_started=False
+            )
 
         async def read(source: Any) -> None:
             while data := await source.read():
