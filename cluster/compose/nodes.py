@@ -98,7 +98,9 @@ def node_actor(
         "cloud_provider": "external" if builder.cluster.has_external_cloud else "",
         "private": [os.path.dirname(builder.cluster.folder)],
     }
-    if builder.cluster.home:  # With a private Ray head, all nodes use one image store.
+    if not builder.cluster.home:  # With a private Ray head, all nodes use one image store.
+        kubelet["shares_images"] = False
+    if builder.cluster.home or builder.cluster.host_files == "offline":
         kubelet["image_client"], image_files = builder.client(
             f"{node.name}-images", "system:images"
         )

@@ -135,10 +135,11 @@ class Kubelet:
             seams, self._runtime, self.pod_objects, self._name, data_dir, usage, ends,
             self._node.groups, self._metrics,
         )  # fmt: skip
-        if image_client := config["image_client"]:
+        if config["image_client"]:
             images = self._own_images
-            self._parts.append(node_store.share(images, image_client, seams, self._name))
-            self._server.images = PeerServer(images.store, images.transfers).handle
+            self._parts.append(node_store.share(images, config, seams))
+            if config["shares_images"]:
+                self._server.images = PeerServer(images.store, images.transfers).handle
         self._server.log_folder = os.path.join(data_dir, "logs")
         self._server.tells_services = config["log_query"]
         self._server.pages.update(stats.pages)

@@ -80,6 +80,8 @@ class KubeletSettings:
     """The maximum size of an image, both compressed and unpacked."""
     image_client: Section | None = None
     """The API connection with which the node shares images with other hosts."""
+    shares_images: bool = True
+    """If false, `image_client` only records that a registry was reached."""
     registries: Section | None = None
     """Registry settings. See [images](images.md)."""
     proxies: Section | None = None

@@ -11,7 +11,7 @@ import contextlib
 import logging
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
@@ -75,6 +75,8 @@ class LocalImages:
             )
         self.store, self.roots = store, Roots(store, bounds)
         self.host_files = host_files
+        self.may_have_reached_registry: Callable[[], Awaitable[bool]] | None = None
+        """Asks the cluster, which also knows of other hosts and of the time before a restore."""
         self._registries = registries
         self.transfers = Transfers()
         self._puller = Puller(seams, store, registries, bounds, self.transfers) if seams else None
@@ -178,7 +180,7 @@ class LocalImages:
         is_configured = self._registries.knows(name.registry) or credentials is not None
         if is_configured or not self.may_use_host_files or catalog.find(self.store.catalog(), name):
             return None
-        if self._shared_catalog and await self._shared_catalog.may_have_reached_registry():
+        if self.may_have_reached_registry and await self.may_have_reached_registry():
             return None
         return HOST_IMAGE
 

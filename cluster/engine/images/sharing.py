@@ -39,7 +39,3 @@ class SharedCatalog(Protocol):
     async def refresh(self, *, is_missing: bool) -> None:
         """Bring the host's catalog up to date before an image is looked up. Raises PullFailed."""
         ...
-
-    async def may_have_reached_registry(self) -> bool:
-        """Return False only if it is certain that no other host has reported a registry."""
-        ...

@@ -22,6 +22,8 @@ from cluster.machinery.status import ApiError
 log = logging.getLogger(__name__)
 
 _POLL_S, _RETRY_S = 0.5, 5.0
+_MARKER_POLL_S = 2.0
+_MARKER = {"annotations": {catalog.REGISTRY_REACHED: "true"}}
 _REPEAT_S = 30.0
 """How often to retry the removal of images that were in use."""
 
@@ -38,14 +40,44 @@ async def synchronize(
     if data := catalog.data_patch(shared, store.catalog(), architecture()):
         patch["data"] = data
     if store.has_reached_registry() and not catalog.has_reached_registry(known):
-        patch["metadata"] = {"annotations": {catalog.REGISTRY_REACHED: "true"}}
+        patch["metadata"] = _MARKER
     if patch:
-        if known is None:  # RBAC can restrict an apply request to one name, unlike a create.
-            empty = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}}
-            await client.patch("configmaps", CONFIG_MAP, empty, NAMESPACE, kind="apply")
         # If this overwrites a newer entry, the hosts that have the newer entry write it again.
-        written = await client.patch("configmaps", CONFIG_MAP, patch, NAMESPACE)
-        await _receive(store, roots, written)
+        await _receive(store, roots, await _patch(client, known, patch))
+
+
+async def _patch(client: Client, known: Object | None, patch: Object) -> Object:
+    if known is None:  # RBAC can restrict an apply request to one name, unlike a create.
+        empty = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": CONFIG_MAP}}
+        await client.patch("configmaps", CONFIG_MAP, empty, NAMESPACE, kind="apply")
+    return await client.patch("configmaps", CONFIG_MAP, patch, NAMESPACE)
+
+
+async def may_have_reached_registry(client: Client) -> bool:
+    """Return False only if it is certain that no node has reported a registry's response."""
+    try:
+        config_map = await client.find("configmaps", CONFIG_MAP, NAMESPACE)
+    except (ApiError, ClientError) as error:
+        log.warning("failed to check whether the cluster has reached a registry: %s", error)
+        return True
+    return catalog.has_reached_registry(config_map)
+
+
+async def share_registry_marker(client: Client, clock: Clock, store: ImageStore) -> None:
+    """Synchronize only whether a registry was reached, so that a single host's backups have it."""
+    while True:
+        try:
+            known = await client.find("configmaps", CONFIG_MAP, NAMESPACE)
+            if catalog.has_reached_registry(known):
+                await asyncio.to_thread(store.mark_registry_reached)
+                return
+            while not store.has_reached_registry():
+                await clock.sleep(_MARKER_POLL_S)
+            await _patch(client, None, {"metadata": _MARKER})
+            return
+        except (ApiError, ClientError, OSError) as error:
+            log.info("failed to share whether a registry was reached, will retry: %s", error)
+            await clock.sleep(_RETRY_S)
 
 
 async def _receive(store: ImageStore, roots: Roots, config_map: Object | None) -> catalog.Catalog:
@@ -96,14 +128,6 @@ class CatalogSync:
         except (ApiError, ClientError, OSError) as error:
             if is_missing and not (self._is_current or self._store.has_catalog()):
                 raise PullFailed(f"failed to list the cluster's loaded images: {error}") from None
-
-    async def may_have_reached_registry(self) -> bool:
-        try:
-            config_map = await self._client.find("configmaps", CONFIG_MAP, NAMESPACE)
-        except (ApiError, ClientError) as error:
-            log.warning("failed to check whether the cluster has reached a registry: %s", error)
-            return True
-        return catalog.has_reached_registry(config_map)
 
     def _cached(self) -> Object | None:
         return self._informer.get(f"{NAMESPACE}/{CONFIG_MAP}")
