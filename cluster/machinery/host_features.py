@@ -57,6 +57,8 @@ class HostFeatures:
     """The lowest port on which a load balancer can listen for clients outside the cluster."""
     published_ports: tuple[int, ...] = ()
     """The TCP ports to which `--publish` forwards."""
+    allows_host_files: bool = True
+    """Whether a container may ask for the host's files in place of an image."""
     replaces_images: bool = False
     """Whether the host's files replace an image whose registry is unreachable."""
     irreplaceable_images: tuple[str, ...] = ()

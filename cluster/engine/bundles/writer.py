@@ -157,11 +157,11 @@ def _check_ids(program: Program, placement: Placement) -> None:
     missing = [] if maps.has_uid(program.uid) else [f"user {program.uid}"]
     missing += [f"group {gid}" for gid in program.groups if not maps.has_gid(gid)]
     if missing and not placement.first_user:
-        last = max(first + length - 1 for first, _, length in maps.uids)
         raise RuntimeFailure(
             "CreateContainerError",
             f"failed to run as {' and '.join(missing)}: the user namespace maps only the IDs 0 to "
-            f"{last}. Use lower IDs, or extend the user's ranges in /etc/subuid and /etc/subgid",
+            f"{maps.last_uid}. Use lower IDs, or extend the user's ranges in /etc/subuid and "
+            "/etc/subgid",
         )
 
 

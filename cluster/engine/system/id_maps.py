@@ -24,8 +24,12 @@ class IdMaps(NamedTuple):
         return sum(length for _, _, length in self.uids) == 1
 
     @property
+    def last_uid(self) -> int:
+        return _last(self.uids)
+
+    @property
     def last_gid(self) -> int:
-        return max(first + length - 1 for first, _, length in self.gids)
+        return _last(self.gids)
 
     def has_uid(self, uid: int) -> bool:
         return _contains(self.uids, uid)
@@ -40,6 +44,10 @@ def available() -> IdMaps:
     if uid != 0:
         return IdMaps(((uid, uid, 1),), ((gid, gid, 1),))
     return IdMaps(_read("uid_map"), _read("gid_map"))
+
+
+def _last(ranges: Ranges) -> int:
+    return max(first + length - 1 for first, _, length in ranges)
 
 
 def _contains(ranges: Ranges, number: int) -> bool:

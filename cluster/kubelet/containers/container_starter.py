@@ -74,9 +74,16 @@ class ContainerStarter:
             objects = await self._inputs.fetch(environment.references(container))
         spec = replace(self._spec(pod, container, action, objects, shared), needs_image=has_image)
         spec, warnings = security_modules.resolve(pod, container, spec, self._node.runtime.name)
+        if action.attempt == 0:
+            self._report_substitutes(pod, container)
         for warning in warnings:
             self._tell("Warning", "SecurityContextIgnored", warning, spec.name)
         return await self._run(pod, await self._with_devices(pod, container, spec))
+
+    def _report_substitutes(self, pod: Object, container: Object) -> None:
+        for name, path in self._node.volumes.substitutes(pod, container).items():
+            text = f'The node cannot provide the hostPath of volume "{name}", and uses {path}'
+            self._tell("Normal", "HostPathSubstituted", text, container["name"])
 
     async def _wait_for_policies(self, pod: Object, ips: Sequence[str]) -> None:
         if self._node.network_isolation is None:
@@ -84,7 +91,7 @@ class ContainerStarter:
         containers = self._node.runtime.containers(pod["metadata"]["uid"])
         try:
             async with self._stopping.interrupts():
-                await self._node.network_isolation.wait(pod, ips, containers)
+                warning = await self._node.network_isolation.wait(pod, ips, containers)
         except NotIsolated as error:
             text = f"Failed to apply the pod's NetworkPolicies: {error}; see `raykube status`"
             if not isinstance(error, PoliciesUnknown):
@@ -92,6 +99,8 @@ class ContainerStarter:
             # An API server's failover is short, so the pod retries without the usual back-off.
             self._tell("Warning", "FailedCreatePodSandBox", text, "")
             raise NotYet from error
+        if warning:
+            self._tell("Warning", "NetworkPoliciesUnknown", warning, "")
 
     async def _prepare_devices(self, pod: Object) -> None:
         try:

@@ -80,12 +80,14 @@ def probe(at_start: HostFeatures, config: Config, runtime: Runtime) -> HostFeatu
     if isinstance(runtime.images, LocalImages) and runtime.images.may_use_host_files:
         exceptions = (HOST_NAME, *(config["registries"] or ()), *_loaded_names(runtime.images))
         features = replace(features, replaces_images=True, irreplaceable_images=exceptions)
+    if config["host_files"] == "never":
+        features = replace(features, allows_host_files=False)
     if not os.access("/proc/sys/vm/max_map_count", os.W_OK):
         features = replace(features, sets_sysctls=False, sysctl_limits=tuple(_sysctl_limits()))
     if features.pod_networks:  # Without namespaces, volumes are not mounts.
         features = replace(features, root_propagates=_root_propagates())
     if not ids.is_single:  # With a single ID, all users are emulated.
-        features = replace(features, highest_uid=_highest(ids.uids), highest_gid=_highest(ids.gids))
+        features = replace(features, highest_uid=ids.last_uid, highest_gid=ids.last_gid)
     return features
 
 
@@ -112,10 +114,6 @@ def _loaded_names(images: LocalImages) -> list[str]:
     for image in images.store.images():
         names.update(image.tags, image.digests)
     return sorted(names)[:_LOADED_NAMES_MAX]
-
-
-def _highest(ranges: id_maps.Ranges) -> int:
-    return max(first + length - 1 for first, _, length in ranges)
 
 
 def _network_id() -> str:

@@ -41,10 +41,13 @@ class NetworkIsolation:
         self._gate.sandboxes = self._list_sandboxes
         sandboxes.on_address_freed = self._notify_enforcer
 
-    async def wait(self, pod: Object, ips: Sequence[str], containers: Sequence[Container]) -> None:
-        """Wait until the pod may start another container. Raises NotIsolated."""
+    async def wait(self, pod: Object, ips: Sequence[str], containers: Sequence[Container]) -> str:
+        """Wait until the pod may start another container, and return a warning or "".
+
+        Raises NotIsolated.
+        """
         if pod["spec"].get("hostNetwork"):
-            return
+            return ""
         uid = pod["metadata"]["uid"]
         sandbox = Sandbox(uid, tuple(ips), self._find_pod(uid) or pod)
         is_running = any(each.running for each in containers)
@@ -56,6 +59,8 @@ class NetworkIsolation:
             if not static_pods.is_static(pod):
                 raise
             log.warning("starting static pod %s without its policies: %s", meta.key(pod), error)
+            return f"The static pod starts before its NetworkPolicies apply: {error}"
+        return ""
 
     async def _wait_for_enforcer(self) -> Enforcer:
         """Return the enforcer, which starts after the kubelet because it needs the sandboxes."""

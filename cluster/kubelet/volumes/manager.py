@@ -15,7 +15,7 @@ from cluster.client import Client
 from cluster.engine import records
 from cluster.engine.interface.containers import Mount
 from cluster.kubelet.containers.environment import ConfigError, expand
-from cluster.kubelet.host.node_paths import HOST_LOGS, has_files
+from cluster.kubelet.host.node_paths import HOST_LOGS, NodePaths, has_files
 from cluster.kubelet.stats.snapshot import VolumeUsage
 from cluster.kubelet.volumes import (
     claims,
@@ -133,6 +133,16 @@ class VolumeManager:
         """Return the real path of a volume that its pod may write, or ""."""
         placed = self._placements.get(uid, name)
         return os.path.realpath(placed.path) if placed and not placed.read_only else ""
+
+    def substitutes(self, pod: Object, container: Object) -> dict[str, str]:
+        """Return the substitutes for host paths that a container mounts, by volume name."""
+        prefix = f"{NodePaths(self._data_dir).substitutes}/"
+        names = {mount["name"] for mount in container.get("volumeMounts") or ()}
+        return {
+            volume.name: volume.path
+            for volume in self._placements.of_pod(pod["metadata"]["uid"])
+            if volume.name in names and volume.path.startswith(prefix)
+        }
 
     async def restore_power(self, pod: Object) -> None:
         """Empty a pod's memory volumes after a simulated power cut. Raises OSError."""

@@ -30,6 +30,8 @@ async def output(node: Node, path: str, script: str, kind: str = "", **options: 
     metadata = {"name": "p", "namespace": "ns", "uid": str(uuid.uuid4())}
     pod = {"metadata": metadata, "spec": {"volumes": [volume], "containers": [container]}}
     await volumes.set_up(pod, {})
+    if "not-there" in path:
+        equal(list(volumes.substitutes(pod, container)), ["v"])
     return await node.output(IMAGE, script, mounts=volumes.mounts(pod, container, {}))
 
 

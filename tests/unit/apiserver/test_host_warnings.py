@@ -280,3 +280,10 @@ def test_images_that_the_hosts_files_may_replace(api: Any, container: Object, wa
     set_nodes(api, HostFeatures(replaces_images=True, irreplaceable_images=exceptions))
     warning = dry_run(api, f"{CORE}/pods", pod({"command": ["true"]} | container))
     assert ("the host's files replace" in warning) == warns
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_request_for_forbidden_host_files_gets_a_warning(api: Any, is_allowed: bool) -> None:
+    set_nodes(api, HostFeatures(allows_host_files=is_allowed))
+    warning = dry_run(api, f"{CORE}/pods", pod({"image": "raykube.dev/host-files"}))
+    assert ("forbids" in warning) != is_allowed
