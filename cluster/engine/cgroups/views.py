@@ -81,10 +81,13 @@ def write_memory(bundle: str, limit_bytes: int, used_bytes: int) -> None:
         descriptor = os.open(os.path.join(directory, name), os.O_RDWR | os.O_CREAT)
         with open(descriptor, "r+b", buffering=0) as file:
             content = f"{value}\n".encode()
-            if file.read() != content:
+            old = file.read()
+            if old != content:
                 os.fchmod(descriptor, 0o644)
-                os.pwrite(descriptor, content, 0)
+                # Until the truncation, spaces cover the last digits of a longer old value.
+                os.pwrite(descriptor, content[:-1].ljust(len(old) - 1) + b"\n", 0)
                 file.truncate(len(content))
+                os.pwrite(descriptor, content, 0)
 
 
 def _memory_files(limit_bytes: int, used_bytes: int) -> dict[int, dict[str, object]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -57,3 +58,19 @@ def test_a_mounted_file_shows_a_new_limit(tmp_path: Path) -> None:
         views.write_memory(str(tmp_path), 4096, 100)
         assert mounted.read() == "4096\n"
     assert (tmp_path / "cgroup/memory.current").read_text() == "100\n"
+
+
+def test_a_reader_never_sees_digits_of_the_old_value(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    views.write_memory(str(tmp_path), 0, 123456)
+    usages = set()
+    pwrite = os.pwrite
+
+    def write_and_read(descriptor: int, data: bytes, offset: int) -> None:
+        pwrite(descriptor, data, offset)
+        usages.add(int((tmp_path / "cgroup/memory.current").read_text()))
+
+    monkeypatch.setattr(os, "pwrite", write_and_read)
+    views.write_memory(str(tmp_path), 0, 99)
+    assert usages == {123456, 99}
