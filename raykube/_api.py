@@ -10,6 +10,7 @@ from actors.version import VERSION
 from cluster.handle.async_cluster import AsyncCluster
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
+from cluster.handle.errors import InfrastructureError
 from cluster.handle.experiments import ExperimentFailed, ExperimentUndecided
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
@@ -29,6 +30,7 @@ __all__ = [
     "CommandFailed",
     "ExperimentFailed",
     "ExperimentUndecided",
+    "InfrastructureError",
     "Pod",
     "Process",
     "Step",
@@ -40,7 +42,14 @@ __all__ = [
 __version__ = VERSION
 
 # Pickles then load these classes through `raykube`, which works next to a user's cluster.py.
-for _pickled in (Cluster, ApiError, CommandFailed, ExperimentFailed, ExperimentUndecided):
+for _pickled in (
+    Cluster,
+    ApiError,
+    CommandFailed,
+    ExperimentFailed,
+    ExperimentUndecided,
+    InfrastructureError,
+):
     _pickled.__module__ = "raykube"
 
 

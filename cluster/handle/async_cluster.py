@@ -29,6 +29,7 @@ from cluster.handle import (
 from cluster.handle.commands import Commands
 from cluster.handle.kinds import Kinds, namespace_for
 from cluster.handle.pod import AsyncPod
+from cluster.handle.pod_tracking import PodTracker
 from cluster.handle.session import Session
 from cluster.handle.waits import WAIT_S
 from cluster.machinery import lifetimes, meta, readiness
@@ -48,6 +49,7 @@ class AsyncCluster:
         self._session, self._call = session, session.call
         self._kubeconfig, self._commands = kubeconfig, commands
         self._kinds = Kinds()
+        self._tracker = PodTracker()
 
     # ---- objects
 
@@ -315,12 +317,13 @@ class AsyncCluster:
         """
         pod = self.pod(f"run-{secrets.token_hex(6)}", namespace, container=pod_specs.CONTAINER)
         annotations = await self._annotations(owner, lifetime_s)
-        metadata = {"name": pod.name, "labels": dict(labels or {}), "annotations": annotations}
+        labels = {**(labels or {}), **self._tracker.labels}
+        metadata = {"name": pod.name, "labels": labels, "annotations": annotations}
         main = pod_specs.container(image, command, env or {}, cpu=cpu, memory=memory, gpus=gpus)
         main = merge_patch.apply(main, dict(container or {}))
         manifest, pid = pod_specs.pod(metadata, main, spec or {}), os.getpid()
         try:
-            await self._call(lambda client: _create_pod(client, manifest, pod.namespace))
+            await self._call(lambda client: _create_pod(client, manifest, pod, self._tracker))
             await pod._await_start(timeout_s)
             yield pod
         finally:
@@ -385,10 +388,12 @@ class AsyncCluster:
         return resource, namespace_for(resource, obj["metadata"].get("namespace") or namespace)
 
 
-async def _create_pod(client: Client, manifest: Object, namespace: str) -> None:
+async def _create_pod(client: Client, manifest: Object, pod: AsyncPod, tracker: PodTracker) -> None:
     """Create a pod. Unlike a creation, an apply rejects unknown fields and can be repeated."""
+    tracker.add(client, pod._tracked)
     with _repeating_if_unknown():
-        await client.patch("pods", meta.name(manifest), manifest, namespace, kind="apply")
+        created = await client.patch("pods", pod.name, manifest, pod.namespace, kind="apply")
+    pod._tracked.pin(created)
 
 
 async def _delete_pod(client: Client, pod: AsyncPod) -> None:

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+from typing import Any
 
-class InfrastructureError(RuntimeError):
-    """An operation on a pod has no result, for a cause outside the pod's own programs."""
+from cluster.machinery.status import ApiError, failure
 
-    def __init__(self, reason: str, message: str) -> None:
-        super().__init__(reason, message)  # Ray pickles an exception by its arguments.
-        self.reason = reason
-        """A stable code, such as "Evicted"."""
-        self.message = message
+
+# For a lost pod, release 0.4 raised ApiError from commands and logs, OSError from transfers, and
+# RuntimeError from waits. The three base classes keep the handlers of those errors working.
+class InfrastructureError(ApiError, OSError, RuntimeError):
+    """An operation on a pod has no result, for a cause outside the pod's own programs.
+
+    `reason` is a stable code, such as "Evicted". `code` is 404 if the pod no longer exists.
+    """
+
+    def __init__(self, reason: str, message: str, code: int = 503) -> None:
+        super().__init__(failure(code, reason, message).status)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return InfrastructureError, (self.reason, self.message, self.code), vars(self)
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.message}"

@@ -18,9 +18,10 @@ from typing import IO, Any
 
 from actors.tasks import wait_for
 from cluster.client import Client, pod_exec, port_forward
-from cluster.client.paths import resource_of
 from cluster.handle import archives, blocking, causes, diagnostics, notices, pod_specs, waits
-from cluster.handle.pod_specs import Command
+from cluster.handle.errors import InfrastructureError
+from cluster.handle.pod_specs import Command, ExitCode
+from cluster.handle.pod_tracking import TrackedPod
 from cluster.handle.process import AsyncProcess, Process, to_bytes
 from cluster.handle.session import Session, until_reachable
 from cluster.machinery.meta import Object
@@ -52,6 +53,7 @@ class AsyncPod:
     def __init__(self, session: Session, name: str, namespace: str, container: str) -> None:
         self._session, self._container = session, container
         self.name, self.namespace = name, namespace
+        self._tracked = TrackedPod(name, namespace)
 
     async def exec(
         self,
@@ -180,17 +182,40 @@ class AsyncPod:
 
     async def get(self) -> Object:
         """Return the Pod object. Raises ApiError."""
-        return await self._session.call(
-            lambda client: client.get("pods", self.name, self.namespace)
-        )
+        return await self._session.call(self._tracked.get)
 
-    async def wait(self, timeout_s: float = waits.WAIT_S) -> int:
-        """Wait for the container's exit code. Raises TimeoutError or RuntimeError."""
+    async def wait(self, timeout_s: float = waits.WAIT_S) -> ExitCode:
+        """Wait for the container's exit code, whose `reason` is "Exited" or "OOMKilled".
+
+        Raises InfrastructureError if the cluster stops the container, TimeoutError or RuntimeError.
+        """
         *_, container = await self._target()
         pod = await self._until(
             lambda pod: pod_specs.exit_code(pod, container) is not None, "exit", timeout_s
         )
-        return pod_specs.exit_code(pod, container) or 0
+        code = pod_specs.exit_code(pod, container)
+        assert code is not None
+        return code
+
+    @property
+    def _uid(self) -> str:
+        """The UID of a pod from `run`. A handle from `Cluster.pod` follows a name, and has none."""
+        return self._tracked.uid
+
+    async def _fate(self, client: Client, patience_s: float = 0) -> InfrastructureError | None:
+        """Return why the cluster has stopped or lost the pod. Runs on the connection's thread.
+
+        A kubelet reports an eviction only after the kill, so wait up to `patience_s` for a cause.
+        """
+        fate = await self._tracked.fate(client)
+        if fate is None and patience_s and self._tracked.latest:
+            try:
+                await wait_for(self._tracked.until(client, pod_specs.has_finished), patience_s)
+            except InfrastructureError as error:
+                return error
+            except TimeoutError:
+                return None
+        return fate
 
     async def _await_start(self, timeout_s: float) -> None:
         try:
@@ -217,14 +242,19 @@ class AsyncPod:
             )
 
     async def _until(self, check: Callable[[Object], bool], verb: str, timeout_s: float) -> Object:
-        def passes(pod: Object | None) -> bool:
-            if pod is None:
-                raise RuntimeError(f"pod {self.name} was deleted before it could {verb}")
-            return check(pod)
+        async def wait(client: Client) -> Object:
+            tracked = await self._tracked.pinned(client)
+            try:
+                return await wait_for(tracked.until(client, check), timeout_s)
+            except TimeoutError:
+                if fate := await tracked.fate(client):
+                    raise fate from None
+            if check(tracked.latest):
+                return tracked.latest
+            cause = await causes.explain(client, tracked.latest)
+            raise TimeoutError(f"pod {self.name} did not {verb} within {timeout_s:g} s: {cause}")
 
-        failure = f"pod {self.name} did not {verb} within {timeout_s:g} s"
-        subject = resource_of("pods"), self.name, self.namespace
-        return await waits.until(self._session, *subject, passes, timeout_s, failure)
+        return await self._session.call(wait)
 
     async def _target(self) -> tuple[str, str, str]:
         """Return the pod's name, its namespace, and the container that kubectl would choose."""

@@ -19,6 +19,13 @@ _START_ERRORS = (
 )  # fmt: skip
 
 
+class ExitCode(int):
+    """A container's exit code."""
+
+    reason = "Exited"
+    """This is "OOMKilled" if the container has exceeded its memory limit."""
+
+
 def arguments(command: Command) -> list[str]:
     """Return a command's argument vector. A string is a script for `sh`."""
     return ["sh", "-c", command] if isinstance(command, str) else [*map(os.fspath, command)]
@@ -66,15 +73,22 @@ def pod(metadata: Object, main: Object, spec: Mapping[str, Any]) -> Object:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": merged}
 
 
-def exit_code(pod: Object, container: str) -> int | None:
+def exit_code(pod: Object, container: str) -> ExitCode | None:
     """Return a container's exit code, or None. Raises RuntimeError if it can have none."""
     for status in diagnostics.container_statuses(pod):
         stopped = (status.get("state") or {}).get("terminated")
         if status["name"] == container and stopped:
-            return int(stopped["exitCode"])
+            code = ExitCode(stopped["exitCode"])
+            if stopped.get("reason") == "OOMKilled":
+                code.reason = "OOMKilled"
+            return code
     if pod["status"].get("phase") == "Failed":
         raise _failure(pod)
     return None
+
+
+def has_finished(pod: Object) -> bool:
+    return pod["status"].get("phase") in ("Succeeded", "Failed")
 
 
 def has_started(pod: Object) -> bool:

@@ -10,6 +10,8 @@ from cluster.machinery.meta import Object
 
 DELETE_AT, RAY_OWNER = "raykube.dev/delete-at", "raykube.dev/ray-owner"
 ANNOTATIONS = (DELETE_AT, RAY_OWNER)
+EXPIRED, OWNER_EXITED = "LifetimeExpired", "OwnerExited"
+"""The reasons of the DisruptionTarget condition of a pod that these annotations delete."""
 KILL_AT_ONCE = "raykube.dev/kill-at-once"
 """If a pod has the value "true", a grace period of 0 means SIGKILL without a hook or SIGTERM."""
 _RAY_OWNER = re.compile(r"[\w.-]+/(job/[0-9a-f]{8}|actor/[0-9a-f]{32}/[0-9]{1,18})")

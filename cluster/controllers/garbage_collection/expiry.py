@@ -11,7 +11,8 @@ from typing import Any
 from actors.errors import HostUnavailable
 from actors.hosts.child import in_actor
 from actors.seams import Clock
-from cluster.machinery.lifetimes import Lifetime
+from cluster.machinery import meta
+from cluster.machinery.lifetimes import EXPIRED, OWNER_EXITED, Lifetime
 
 log = logging.getLogger(__name__)
 
@@ -34,11 +35,18 @@ class Expiry:
             self._has_work.set()
 
     def is_over(self, uid: str) -> bool:
+        return self.cause(uid) is not None
+
+    def cause(self, uid: str) -> tuple[str, str] | None:
+        """Return the reason and the message for an object's deletion, or None if it may stay."""
         lifetime = self._lifetimes.get(uid)
         if lifetime is None:
-            return False
-        is_due = lifetime.delete_at_s is not None and lifetime.delete_at_s <= self._clock.wall()
-        return is_due or lifetime.ray_owner in self._exited
+            return None
+        if lifetime.delete_at_s is not None and lifetime.delete_at_s <= self._clock.wall():
+            return EXPIRED, f"its lifetime expired at {meta.format_time(lifetime.delete_at_s)}"
+        if lifetime.ray_owner in self._exited:
+            return OWNER_EXITED, f"its owner in Ray, {lifetime.ray_owner}, has exited"
+        return None
 
     async def run(self, on_expired: Callable[[set[str]], None]) -> None:
         """Report each expired object's UID once."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -33,6 +34,8 @@ from cluster.machinery import lifetimes
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource, for_kind
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 IGNORED = {"events", "events.events.k8s.io"}
 GONE_MAX = 4096
@@ -216,11 +219,33 @@ class GarbageCollector(Controller):
             await self._orphan(node)
         elif node.deletes_dependents:
             await self._finish_foreground(node)
-        elif not node.deleting and self._expiry.is_over(key):
-            await self._delete(node, Owners())  # After a conflict, the newer version is queued.
+        elif not node.deleting and (cause := self._expiry.cause(key)):
+            await self._expire(node, *cause)
         elif not node.deleting:
             await self._judge(node)
         return None
+
+    async def _expire(self, node: Node, reason: str, message: str) -> None:
+        """Delete an object whose lifetime is over. After a conflict, its new version is queued."""
+        if node.resource.group_resource == "pods":
+            # A refused condition must not keep the pod. After a conflict, the deletion fails too.
+            with contextlib.suppress(ApiError):
+                node = await self._mark_disrupted(node, reason, message)
+        if await self._delete(node, Owners()):
+            log.info("deleted %s %s/%s: %s", node.resource.kind, node.namespace, node.name, message)
+
+    async def _mark_disrupted(self, node: Node, reason: str, message: str) -> Node:
+        """Record the cause of a pod's deletion for its watchers, and return the new version."""
+        condition = {"type": "DisruptionTarget", "status": "True"}
+        condition |= {"reason": reason, "message": message}
+        patch = {
+            "metadata": {"resourceVersion": node.version},
+            "status": {"conditions": [condition]},
+        }
+        pod = await self.client.patch(
+            "pods", node.name, patch, node.namespace, kind="strategic", subresource="status"
+        )
+        return Node.of(node.resource, pod)
 
     async def _orphan(self, owner: Node) -> None:
         for dependent in self._graph.dependents(owner.uid):
