@@ -14,7 +14,7 @@ from cluster.handle.errors import InfrastructureError
 from cluster.handle.experiments import ExperimentFailed, ExperimentUndecided
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
-from cluster.handle.process import AsyncProcess, Process
+from cluster.handle.process import AsyncProcess, CompletedCommand, OutputLimitExceeded, Process
 from cluster.handle.user_functions import Step
 from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
@@ -28,9 +28,11 @@ __all__ = [
     "AsyncProcess",
     "Cluster",
     "CommandFailed",
+    "CompletedCommand",
     "ExperimentFailed",
     "ExperimentUndecided",
     "InfrastructureError",
+    "OutputLimitExceeded",
     "Pod",
     "Process",
     "Step",
@@ -46,6 +48,8 @@ for _pickled in (
     Cluster,
     ApiError,
     CommandFailed,
+    CompletedCommand,
+    OutputLimitExceeded,
     ExperimentFailed,
     ExperimentUndecided,
     InfrastructureError,

@@ -590,6 +590,7 @@ class ApiServer:
             await self._seams.clock.sleep(delay_s)  # lets load balancers notice
             self._draining.set()
             await self._listener.stop()
+            self._context.kubelets.close()
         if getattr(self, "_definitions", None) is not None:
             await self._legacy.stop()
             await self._aggregation.stop()

@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 import json
 from collections.abc import AsyncIterator, Sequence
-from typing import IO, Literal
 from urllib.parse import urlencode
 
-from actors.tasks import alongside
 from cluster.client.errors import UnknownOutcome
 from cluster.client.paths import path, resource_of
 from cluster.client.rest import Client
-from cluster.machinery import meta
-from cluster.machinery.meta import Object
+from cluster.machinery.node_commands import Output
 from cluster.machinery.status import ApiError
-from cluster.streaming.websocket import CHANNEL_BYTES_MAX, WebSocket
+from cluster.streaming.websocket import WebSocket
 
 OUTPUT_BYTES_MAX = 1 << 16
-Output = tuple[Literal["stdout", "stderr"], bytes]
 _STDIN, _STDOUT, _STDERR, _STATUS, _CLOSE = 0, 1, 2, 3, 255
 
 
@@ -61,30 +56,6 @@ class RemoteCommand:
     def exit_code(self) -> int:
         return _exit_code(self._status)
 
-    async def communicate(
-        self, stdin: IO[bytes] | None, stdout: IO[bytes], stderr: IO[bytes]
-    ) -> int:
-        """Copy all three streams, and return the exit code."""
-        async with alongside(self._receive(stdout, stderr), self._send(stdin)) as copies:
-            receiving, sending = copies
-            await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
-            if sending.done():
-                sending.result()
-            await receiving
-        return self.exit_code()
-
-    async def _send(self, stdin: IO[bytes] | None) -> None:
-        with contextlib.suppress(ConnectionError):  # A command need not read all its input.
-            while stdin and (data := stdin.read(CHANNEL_BYTES_MAX)):
-                await self.write(data)
-                await asyncio.sleep(0)  # A write to a fast reader does not yield to other tasks.
-        await self.close_stdin()
-
-    async def _receive(self, stdout: IO[bytes], stderr: IO[bytes]) -> None:
-        while output := await self.read():
-            name, data = output
-            (stderr if name == "stderr" else stdout).write(data)
-
 
 @contextlib.asynccontextmanager
 async def start(
@@ -98,7 +69,6 @@ async def start(
 ) -> AsyncIterator[RemoteCommand]:
     """Start a command, and disconnect from it after the block. Raises ApiError or ClientError."""
     query = {"container": container, "command": command, "stdout": "true", "stderr": "true"}
-    query["killOnDisconnect"] = "true"  # A command must not continue after its caller's timeout.
     if stdin:
         query["stdin"] = "true"
     target = path(resource_of("pods"), namespace, pod, "exec")
@@ -117,20 +87,6 @@ async def start(
         finally:
             with contextlib.suppress(ConnectionError):
                 await socket.close()  # A forked child may keep the connection itself open.
-
-
-async def execute(
-    client: Client, pod: Object, container: str, command: Sequence[str]
-) -> tuple[int, str]:
-    """Run a command, and return its exit code and the end of its output.
-
-    The caller must add a timeout. Raises ApiError or ClientError.
-    """
-    tail = b""
-    async with start(client, meta.name(pod), meta.namespace(pod), container, command) as remote:
-        while output := await remote.read():
-            tail = (tail + output[1])[-OUTPUT_BYTES_MAX:]
-    return remote.exit_code(), tail.decode(errors="replace")
 
 
 def _exit_code(text: bytes) -> int:

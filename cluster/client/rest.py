@@ -282,10 +282,10 @@ class Client:
         return await self._transport.request(request, self.timeout_s)
 
     async def stream(
-        self, method: str, path: str, *, headers: Mapping[str, str] | None = None
+        self, method: str, path: str, *, headers: Mapping[str, str] | None = None, body: bytes = b""
     ) -> Stream:
         """Open a streamed response, such as logs. Raises ApiError for a status from 300."""
-        request = self._request(method, path, headers or {})
+        request = self._request(method, path, headers or {}, body)
         stream = await self._transport.stream(request, self.timeout_s)
         if stream.status < 300:
             return stream

@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from actors import state_files
+from cluster.engine.executors.bundle import SESSIONS
 from cluster.engine.interface.containers import Container, User
 from cluster.engine.system import linux
 
@@ -81,6 +82,12 @@ def process_of(folder: str, name: str = "process.json") -> Process | None:
 def init_of(folder: str) -> Process | None:
     """Return the container's first process."""
     return process_of(folder, "init.json")
+
+
+def exec_sessions(folder: str) -> list[Process]:
+    """Return the exec sessions of a container without a cgroup. Some may have been killed."""
+    names = _names(os.path.join(folder, SESSIONS))
+    return [Process(*map(int, name.split("-"))) for name in names]
 
 
 def group_of(record: Mapping[str, Any]) -> str:

@@ -55,13 +55,14 @@ from cluster.engine.interface.containers import (
     Usage,
 )
 from cluster.engine.interface.images import ImageService, PullFailed
-from cluster.engine.interface.interactive import Running, StreamOptions
+from cluster.engine.interface.interactive import Running, StreamOptions, Supervised
 from cluster.engine.sandboxes import pod_directories, pod_ipc
 from cluster.engine.sandboxes.pod_networks import PodNetworks
 from cluster.engine.shim import legacy
 from cluster.engine.shim.shim import KILL_NOW
 from cluster.engine.system import id_maps
 from cluster.engine.system.host import kernel_version
+from cluster.machinery.node_commands import Spec
 
 log = logging.getLogger(__name__)
 
@@ -694,6 +695,12 @@ class ProcessRuntime:
         self, container_id: str, command: Sequence[str], wanted: StreamOptions
     ) -> Running:
         return await commands.start(self._launcher, self._folder(container_id), command, wanted)
+
+    async def supervise(
+        self, container_id: str, spec: Spec, marker: str, size: tuple[int, int]
+    ) -> Supervised:
+        folder = self._folder(container_id)
+        return await commands.supervise(self._launcher, folder, spec, marker, size)
 
     async def attach(self, container_id: str, wanted: StreamOptions) -> Running:
         return commands.attach(self._folder(container_id), wanted)

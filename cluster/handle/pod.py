@@ -5,46 +5,36 @@ from __future__ import annotations
 import contextlib
 import io
 import os
-import posixpath
-import shlex
-import shutil
-import subprocess
-import tempfile
 import warnings
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import IO, Any
 
 from actors.tasks import wait_for
-from cluster.client import Client, pod_exec, port_forward
-from cluster.handle import archives, blocking, causes, diagnostics, notices, pod_specs, waits
+from cluster.client import Client, port_forward
+from cluster.client.commands import Options
+from cluster.handle import (
+    blocking,
+    causes,
+    diagnostics,
+    notices,
+    pod_specs,
+    process,
+    transfers,
+    waits,
+)
 from cluster.handle.errors import InfrastructureError
 from cluster.handle.pod_specs import Command, ExitCode
 from cluster.handle.pod_tracking import TrackedPod
-from cluster.handle.process import AsyncProcess, Process, to_bytes
-from cluster.handle.session import Session, until_reachable
+from cluster.handle.process import AsyncProcess, CompletedCommand, Process, to_bytes
+from cluster.handle.session import Session
 from cluster.machinery.meta import Object
-from cluster.machinery.status import ApiError
+from cluster.machinery.node_commands import Transfer
 
 AnyPath = str | os.PathLike[str]
-OUTPUT_BYTES_MAX = 256 << 20
 _LINE_BYTES_MAX = 1 << 20
 _DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
-_MISSING = 66
-"""The exit code of the scripts below for a path that does not exist."""
-_READ = f'[ -e "$1" ] || exit {_MISSING}; exec cat "$1"'
-_DOWNLOAD = f'if [ -d "$1" ]; then printf d; exec tar -cf - -C "$1" .; fi; printf f; {_READ}'
-_WRITE = '{ [ -d "$2" ] || mkdir -p "$2"; } && cat > "$1"'
-_UNPACK = 'mkdir -p "$1" && exec tar -xof - -C "$1"'
-
-
-class _BoundedBuffer(io.BytesIO):
-    def write(self, data: Any) -> int:
-        if self.tell() + len(data) > OUTPUT_BYTES_MAX:
-            limit = f"{OUTPUT_BYTES_MAX >> 20} MiB"
-            raise OSError(f"the output exceeds {limit}: use stream() or download()")
-        return super().write(data)
 
 
 class AsyncPod:
@@ -64,26 +54,21 @@ class AsyncPod:
         cwd: str = "",
         timeout_s: float | None = None,
         check: bool = False,
-    ) -> subprocess.CompletedProcess[bytes]:
+        user: str | int | None = None,
+        output_limit: int = process.OUTPUT_BYTES_MAX,
+    ) -> CompletedCommand:
         """Run a list of arguments, or a script for `sh`, as `subprocess.run` does.
 
-        Raises subprocess.TimeoutExpired, with `check` subprocess.CalledProcessError, and ApiError
-        if the command cannot start.
+        Raises subprocess.TimeoutExpired, with `check` subprocess.CalledProcessError, ApiError if
+        the command cannot start, OutputLimitExceeded if a stream has more than `output_limit`
+        bytes, and InfrastructureError if the command has no result.
         """
-        stdout, stderr = _BoundedBuffer(), _BoundedBuffer()
-        source = io.BytesIO(to_bytes(stdin)) if stdin else None
-        try:
-            code = await self._run(_prepare(command, env, cwd), source, stdout, stderr, timeout_s)
-        except TimeoutError:
-            output = stdout.getvalue(), stderr.getvalue()
-            raise subprocess.TimeoutExpired(command, timeout_s or 0, *output) from None
-        if check and code:
-            error = subprocess.CalledProcessError(
-                code, command, stdout.getvalue(), stderr.getvalue()
-            )
-            error.add_note(_tail(stderr))
-            raise error
-        return subprocess.CompletedProcess(command, code, stdout.getvalue(), stderr.getvalue())
+        spec = process.spec_of(command, env, cwd, user, timeout_s)
+        runner = await self._runner()
+        result = await runner.exec(command, spec, to_bytes(stdin), output_limit)
+        if check:
+            result.check_returncode()
+        return result
 
     @contextlib.asynccontextmanager
     async def stream(
@@ -94,57 +79,76 @@ class AsyncPod:
         env: Mapping[str, str] | None = None,
         cwd: str = "",
         timeout_s: float | None = None,
+        user: str | int | None = None,
+        tty: bool = False,
+        size: tuple[int, int] = (80, 24),
     ) -> AsyncIterator[AsyncProcess]:
-        """Run a command during the `with` block. Writing to the command requires `stdin`."""
-        arguments, target = _prepare(command, env, cwd), await self._target()
-        async with self._session.enter(
-            lambda client: pod_exec.start(client, *target, arguments, stdin=stdin)
-        ) as remote:
-            yield AsyncProcess(self._session, remote, arguments, timeout_s)
+        """Run a command during the `with` block. Writing to the command requires `stdin` or `tty`.
 
-    async def read_file(self, path: AnyPath, *, timeout_s: float | None = None) -> bytes:
-        """Return the content of a file. Like the other transfers, this raises OSError."""
-        content = _BoundedBuffer()
-        await self._transfer(_READ, path, timeout_s, stdout=content)
+        With `tty`, the command gets a terminal, whose `size` is in columns and rows.
+        """
+        process.check_size(*size)
+        spec = process.spec_of(command, env, cwd, user, timeout_s)
+        spec = replace(spec, has_stdin=bool(stdin or tty), has_terminal=bool(tty))
+        options = Options(is_interactive=True, size=size)
+        runner = await self._runner()
+        async with self._session.enter(partial(runner.start, spec=spec, options=options)) as remote:
+            yield AsyncProcess(runner, remote, spec)
+
+    async def read_file(
+        self,
+        path: AnyPath,
+        *,
+        timeout_s: float | None = None,
+        user: str | int | None = None,
+        output_limit: int = process.OUTPUT_BYTES_MAX,
+    ) -> bytes:
+        """Return the content of a file. All transfers raise OSError and InfrastructureError."""
+        content = process.BoundedBuffer(output_limit)
+        transfer = Transfer("read", os.fspath(path))
+        await transfers.run(await self._runner(), transfer, timeout_s, stdout=content, user=user)
         return content.getvalue()
 
     async def write_file(
-        self, path: AnyPath, content: bytes | str, *, timeout_s: float | None = None
+        self,
+        path: AnyPath,
+        content: bytes | str,
+        *,
+        timeout_s: float | None = None,
+        user: str | int | None = None,
     ) -> None:
         """Write a file, and create its parent directories."""
-        await self._transfer(_WRITE, path, timeout_s, stdin=io.BytesIO(to_bytes(content)))
+        source = io.BytesIO(to_bytes(content))
+        transfer = Transfer("write", os.fspath(path))
+        await transfers.run(await self._runner(), transfer, timeout_s, stdin=source, user=user)
 
     async def upload(
-        self, source: AnyPath, destination: AnyPath, *, timeout_s: float | None = None
+        self,
+        source: AnyPath,
+        destination: AnyPath,
+        *,
+        timeout_s: float | None = None,
+        follow_links: bool = False,
     ) -> None:
         """Copy a local file or directory into the container. `destination` names the copy.
 
-        A file can also be copied into an existing directory.
+        A file can also be copied into an existing directory. With `follow_links`, the symbolic
+        links in a directory are replaced with their targets.
         """
-        local = Path(source)
-        if not local.is_dir():
-            inside = f'[ -d "$1" ] && set -- "$1"/{shlex.quote(local.name)} "$1"'
-            script = f'{inside}; {_WRITE} && chmod {local.stat().st_mode & 0o777:o} "$1"'
-            with await self._session.offload(lambda: local.open("rb")) as file:
-                await self._transfer(script, destination, timeout_s, stdin=file)
-            return
-        with tempfile.TemporaryFile() as archive:
-            await self._session.offload(lambda: archives.pack(local, archive))
-            archive.seek(0)
-            await self._transfer(_UNPACK, destination, timeout_s, stdin=archive)
+        paths = Path(source), os.fspath(destination)
+        await transfers.upload(await self._runner(), *paths, timeout_s, follow_links=follow_links)
 
     async def download(
-        self, source: AnyPath, destination: AnyPath, *, timeout_s: float | None = None
+        self,
+        source: AnyPath,
+        destination: AnyPath,
+        *,
+        timeout_s: float | None = None,
+        follow_links: bool = False,
     ) -> None:
-        """Copy a file or directory out of the container. `destination` names the copy.
-
-        A file can also be copied into an existing directory.
-        """
-        with tempfile.TemporaryFile() as received:
-            await self._transfer(_DOWNLOAD, source, timeout_s, stdout=received)
-            await self._session.offload(
-                lambda: _save_download(received, Path(destination), Path(source).name)
-            )
+        """Copy a file or directory out of the container, in the same way as `upload`."""
+        paths = os.fspath(source), Path(destination)
+        await transfers.download(await self._runner(), *paths, timeout_s, follow_links=follow_links)
 
     async def logs(self, *, tail: int | None = None, previous: bool = False) -> str:
         """Return the container's log, or only its last `tail` lines. Raises ApiError."""
@@ -265,53 +269,8 @@ class AsyncPod:
             self._container = str(annotated if annotated in names else names[0])
         return self.name, self.namespace, self._container
 
-    async def _run(
-        self,
-        arguments: list[str],
-        stdin: IO[bytes] | None,
-        stdout: IO[bytes],
-        stderr: IO[bytes],
-        timeout_s: float | None,
-    ) -> int:
-        target = await self._target()
-
-        async def run(client: Client) -> int:
-            async with pod_exec.start(client, *target, arguments, stdin=bool(stdin)) as remote:
-                return await remote.communicate(stdin, stdout, stderr)
-
-        try:
-            return await self._session.call(
-                lambda client: wait_for(until_reachable(lambda: run(client)), timeout_s)
-            )
-        except ApiError as error:
-            with contextlib.suppress(ApiError):
-                if (code := pod_specs.exit_code(await self.get(), target[-1])) is not None:
-                    error.add_note(f"the container has exited with code {code}: see logs()")
-            raise
-
-    async def _transfer(
-        self,
-        script: str,
-        path: AnyPath,
-        timeout_s: float | None,
-        stdin: IO[bytes] | None = None,
-        stdout: IO[bytes] | None = None,
-    ) -> None:
-        """Run a script whose arguments are a path and its parent directory."""
-        operand = posixpath.join(".", path)  # A relative path must not look like an option.
-        arguments = ["sh", "-c", script, "sh", operand, posixpath.dirname(operand)]
-        stderr = _BoundedBuffer()
-        failure = f"failed to {'write' if stdin else 'read'} {path} in pod {self.name}"
-        try:
-            code = await self._run(arguments, stdin, stdout or stderr, stderr, timeout_s)
-        except TimeoutError:
-            raise TimeoutError(f"{failure} within {timeout_s:g} s") from None
-        except ApiError as error:
-            raise OSError(f"{failure}: {str(error).strip()}") from error
-        if code == _MISSING:
-            raise FileNotFoundError(f"{failure}: no such file or directory")
-        if code:
-            raise OSError(f"{failure}: {_tail(stderr) or f'exit code {code}'}")
+    async def _runner(self) -> process.Runner:
+        return process.Runner(self._session, await self._target(), self._fate)
 
 
 class Pod(blocking.Blocking[AsyncPod]):
@@ -332,30 +291,3 @@ class Pod(blocking.Blocking[AsyncPod]):
     port_forward = blocking.context(AsyncPod.port_forward, lambda address: address)
     get = blocking.method(AsyncPod.get)
     wait = blocking.method(AsyncPod.wait)
-
-
-def _prepare(command: Command, env: Mapping[str, str] | None, cwd: str) -> list[str]:
-    """Return a command's arguments. The API has no options for an environment or a directory."""
-    arguments = pod_specs.arguments(command)
-    steps = [shlex.join(["export", f"{name}={value}"]) for name, value in (env or {}).items()]
-    if cwd:
-        steps.append(shlex.join(["cd", "--", str(cwd)]))
-    if not steps:
-        return arguments
-    return ["sh", "-c", " && ".join([*steps, 'exec "$@"']), "sh", *arguments]
-
-
-def _save_download(received: IO[bytes], destination: Path, name: str) -> None:
-    received.seek(0)
-    if received.read(1) == b"d":
-        archives.unpack(received, destination)
-        return
-    if destination.is_dir():
-        destination /= name
-    destination.parent.mkdir(parents=True, exist_ok=True)
-    with destination.open("wb") as file:
-        shutil.copyfileobj(received, file)
-
-
-def _tail(output: io.BytesIO) -> str:
-    return output.getvalue()[-1000:].decode(errors="replace").strip()

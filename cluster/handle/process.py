@@ -1,60 +1,253 @@
-"""A command that is running in a container."""
+"""Commands in a container: their results, their errors, and the object for a running one."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import io
+import math
 import subprocess
-import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import TypeVar
+import warnings
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import IO, Any, TypeVar
 
-from actors.tasks import wait_for
-from cluster.client.pod_exec import Output, RemoteCommand
-from cluster.handle import blocking
+from actors.tasks import alongside
+from cluster.client import Client, UnknownOutcome, commands
+from cluster.handle import blocking, pod_specs
+from cluster.handle.errors import InfrastructureError
 from cluster.handle.session import Session
+from cluster.machinery.node_commands import CHUNK_BYTES, Exit, Output, Reason, Spec
+from cluster.machinery.status import ApiError
 
 T = TypeVar("T")
+OUTPUT_BYTES_MAX = 256 << 20
+_STATUS_S = 5.0
+
+
+class CompletedCommand(subprocess.CompletedProcess[bytes]):
+    """The result of `Pod.exec`."""
+
+    id = ""
+    """The command's ID in the audit log, and in its variable RAYKUBE_COMMAND_ID."""
+    reason = Reason.EXITED.value
+    """Either "Exited", or "OOMKilled" if the command has failed after a kill for memory."""
+
+    def __repr__(self) -> str:
+        return f"{super().__repr__()[:-1]}, reason={self.reason!r})"
+
+    def check_returncode(self) -> None:
+        try:
+            super().check_returncode()
+        except subprocess.CalledProcessError as error:
+            error.add_note(tail(self.stderr))
+            if self.reason == Reason.OUT_OF_MEMORY:
+                error.add_note("OOMKilled: the container has run out of memory")
+            raise
+
+
+class OutputLimitExceeded(OSError):
+    """A command was killed for its output. `stdout` and `stderr` have the part that fitted."""
+
+    stdout = b""
+    stderr = b""
+
+
+class BoundedBuffer(io.BytesIO):
+    def __init__(self, limit_bytes: int = OUTPUT_BYTES_MAX) -> None:
+        super().__init__()
+        if limit_bytes < 0:
+            raise ValueError(f"output_limit must not be negative, found {limit_bytes}")
+        self._limit_bytes = int(limit_bytes)
+
+    def write(self, data: Any) -> int:
+        written = super().write(data[: self._limit_bytes - self.tell()])
+        if written < len(data):
+            mebibytes, rest = divmod(self._limit_bytes, 1 << 20)
+            limit = f"{self._limit_bytes} bytes" if rest else f"{mebibytes} MiB"
+            raise OutputLimitExceeded(f"the output exceeds {limit}: use stream() or download()")
+        return written
+
+
+def spec_of(
+    command: pod_specs.Command,
+    env: Mapping[str, str] | None,
+    cwd: str,
+    user: str | int | None,
+    timeout_s: float | None,
+) -> Spec:
+    return Spec(
+        arguments=tuple(pod_specs.arguments(command)),
+        env={name: str(value) for name, value in (env or {}).items()},
+        cwd=str(cwd or ""),
+        user="" if user is None else str(user),
+        timeout_s=math.inf if timeout_s is None else float(timeout_s),
+    )
+
+
+@dataclass(frozen=True)
+class Runner:
+    """Runs commands in one container, and turns their interruptions into InfrastructureError."""
+
+    session: Session
+    target: tuple[str, str, str]
+    """The pod's name, its namespace and the container."""
+    find_fate: Callable[[Client, float], Awaitable[InfrastructureError | None]]
+    """Takes the time to wait for a cause that is not yet in the pod's status."""
+
+    async def exec(
+        self, command: pod_specs.Command, spec: Spec, stdin: bytes, output_limit: int
+    ) -> CompletedCommand:
+        stdout = BoundedBuffer(output_limit)
+        stderr = BoundedBuffer(output_limit)
+        try:
+            finished = await self.run(spec, io.BytesIO(stdin) if stdin else None, stdout, stderr)
+        except OutputLimitExceeded as error:
+            error.stdout = stdout.getvalue()
+            error.stderr = stderr.getvalue()
+            raise
+        result = finished.result()
+        output = stdout.getvalue(), stderr.getvalue()
+        _raise_if_timed_out(result, command, spec, *output)
+        completed = CompletedCommand(command, result.code, *output)
+        completed.id = finished.command_id
+        completed.reason = str(result.reason)
+        return completed
+
+    async def run(
+        self, spec: Spec, stdin: IO[bytes] | None, stdout: IO[bytes], stderr: IO[bytes]
+    ) -> commands.Command:
+        """Run a command until it has a result, and copy its streams."""
+        spec = replace(spec, has_stdin=stdin is not None)
+
+        async def communicate(client: Client) -> commands.Command:
+            head = b"" if stdin is None else stdin.read(CHUNK_BYTES)
+            is_short = len(head) < CHUNK_BYTES
+            options = commands.Options(whole_stdin=head if spec.has_stdin and is_short else None)
+            async with self.start(client, spec, options) as command:
+                receiving = _receive(command, stdout, stderr)
+                if stdin is None or is_short:
+                    await receiving
+                else:
+                    await _while_sending(receiving, _send(command, head, stdin))
+            return command
+
+        return await self.session.call(communicate)
+
+    @contextlib.asynccontextmanager
+    async def start(
+        self, client: Client, spec: Spec, options: commands.Options
+    ) -> AsyncIterator[commands.Command]:
+        spec.validate()
+        options = replace(options, on_node_silent=partial(self._raise_fate, client))
+        async with (
+            self.explaining_errors(client),
+            commands.start(client, self.target, spec, options) as command,
+        ):
+            yield command
+
+    @contextlib.asynccontextmanager
+    async def explaining_errors(self, client: Client) -> AsyncIterator[None]:
+        try:
+            yield
+        except (commands.Interrupted, UnknownOutcome) as error:
+            reason = error.reason if isinstance(error, commands.Interrupted) else Reason.LOST
+            if reason != commands.API_UNREACHABLE:
+                await self._raise_fate(client, _STATUS_S if reason == Reason.POD_TERMINATED else 0)
+            message = f"a command in pod {self.target[0]} has no result: {error}"
+            raise InfrastructureError(str(reason), message) from error
+        except InfrastructureError:
+            raise
+        except ApiError:
+            await self._raise_fate(client)
+            raise
+
+    async def _raise_fate(self, client: Client, patience_s: float = 0) -> None:
+        if fate := await self.find_fate(client, patience_s):
+            raise fate
+
+
+async def _receive(command: commands.Command, stdout: IO[bytes], stderr: IO[bytes]) -> None:
+    while output := await command.read():
+        name, data = output
+        (stderr if name == "stderr" else stdout).write(data)
+
+
+async def _send(command: commands.Command, head: bytes, rest: IO[bytes]) -> None:
+    with contextlib.suppress(ConnectionError):  # A command need not read all its input.
+        await command.write(head)
+        while data := rest.read(CHUNK_BYTES):
+            await command.write(data)
+        await command.close_stdin()
+
+
+async def _while_sending(receiving: Awaitable[None], sending: Awaitable[None]) -> None:
+    """Wait for `receiving`, unless `sending` fails first."""
+    async with alongside(receiving, sending) as tasks:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.gather(tasks[0], *done)
+
+
+def _raise_if_timed_out(
+    result: Exit, command: pod_specs.Command, spec: Spec, *output: bytes
+) -> None:
+    if result.reason != Reason.TIMED_OUT:
+        return
+    if result.may_have_survivors:
+        text = "the runtime could not kill a command that timed out: terminate the pod to stop it"
+        warnings.warn(text, RuntimeWarning, stacklevel=1)
+    raise subprocess.TimeoutExpired(command, spec.timeout_s, *output)
 
 
 class AsyncProcess:
     """The asynchronous form of `Process`."""
 
-    def __init__(
-        self,
-        session: Session,
-        remote: RemoteCommand,
-        arguments: Sequence[str],
-        timeout_s: float | None,
-    ) -> None:
-        self._session, self._remote, self._arguments = session, remote, arguments
-        self._timeout_s, self._started_s = timeout_s, time.monotonic()
+    def __init__(self, runner: Runner, command: commands.Command, spec: Spec) -> None:
+        self._runner = runner
+        self._command = command
+        self._spec = spec
+        self.id = command.command_id
+        self.reason = ""
+        """After the exit, the same as in `CompletedCommand`."""
 
     async def write(self, data: bytes | str) -> None:
         """Write to stdin. As with a pipe, this waits while the command's output is not read."""
-        await self._call(lambda: self._remote.write(to_bytes(data)))
+        try:
+            await self._call(lambda: self._command.write(to_bytes(data)))
+        except commands.StdinTimedOut:
+            raise subprocess.TimeoutExpired(self._spec.arguments, self._spec.timeout_s) from None
 
     async def close_stdin(self) -> None:
-        await self._call(self._remote.close_stdin)
+        await self._call(self._command.close_stdin)
+
+    async def resize(self, columns: int, rows: int) -> None:
+        """Change the size of the command's terminal."""
+        if not self._spec.has_terminal:
+            raise ValueError("the command has no terminal: start it with tty=True")
+        check_size(columns, rows)
+        await self._call(lambda: self._command.resize(columns, rows))
 
     async def __aiter__(self) -> AsyncGenerator[Output, None]:
         """Yield ("stdout", data) and ("stderr", data) until the command exits."""
-        while output := await self._call(self._remote.read):
+        while output := await self._call(self._command.read):
             yield output
+        result = self._command.result()
+        self.reason = str(result.reason)
+        _raise_if_timed_out(result, list(self._spec.arguments), self._spec)
 
     async def wait(self) -> int:
         """Discard the remaining output, and return the exit code."""
         async for _ in self:
             pass
-        return self._remote.exit_code()
+        return self._command.result().code
 
     async def _call(self, call: Callable[[], Awaitable[T]]) -> T:
-        if self._timeout_s is None:
-            return await self._session.call(lambda _: call())
-        left_s = self._started_s + self._timeout_s - time.monotonic()
-        if left_s > 0:
-            with contextlib.suppress(TimeoutError):
-                return await self._session.call(lambda _: wait_for(call(), left_s))
-        raise subprocess.TimeoutExpired(self._arguments, self._timeout_s)
+        async def explained(client: Client) -> T:
+            async with self._runner.explaining_errors(client):
+                return await call()
+
+        return await self._runner.session.call(explained)
 
 
 class Process(blocking.Blocking[AsyncProcess]):
@@ -62,9 +255,27 @@ class Process(blocking.Blocking[AsyncProcess]):
 
     write = blocking.method(AsyncProcess.write)
     close_stdin = blocking.method(AsyncProcess.close_stdin)
+    resize = blocking.method(AsyncProcess.resize)
     wait = blocking.method(AsyncProcess.wait)
     __iter__ = blocking.iterator(AsyncProcess.__aiter__)
+
+    @property
+    def id(self) -> str:
+        return self._wrapped.id
+
+    @property
+    def reason(self) -> str:
+        return self._wrapped.reason
+
+
+def check_size(columns: int, rows: int) -> None:
+    if not all(isinstance(each, int) and 0 < each < 1 << 16 for each in (columns, rows)):
+        raise ValueError(f"expected 1 to 65535 columns and rows, found {columns} and {rows}")
 
 
 def to_bytes(data: bytes | str) -> bytes:
     return data.encode() if isinstance(data, str) else data
+
+
+def tail(output: bytes) -> str:
+    return output[-1000:].decode(errors="replace").strip()

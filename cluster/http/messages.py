@@ -15,6 +15,8 @@ from cluster.streaming.link import Link
 UNKNOWN_METHOD = "UNKNOWN"
 """Replaces all nonstandard methods, so that clients cannot invent verbs or metric labels."""
 Headers = Mapping[str, str]
+_PARAMETERS_MAX = 10_000
+"""Each argument of `kubectl exec` is a query parameter."""
 
 REASONS = {
     101: "Switching Protocols",
@@ -172,7 +174,7 @@ def parse_query(text: str) -> dict[str, list[str]]:
     """Parse a query string into a list of values per parameter. Empty values are kept."""
     query: dict[str, list[str]] = {}
     if text:
-        for name, value in parse_qsl(text, keep_blank_values=True, max_num_fields=256):
+        for name, value in parse_qsl(text, keep_blank_values=True, max_num_fields=_PARAMETERS_MAX):
             query.setdefault(name, []).append(value)
     return query
 

@@ -28,6 +28,7 @@ from cluster.kubelet import configuration, wiring
 from cluster.kubelet.allocation import node_gpus, ray_resources, resizing
 from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.cgroups.pods import PodGroups
+from cluster.kubelet.commands.table import CommandTable, Target
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
@@ -129,6 +130,9 @@ class Kubelet:
         may = DelegatedAuthorization(client, seams, self._name).may
         interactive = self._runtime if isinstance(self._runtime, Interactive) else None
         self._server = KubeletServer(seams, self, may, interactive)
+        if interactive is not None:
+            self._server.commands = CommandTable(seams.clock, interactive, self._runner_of)
+            self._parts.append(self._server.commands.stop)
         self._parts.append(self._server.stop)
         usage, ends = self._node.volumes.usage, self._node.terminations
         stats = StatsPages(
@@ -645,6 +649,13 @@ class Kubelet:
     def pod_address(self, namespace: str, pod: str) -> str:
         runner = self._runner(namespace, pod)
         return self._node.sandboxes.address(runner.uid) if runner is not None else ""
+
+    def _runner_of(self, target: Target) -> PodRunner | None:
+        if target.uid in self._runners:
+            return self._runners[target.uid]
+        # A mirror pod has another UID than its static pod.
+        runner = self._runner(target.namespace, target.pod)
+        return runner if runner is not None and runner.mirror is not None else None
 
     def _runner(self, namespace: str, pod: str) -> PodRunner | None:
         for runner in self._runners.values():

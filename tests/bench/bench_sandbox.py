@@ -1,11 +1,13 @@
-"""Compares starting a container, running a command and deleting it with Ray's sandbox.
+"""Compares a sandbox's commands and lifecycle with runc, nsenter and Ray's sandbox.
 
 usage: scripts/bench sandbox [--rounds 15]
 
-The sides take turns on one Ray head, with the same BusyBox files. The peers are the sandbox actor
-of `ray.experimental.sandbox.create`, and the lower-level `SandboxRuntime`, which runs on the
-caller's host without an actor. A pod's deletion is timed until its node has removed its directory.
-It needs root, and on PATH mkfs.erofs 1.7 and a runsc that supports EROFS.
+The sides take turns on one Ray head, with the same BusyBox files. A pod's deletion is timed until
+its node has removed its directory. The benchmark needs root.
+
+Ray's peers are the sandbox actor of `ray.experimental.sandbox.create`, and the lower-level
+`SandboxRuntime`, which runs on the caller's host without an actor. They need mkfs.erofs 1.7 and a
+runsc that supports EROFS on PATH, and are left out without mkfs.erofs.
 """
 
 from __future__ import annotations
@@ -13,11 +15,14 @@ from __future__ import annotations
 import argparse
 import contextlib
 import itertools
+import json
 import os
+import shutil
 import statistics
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -46,6 +51,54 @@ def in_pod(kube: raykube.Cluster, **spec: str) -> Iterator[Exec]:
         yield lambda: pod.exec(COMMAND).stdout.decode()
     while directory.exists():
         time.sleep(0.002)
+
+
+def create_bundle(files: Path) -> Path:
+    bundle = shared_host.home() / "bundle"
+    (bundle / "rootfs").mkdir(parents=True)
+    subprocess.run(["tar", "-xf", files, "-C", bundle / "rootfs"], check=True)
+    subprocess.run(["runc", "spec", "--bundle", bundle], check=True)
+    config = json.loads((bundle / "config.json").read_text())
+    config["process"] |= {"args": ["sleep", "3600"], "terminal": False}
+    (bundle / "config.json").write_text(json.dumps(config))
+    return bundle
+
+
+@contextlib.contextmanager
+def in_runc(bundle: Path) -> Iterator[Exec]:
+    runc = ["runc", "--root", bundle / "state"]
+    name = bundle.parent.name
+    start = [*runc, "run", "--detach", "--bundle", bundle, "--pid-file", bundle / "pid", name]
+    subprocess.run(start, stdin=subprocess.DEVNULL, check=True)
+    try:
+        yield partial(
+            subprocess.check_output, [*runc, "exec", name, "sh", "-c", COMMAND], text=True
+        )
+    finally:
+        subprocess.run([*runc, "delete", "--force", name], check=True)
+
+
+def compare_commands(kube: raykube.Cluster, bundle: Path, rounds: int) -> None:
+    """Time commands in containers that are already running."""
+    with kube.run(IMAGE, ["sleep", "3600"]) as pod, in_runc(bundle) as runc_exec:
+        nsenter = ["nsenter", "--all", "--target", (bundle / "pid").read_text()]
+        own = {
+            "exec": partial(pod.exec, COMMAND, check=True),
+            "write_file": partial(pod.write_file, "/tmp/file", "x"),
+        }
+        peers = {
+            "runc exec": runc_exec,
+            "nsenter": partial(subprocess.check_output, [*nsenter, "/bin/sh", "-c", COMMAND]),
+        }
+        samples_ms = defaultdict(list)
+        for _, (name, call) in itertools.product(range(rounds), (own | peers).items()):
+            time.sleep(0.05)  # Keep the previous side's cleanup out of this measurement.
+            began_s = time.perf_counter()
+            call()
+            samples_ms[name].append(1000 * (time.perf_counter() - began_s))
+    for side, peer in itertools.product(own, peers):
+        medians = [statistics.median(samples_ms[name]) for name in (side, peer)]
+        tell(f"{side}; peer: {peer}", "ms", *medians, load=round(os.getloadavg()[0], 1))
 
 
 @contextlib.contextmanager
@@ -95,20 +148,22 @@ def measure(rounds: int) -> None:
             check=True,
             stdout=sys.stderr,
         )
-        kube.apply(GVISOR)
-        own = {
-            "pod": partial(in_pod, kube),
-            "gVisor pod": partial(in_pod, kube, runtimeClassName="gvisor"),
-        }
-        peers = {
-            "sandbox actor": partial(in_sandbox_actor, files),
-            "SandboxRuntime": partial(in_local_sandbox, sandbox.SandboxRuntime(), files),
-        }
+        bundle = create_bundle(files)
+        own = {"pod": partial(in_pod, kube)}
+        peers = {"runc": partial(in_runc, bundle)}
+        if shutil.which("mkfs.erofs"):
+            kube.apply(GVISOR)
+            own["gVisor pod"] = partial(in_pod, kube, runtimeClassName="gvisor")
+            peers["sandbox actor"] = partial(in_sandbox_actor, files)
+            peers["SandboxRuntime"] = partial(in_local_sandbox, sandbox.SandboxRuntime(), files)
+        else:
+            print("Ray's sandbox is not measured, because mkfs.erofs is missing", file=sys.stderr)
         # The first round unpacks the images, and is not counted.
         _, *samples = [
             {name: time_phases(create()) for name, create in (own | peers).items()}
             for _ in range(rounds + 1)
         ]
+        compare_commands(kube, bundle, 4 * rounds)
     finally:
         kube.down()
     for side, peer, phase in itertools.product(own, peers, range(len(PHASES))):

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from urllib.parse import quote, urlencode
 
 from cluster.apiserver.context import Call
+from cluster.apiserver.handlers import commands
 from cluster.apiserver.handlers.containers import choose_container, kubelet_of
 from cluster.apiserver.proxying import messages
 from cluster.apiserver.proxying.answers import BackendError
@@ -23,10 +24,11 @@ STREAMS = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty"
 
 
 async def execute(call: Call) -> Response | None:
+    if commands.is_requested(call):
+        return await commands.forward(call)
     options = _options(call, "PodExecOptions")
-    commands = call.request.query.get("command", [])
-    if commands:
-        options["command"] = commands
+    if arguments := call.request.query.get("command"):
+        options["command"] = arguments
     return await _to_container(call, "exec", options)
 
 
@@ -74,8 +76,6 @@ async def _to_container(call: Call, kind: str, options: Object) -> Response | No
     container = choose_container(pod, options.get("container", ""))
     query = [("command", word) for word in options.get("command") or ()]
     query += [(theirs, "1") for ours, theirs in STREAMS if options.get(ours)]
-    if call.request.flag("killOnDisconnect"):  # Only raykube has this option.
-        query.append(("killOnDisconnect", "1"))
     return await _to_kubelet(call, pod, kind, container, query)
 
 

@@ -103,6 +103,7 @@ def write(
         "id": spec.container_id,
         "isolation": placement.isolation,
         "first_user": placement.first_user,
+        "has_default_seccomp": spec.seccomp.kind == "RuntimeDefault",
         "emulates_ids": placement.emulates_ids,
         "root_has_devices": not oci_config.needs_nodev(spec, placement),
         "rejects_chown": placement.has_single_id and not placement.emulates_ids,

@@ -13,16 +13,24 @@ from collections.abc import Sequence
 from actors import syscalls
 from actors.tasks import Tasks, wait_for
 from cluster.engine.containers.launcher import RESPONSE_BYTES_MAX, Launcher
-from cluster.engine.interface.containers import CANNOT_START, ExecResult, RuntimeFailure
-from cluster.engine.interface.interactive import OutputQueue, StreamOptions
-from cluster.engine.shim import attachments, session, streams
+from cluster.engine.executors.executable import CANNOT_START
+from cluster.engine.interface.containers import ExecResult, RuntimeFailure
+from cluster.engine.interface.interactive import (
+    KILLED_CODE,
+    Outcome,
+    OutputQueue,
+    StreamOptions,
+    streams_of,
+)
+from cluster.engine.shim import attachments, creator, session, streams
+from cluster.engine.shim.launcher import FORK_FAILED
 from cluster.engine.system import terminal
 from cluster.engine.system.descriptors import Sink, Source, readable
+from cluster.machinery.node_commands import Spec
 
 _START_TIMEOUT_S = 120.0
 _END_TIMEOUT_S = 5.0
 _TIMED_OUT_CODE = -1
-_KILLED_CODE = 137
 
 
 class Command:
@@ -36,7 +44,7 @@ class Command:
         self.stdout: Source | None = None
         self.stderr: Source | None = None
         self._exited = asyncio.Event()
-        self._code = _KILLED_CODE
+        self._code = KILLED_CODE
         asyncio.get_running_loop().add_reader(link.fileno(), self._on_exit)
         if wanted.tty:
             (self._master,) = ends
@@ -85,6 +93,30 @@ class Command:
                 os.close(self._master)
 
 
+class SupervisedCommand(Command):
+    """A node-owned command, whose session is a `shim.owned_command`."""
+
+    _outcome = Outcome()
+
+    def _on_exit(self) -> None:
+        asyncio.get_running_loop().remove_reader(self._link.fileno())
+        with contextlib.suppress(OSError, ValueError):  # The session itself was killed.
+            self._outcome = Outcome(**json.loads(self._link.recv(RESPONSE_BYTES_MAX)))
+        self._code = self._outcome.code
+        self._exited.set()
+        for source in (self.stdout, self.stderr):
+            if source is not None:
+                source.finish_soon(is_bounded=True)
+
+    def kill(self) -> None:
+        with contextlib.suppress(OSError):
+            self._link.send(b"k")
+
+    async def outcome(self) -> Outcome:
+        await self._exited.wait()
+        return self._outcome
+
+
 async def start(
     launcher: Launcher,
     folder: str,
@@ -94,9 +126,43 @@ async def start(
     merge: bool = False,
 ) -> Command:
     """Start a command in the container of a bundle. Raises RuntimeFailure."""
-    names = [name for name in streams.NAMES if getattr(wanted, name)]
-    request = {"command": list(command), "streams": names, "tty": wanted.tty, "merge": merge}
-    request["outlives_client"] = wanted.outlives_client
+    request = _request(command, wanted) | {"merge": merge}
+    link, ends = await _start_session(launcher, folder, request)
+    return Command(link, wanted, ends)
+
+
+async def supervise(
+    launcher: Launcher, folder: str, spec: Spec, marker: str, size: tuple[int, int]
+) -> SupervisedCommand:
+    """Start a node-owned command. Raises RuntimeFailure."""
+    wanted = streams_of(spec)
+    transfer = None if spec.transfer is None else vars(spec.transfer)
+    columns, rows = size
+    options = vars(spec) | {
+        "transfer": transfer,
+        "marker": marker,
+        "columns": columns,
+        "rows": rows,
+    }
+    request = _request(spec.plain_arguments(), wanted) | {"owned": options}
+    link, ends = await _start_session(launcher, folder, request)
+    return SupervisedCommand(link, wanted, ends)
+
+
+def _request(command: Sequence[str], wanted: StreamOptions) -> dict[str, object]:
+    return {
+        "command": list(command),
+        "streams": [name for name in streams.NAMES if getattr(wanted, name)],
+        "tty": wanted.tty,
+        "merge": False,
+        "outlives_client": wanted.outlives_client,
+    }
+
+
+async def _start_session(
+    launcher: Launcher, folder: str, request: object
+) -> tuple[socket.socket, list[int]]:
+    """Return the connection to a new session, and the streams of its command."""
     with contextlib.ExitStack() as on_failure:
         try:
             async with asyncio.timeout(_START_TIMEOUT_S):
@@ -105,12 +171,14 @@ async def start(
             response, ends, _, _ = socket.recv_fds(link, RESPONSE_BYTES_MAX, 3)
         except OSError as failure:
             reason = str(failure) or f"no response within {_START_TIMEOUT_S:.0f} s"
-            raise RuntimeFailure("ExecFailed", f"the command did not start: {reason}") from None
+            raise RuntimeFailure("SessionFailed", f"the command did not start: {reason}") from None
+        cause = response.decode(errors="replace") or "the exec session was killed"
+        if not response or cause.startswith(FORK_FAILED) or cause == creator.KILLED:
+            raise RuntimeFailure("SessionFailed", cause)
         if response != session.STARTED:
-            cause = response.decode(errors="replace") or "the exec session was killed"
             raise RuntimeFailure("ExecFailed", cause)
         on_failure.pop_all()
-    return Command(link, wanted, ends)
+    return link, ends
 
 
 async def _send(launcher: Launcher, folder: str, request: object) -> socket.socket:

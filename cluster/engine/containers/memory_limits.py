@@ -35,10 +35,10 @@ def measure(folder: str, limit_bytes: int) -> int:
     if shim is None or not shim.is_alive():
         return 0
     # The estimate is quick, but counts file pages, and the pages of a fork once for each process.
-    estimate_bytes = process_usage.of_tree(shim.pid).working_set_bytes
+    estimate_bytes = process_usage.of_tree(folder, shim.pid).working_set_bytes
     if not limit_bytes or estimate_bytes <= limit_bytes // 2:
         return estimate_bytes
-    return process_usage.unreclaimable_bytes(shim.pid)
+    return process_usage.unreclaimable_bytes(folder, shim.pid)
 
 
 async def enforce(

@@ -1,7 +1,7 @@
 """Measures containers' CPU and memory usage from their cgroups, or else from /proc.
 
-Without cgroups, it sums the descendants of the container's shim, including exited ones. Processes
-started by exec are not descendants and are not counted.
+Without cgroups, it sums the descendants of the container's shim and of its exec sessions. The CPU
+time leaves out the sessions, because their share would vanish when they exit.
 """
 
 from __future__ import annotations
@@ -9,19 +9,19 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cluster.engine import records
 from cluster.engine.cgroups.tree import Tree
 from cluster.engine.containers import launcher
+from cluster.engine.executors import extensions
 from cluster.engine.interface.containers import Usage
+from cluster.engine.system import descendants
 
 _TICK_NS = 10**9 // os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-_PROCESSES_MAX = 4096
-"""The maximum number of processes to count per container."""
 
 
 @dataclass(frozen=True)
@@ -58,24 +58,31 @@ def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
     for container_id, folder in folders.items():
         shim = records.process_of(folder)
         if shim is not None and shim.is_alive():
-            found[container_id] = of_tree(shim.pid)
+            found[container_id] = of_tree(folder, shim.pid)
     return found
 
 
-def of_tree(shim: int) -> Usage:
-    """Sum the usage of a shim's descendants, counting shared pages once as far as possible."""
-    parts = [*filter(None, map(_read, descendants(shim)))]
+def of_tree(folder: str, shim: int) -> Usage:
+    """Sum the usage of a container's processes, counting shared pages once as far as possible."""
+    parts = [*filter(None, map(_read, descendants.find(shim)))]
+    for part in filter(None, map(_read, _exec_processes(folder))):
+        parts.append(replace(part, own_ticks=0, reaped_ticks=0, page_faults=0, major_page_faults=0))
     top = _read(shim)
     return _total(parts, top.reaped_ticks if top else 0)
 
 
-def unreclaimable_bytes(shim: int) -> int:
-    """Sum the anonymous and shared memory of a shim's descendants, counting each page once."""
+def _exec_processes(folder: str) -> list[int]:
+    sessions = [each for each in records.exec_sessions(folder) if each.is_alive()]
+    return [pid for session in sessions for pid in descendants.find(session.pid)]
+
+
+def unreclaimable_bytes(folder: str, shim: int) -> int:
+    """Sum the anonymous and shared memory of a container's processes, counting each page once."""
     kibibytes = 0
-    for pid in descendants(shim):
+    for pid in {*descendants.find(shim), *_exec_processes(folder)}:
         with contextlib.suppress(OSError):  # An unreadable process must not get a container killed.
             arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-            if not launcher.is_helper(arguments):
+            if not (launcher.is_helper(arguments) or arguments[0] == extensions.TITLE.encode()):
                 rollup = Path(f"/proc/{pid}/smaps_rollup").read_bytes()
                 kibibytes += sum(map(int, re.findall(rb"Pss_(?:Anon|Shmem): +(\d+)", rollup)))
     return kibibytes << 10
@@ -83,7 +90,7 @@ def unreclaimable_bytes(shim: int) -> int:
 
 def of_process(pid: int) -> Usage:
     """Sum the usage of a process and its descendants."""
-    return _total([*filter(None, map(_read, [pid, *descendants(pid)]))], 0)
+    return _total([*filter(None, map(_read, [pid, *descendants.find(pid)]))], 0)
 
 
 def _total(parts: list[_Process], reaped_ticks: int) -> Usage:
@@ -98,26 +105,6 @@ def _total(parts: list[_Process], reaped_ticks: int) -> Usage:
         major_page_faults=sum(p.major_page_faults for p in parts),
         processes=len(parts),
     )
-
-
-def descendants(root: int) -> list[int]:
-    found: list[int] = []
-    waiting = [root]
-    while waiting and len(found) < _PROCESSES_MAX:
-        children = list(_children(waiting.pop()))
-        found += children
-        waiting += children
-    return found
-
-
-def _children(pid: int) -> Iterator[int]:
-    """Yield the children of all threads of a process."""
-    try:
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            with open(f"/proc/{pid}/task/{thread}/children", "rb") as file:
-                yield from map(int, file.read().split())
-    except OSError:  # It has exited in the meantime.
-        return
 
 
 def _read(pid: int) -> _Process | None:

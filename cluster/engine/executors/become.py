@@ -14,10 +14,11 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from cluster.engine.executors import executable, users
+from cluster.engine.executors import executable, extensions, users
 from cluster.engine.executors.bundle import SECCOMP_PROGRAM, Bundle, Json
 from cluster.engine.system import (
     capabilities,
+    cgroup_membership,
     id_maps,
     linux,
     mapped_users,
@@ -52,18 +53,20 @@ def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
         open("/proc/self/oom_score_adj", "w", encoding="utf-8") as file,
     ):
         file.write(str(bundle.config["process"]["oomScoreAdj"]))
-    cgroups = [os.open(path, os.O_WRONLY) for path in bundle.cgroup.get("members", ())]
+    cgroups = [
+        cgroup_membership.open_for_joining(path) for path in bundle.cgroup.get("members", ())
+    ]
     proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY)
     return HostHandles(cgroups, user_namespace, proc, _may_set_groups())
 
 
-def emulate_ids(bundle: Bundle, host: HostHandles) -> HostHandles:
+def emulate_ids(bundle: Bundle, process: Json, host: HostHandles) -> HostHandles:
     """Start a tracer for the next child process, if the container needs emulated users."""
     if not bundle.record.get("emulates_ids"):
         return host
     view = View(mount["destination"] for mount in bundle.config["mounts"])
     handlers = id_calls.HANDLERS | FileCalls(view).handlers()
-    if not tracer.trace_next_child(bundle.config["process"], view, handlers):
+    if not tracer.trace_next_child(process, view, handlers):
         return host
     return host._replace(tracer_filter=filters.for_users(handlers))
 
@@ -117,6 +120,8 @@ def program(bundle: Bundle, process: Json, host: HostHandles, report: socket.soc
     env = environment(process, "/")
     _change_directory(bundle, process["cwd"])
     drop_privileges(bundle, process, host, report)
+    if extensions.KEY in process:
+        extensions.apply(process, env, report)
     executable.run(process["args"], env)
 
 
@@ -165,7 +170,8 @@ def drop_privileges(
         linux.enter_namespace(host.user_namespace)
         seal()  # A change of credentials resets the flag.
     # Even a close-on-exec descriptor could be reached through /proc/self/fd during the exec.
-    linux.close_files_except(*([report.fileno()] if report else []))
+    kept = [report.fileno()] if report else []
+    linux.close_files_except(*kept, *extensions.descriptors(process))
     if process["noNewPrivileges"]:
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
     if host.tracer_filter:
@@ -207,4 +213,6 @@ def _change_user(process: Json, host: HostHandles) -> None:
             "/etc/subuid and /etc/subgid"
         ) from None
     seal()
-    linux.set_capabilities(mask)
+    # A user other than root loses the capabilities only at the exec, and extensions run before it.
+    is_effective = user["uid"] == 0 or extensions.KEY not in process
+    linux.set_capabilities(mask, is_effective=is_effective)

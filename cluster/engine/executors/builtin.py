@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NoReturn
 
-from cluster.engine.executors import become, filesystem, hooks
+from cluster.engine.executors import become, extensions, filesystem, hooks
 from cluster.engine.executors.become import HostHandles
 from cluster.engine.executors.bundle import PAUSE, Bundle, Json, StartedProcess, init_pid
-from cluster.engine.system import linux, mapped_users, paths, sysctl
+from cluster.engine.system import cgroup_membership, linux, mapped_users, paths, sysctl
 
 _NEW = {
     "network": linux.CLONE_NEWNET,
@@ -44,7 +44,7 @@ def start(bundle: Bundle, pipes: Pipes) -> StartedProcess:
         users = mapped_users.make(mappings["uidMappings"], mappings["gidMappings"])
     host = become.open_handles(bundle, users)
     hook_runner = hooks.Runner(bundle)  # Forked now, to stay in the host's namespaces.
-    host = become.emulate_ids(bundle, host)
+    host = become.emulate_ids(bundle, bundle.config["process"], host)
     for kind, flag in _NEW.items():
         if path := namespaces.get(kind):
             linux.setns(path)
@@ -66,8 +66,10 @@ def execute(bundle: Bundle, process: Json, pipes: Pipes) -> StartedProcess:
     users = _open_if_other(inside, "user") if "user" in bundle.namespaces else None
     cgroups = _open_if_other(inside, "cgroup") if "cgroup" in bundle.namespaces else None
     init_pid(bundle.folder)  # The PID may have been reused before the namespaces were opened.
-    host = become.emulate_ids(bundle, become.open_handles(bundle, users))
+    host = become.emulate_ids(bundle, process, become.open_handles(bundle, users))
     host = host._replace(cgroup_namespace=cgroups)
+    if extensions.KEY in process:  # The container would otherwise see the paths of the node.
+        linux.rename_process(extensions.TITLE)
     become.seal()
     for kind, descriptor in namespaces.items():
         if descriptor is not None:
@@ -75,6 +77,24 @@ def execute(bundle: Bundle, process: Json, pipes: Pipes) -> StartedProcess:
             os.close(descriptor)
     become.seal()
     return fork(partial(_other_process, bundle, process, pipes, host))
+
+
+def adopt(bundle: Bundle) -> Bundle:
+    """Return the bundle without its OCI runtime, if `execute` applies the same restrictions.
+
+    Starting runc takes several times as long as the rest of an exec. Raises OSError.
+    """
+    record = bundle.record
+    if not (record.get("executor") and record.get("shares_host_kernel")):
+        return bundle
+    if bundle.has_custom_profile:
+        return bundle
+    # The runtime creates more cgroups than the node, such as the one that restricts devices.
+    members = cgroup_membership.files_to_join(init_pid(bundle.folder))
+    if members is None:
+        return bundle
+    cgroup = bundle.cgroup | {"members": members}
+    return bundle._replace(record=record | {"executor": (), "cgroup": cgroup})
 
 
 def _open_if_other(directory: str, kind: str) -> int | None:

@@ -11,11 +11,13 @@ import os
 from typing import Any, NamedTuple
 
 from actors import state_files
-from cluster.engine.system import linux
+from cluster.engine.system import cgroup_membership, linux
 
 Json = dict[str, Any]
 
 ROOTFS = "rootfs"
+SESSIONS = "sessions"
+"""A directory with an empty file `PID-STARTTICKS` for each exec session, if there is no cgroup."""
 SECCOMP_PROGRAM = "raykube.dev/seccomp-program"
 """Annotation with `linux.seccomp` compiled to BPF, in hex, for the built-in executor."""
 PAUSE = "raykube.dev/pause"
@@ -40,6 +42,16 @@ class Bundle(NamedTuple):
     @property
     def cgroup(self) -> Json:
         return self.record.get("cgroup") or {}
+
+    @property
+    def has_custom_profile(self) -> bool:
+        """Whether the pod has a seccomp or AppArmor profile of its own, with unknown rules."""
+        if "apparmorProfile" in self.config["process"]:
+            return True
+        return "seccomp" in self.config["linux"] and not self.record.get("has_default_seccomp")
+
+    def count_memory_kills(self) -> int:
+        return cgroup_membership.count_memory_kills(self.cgroup.get("kills", ""))
 
     @property
     def is_tracked_by_mounts(self) -> bool:

@@ -4,6 +4,8 @@ import os
 import stat
 
 NOT_FOUND = "executable file not found"
+CANNOT_START = 126
+"""The exit code of a command that could not be executed, as in a shell."""
 
 
 def run(args: list[str], env: dict[str, str]) -> None:

@@ -11,7 +11,7 @@ import os
 import socket
 from functools import partial
 
-from cluster.engine.executors import become, builtin, executable
+from cluster.engine.executors import become, builtin, executable, extensions
 from cluster.engine.executors.become import HostHandles
 from cluster.engine.executors.bundle import SECCOMP_PROGRAM, Bundle, Json, StartedProcess, init_pid
 from cluster.engine.system import capabilities, landlock, linux, terminal
@@ -92,4 +92,6 @@ def _become(
         raise OSError(f'chdir to cwd ("{process["cwd"]}") failed: {error.strerror}') from None
     if profile := bytes.fromhex(bundle.config["annotations"].get(SECCOMP_PROGRAM, "")):
         linux.install_seccomp_filter(profile)
+    if extensions.KEY in process:
+        extensions.apply(process, env, link)
     executable.run(process["args"], env)

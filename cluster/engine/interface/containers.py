@@ -9,8 +9,6 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from cluster.engine.interface.images import ImageService
 
-CANNOT_START = 126
-"""The exit code of a command that could not be executed, as in a shell."""
 PLAIN_WARNING = (
     "this node cannot give containers their own file system (no root and no user namespaces, or no "
     "overlayfs): the pod can read all that the node's user can, keys and other pods included, and "

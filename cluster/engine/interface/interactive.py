@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from cluster.engine.interface.containers import ExecResult
+from cluster.machinery.node_commands import Spec
 
+KILLED_CODE = 137
 _PIECES_MAX = 4
 
 
@@ -104,3 +106,45 @@ class Interactive(Protocol):
     ) -> ExecResult:
         """Run a command in a container and collect its output (see `Runtime.exec`)."""
         ...
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The runtime's observations when a node-owned command has stopped."""
+
+    code: int = KILLED_CODE
+    has_exited: bool = False
+    """Whether `code` is the command's own. Otherwise the runtime has killed or lost the command."""
+    has_killed_all: bool = False
+    ran_out_of_memory: bool = False
+    is_container_exiting: bool = False
+
+
+class Supervised(Running, Protocol):
+    """A node-owned command. Its output streams close soon after it exits."""
+
+    def kill(self) -> None:
+        """Kill all processes of the command, unless the command has already exited."""
+        ...
+
+    async def outcome(self) -> Outcome: ...
+
+
+@runtime_checkable
+class Supervising(Protocol):
+    """A runtime that implements the options of node-owned commands by itself."""
+
+    async def supervise(
+        self, container_id: str, spec: Spec, marker: str, size: tuple[int, int]
+    ) -> Supervised:
+        """Start a command with the variable `marker`, which is "NAME=VALUE".
+
+        `size` has the terminal's columns and rows. Raises RuntimeFailure, whose reason is
+        "ExecFailed" unless the node itself has failed.
+        """
+        ...
+
+
+def streams_of(spec: Spec) -> StreamOptions:
+    has_stderr = not spec.has_terminal
+    return StreamOptions(spec.has_stdin, stdout=True, stderr=has_stderr, tty=spec.has_terminal)

@@ -17,6 +17,7 @@ from cluster.engine.executors.bundle import Bundle, Json, StartedProcess
 from cluster.engine.system import linux
 from cluster.translation import translator
 
+KILLED = "killed while it was being created"
 _STARTED = b"\0"
 _MESSAGE_BYTES_MAX = 4096
 
@@ -52,7 +53,7 @@ class Creator:
             except BlockingIOError:
                 message = b""
         if not message.startswith(_STARTED):
-            raise OSError(message.decode(errors="replace") or "killed while it was being created")
+            raise OSError(message.decode(errors="replace") or KILLED)
         has_mounts = self._process is None and self._bundle.is_tracked_by_mounts
         mounts = descriptors.pop() if has_mounts else None
         pid, tracer = map(int, message[1:].split())

@@ -17,6 +17,7 @@ import sys
 
 from cluster.engine.system import linux
 
+FORK_FAILED = "failed to fork a helper process"
 _CONTROL = 0
 _PATH_SIZE_BYTES = 8192
 _PROTECTED = "RAYKUBE_READ_ONLY_EXECUTABLE"
@@ -43,7 +44,7 @@ def main() -> None:
             if os.fork() == 0:
                 _serve(os.fsdecode(folder), descriptors)
         except OSError as error:
-            os.write(descriptors[0], f"failed to fork a helper process: {error}".encode())
+            os.write(descriptors[0], f"{FORK_FAILED}: {error}".encode())
         for descriptor in descriptors:
             os.close(descriptor)
 

@@ -5,6 +5,9 @@ The request is a JSON object with `command`, the names of the `streams` to conne
 ends of the streams, or an error message. The second response is the exit code. When the kubelet
 closes its socket, the command and all processes in its session are killed. With `outlives_client`
 they keep running, as with containerd, and their output is discarded.
+
+If the request has the key `owned`, the command is an `OwnedCommand`, which sends a second response
+of its own.
 """
 
 from __future__ import annotations
@@ -17,17 +20,17 @@ import select
 import signal
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from actors import syscalls
-from cluster.engine.executors import bundle
+from cluster.engine.executors import builtin, bundle
+from cluster.engine.executors.executable import CANNOT_START
 from cluster.engine.shim import legacy, streams
 from cluster.engine.shim.creator import Creator
+from cluster.engine.shim.owned_command import OwnedCommand
 from cluster.engine.system import descendants, linux
 
 STARTED = b"\0"
-CANNOT_START = 126
-"""The exit code of a command that could not be executed, as in a shell."""
 _PIPE_BYTES = 256 * 1024
 _HANG_UP_S = 0.3
 _ROUNDS = 20
@@ -38,16 +41,8 @@ class Command:
     """A running command."""
 
     def __init__(
-        self, folder: str, words: list[str], pipes: Sequence[int | None], *, tty: bool
+        self, container: bundle.Bundle, process: bundle.Json, pipes: Sequence[int | None]
     ) -> None:
-        container = bundle.load(folder)
-        process = container.config["process"] | {"args": words, "terminal": tty}
-        if tty:  # containerd overrides even the container's own value.
-            others = [each for each in process["env"] if not each.startswith("TERM=")]
-            process["env"] = [*others, "TERM=xterm"]
-        if words[:1] == ["tar"] and container.record.get("rejects_chown"):
-            # `kubectl cp` runs tar, which fails as root if it cannot restore a file's owner.
-            process["env"] = ["TAR_OPTIONS=--no-same-owner", *process["env"]]
         self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
         linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
         self.outputs: list[int] | None = None
@@ -55,10 +50,13 @@ class Command:
         self._lifelines: list[int] = []
         """With a tracer, the pidfds of the processes that the command must not outlive."""
         if container.record["isolation"] in ("proot", "traced"):
-            self._lifelines.append(syscalls.pidfd_open(bundle.init_pid(folder)))
+            self._lifelines.append(syscalls.pidfd_open(bundle.init_pid(container.folder)))
         self._pid, self.terminal, _, self._tracer = Creator(container, pipes, process).wait()
         if self._tracer:
             self._lifelines.append(syscalls.pidfd_open(self._tracer))
+
+    def report_exit(self, kubelet: socket.socket) -> None:
+        kubelet.send(str(self.wait(kubelet.fileno())).encode())
 
     def wait(self, cancelled: int) -> int:
         """Return the exit code. `cancelled` becomes readable when the client has disconnected."""
@@ -94,16 +92,37 @@ def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
     """
     with os.fdopen(request_file, "rb") as file:
         request = json.load(file)
+    container = bundle.load(folder)
+    with _registered(container):
+        try:
+            command = _start(container, request, kubelet, STARTED)
+        except OSError:
+            descendants.kill_all()
+            raise
+        try:
+            with kubelet:
+                command.report_exit(kubelet)
+        finally:
+            command.wait_for_descendants()
+
+
+@contextlib.contextmanager
+def _registered(container: bundle.Bundle) -> Iterator[None]:
+    """Make this session's descendants count towards a memory limit that no cgroup enforces."""
+    if container.cgroup:
+        yield
+        return
+    directory = os.path.join(container.folder, bundle.SESSIONS)
+    path = os.path.join(directory, f"{os.getpid()}-{linux.start_ticks(os.getpid())}")
+    with contextlib.suppress(OSError):
+        os.mkdir(directory)
+    with contextlib.suppress(OSError):  # On a full disk, users need exec to remove files.
+        os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
     try:
-        command = _start(folder, request, kubelet, STARTED)
-    except OSError:
-        descendants.kill_all()
-        raise
-    try:
-        with kubelet:
-            kubelet.send(str(command.wait(kubelet.fileno())).encode())
+        yield
     finally:
-        command.wait_for_descendants()
+        with contextlib.suppress(OSError):
+            os.unlink(path)
 
 
 def main() -> None:
@@ -119,13 +138,30 @@ def main() -> None:
         request = old | {"streams": names, "tty": old["wanted"]["tty"], "merge": False}
         try:
             legacy.migrate(old["folder"])
-            code = _start(old["folder"], request, kubelet, b'{"error": ""}').wait(kubelet.fileno())
+            command = _start(bundle.load(old["folder"]), request, kubelet, b'{"error": ""}')
+            assert isinstance(command, Command)
+            code = command.wait(kubelet.fileno())
         except OSError as error:
             kubelet.send(json.dumps({"error": str(error)}).encode())
     os._exit(code)
 
 
-def _start(folder: str, request: bundle.Json, kubelet: socket.socket, response: bytes) -> Command:
+def process_of(container: bundle.Bundle, request: bundle.Json) -> bundle.Json:
+    """Return the command's OCI `process` section."""
+    words = request["command"]
+    process: bundle.Json = container.config["process"] | {"args": words, "terminal": request["tty"]}
+    if request["tty"]:  # containerd overrides even the container's own value.
+        others = [each for each in process["env"] if not each.startswith("TERM=")]
+        process["env"] = [*others, "TERM=xterm"]
+    if words[:1] == ["tar"] and container.record.get("rejects_chown"):
+        # `kubectl cp` runs tar, which fails as root if it cannot restore a file's owner.
+        process["env"] = ["TAR_OPTIONS=--no-same-owner", *process["env"]]
+    return process
+
+
+def _start(
+    container: bundle.Bundle, request: bundle.Json, kubelet: socket.socket, response: bytes
+) -> Command | OwnedCommand:
     """Start the command, and send `response` with its streams."""
     pipes = streams.Pipes(() if request["tty"] else request["streams"])
     for descriptor in pipes.ours.values():
@@ -133,10 +169,16 @@ def _start(folder: str, request: bundle.Json, kubelet: socket.socket, response: 
             fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     if request["merge"]:
         pipes.theirs[2] = pipes.theirs[1]
-    command = Command(folder, request["command"], pipes.theirs, tty=request["tty"])
+    container = builtin.adopt(container)
+    process = process_of(container, request)
+    command: Command | OwnedCommand
+    if "owned" in request:
+        command = OwnedCommand(container, process, pipes.theirs, request["owned"])
+    else:
+        command = Command(container, process, pipes.theirs)
     pipes.close_theirs()
     ends = list(pipes.ours.values()) if command.terminal is None else [command.terminal]
-    if request.get("outlives_client"):
+    if request.get("outlives_client") or "owned" in request:
         command.outputs = [os.dup(each) for each in ends if each != pipes.ours.get("stdin")]
     with contextlib.suppress(OSError):  # If the kubelet is gone, `wait` notices that.
         socket.send_fds(kubelet, [response], ends)

@@ -90,13 +90,13 @@ class _Shim:
         names = ("stdout", "stderr", *(("stdin",) if self._record["stdin"] else ()))
         pipes = streams.Pipes(() if self._container.config["process"]["terminal"] else names)
         self._init, self._master, self._mounts, self._tracer = self._wait_for_creator(pipes)
-        init = _identity(self._init) | {"tracer": self._tracer}
+        init = _identity(self._init) | {"tracer": self._tracer, "pipes": pipes.identify()}
         state_files.write_disposable_json(os.path.join(self._container.folder, "init.json"), init)
         self._take_streams(pipes.ours)
 
     def supervise(self) -> None:
         self._copy_until_exit()
-        out_of_memory = self._memory_ran_out()
+        out_of_memory = self._container.count_memory_kills() > 0
         self._kill_rest()
         self._drain()
         self._attachments.close()
@@ -285,12 +285,3 @@ class _Shim:
         if code != 0 and out_of_memory:
             record["reason"] = "OOMKilled"
         state_files.write_disposable_json(os.path.join(self._container.folder, "exit.json"), record)
-
-    def _memory_ran_out(self) -> bool:
-        """Check whether the kernel has killed a process of the container for lack of memory."""
-        try:
-            with open(self._container.cgroup.get("kills", ""), encoding="utf-8") as file:
-                pairs = [line.split() for line in file]
-        except OSError:
-            return False
-        return any(name == "oom_kill" and int(count) > 0 for name, count in pairs)

@@ -27,3 +27,10 @@ class Pipes:
         for descriptor in set(self.theirs):
             if descriptor is not None:
                 os.close(descriptor)
+
+    def identify(self) -> dict[str, dict[str, int]]:
+        """Describe the parent's ends, so that another process can open them through /proc."""
+        return {
+            name: {"descriptor": descriptor, "inode": os.fstat(descriptor).st_ino}
+            for name, descriptor in self.ours.items()
+        }

@@ -1,4 +1,4 @@
-"""Kills and reaps the descendants of a shim or an exec session, which are subreapers."""
+"""Finds, kills and reaps the descendants of a shim or an exec session, which are subreapers."""
 
 from __future__ import annotations
 
@@ -11,6 +11,26 @@ from collections.abc import Iterable
 from cluster.engine.system import linux
 
 _TRACER_ROUNDS = 200
+_PROCESSES_MAX = 4096
+
+
+def find(root: int) -> list[int]:
+    """List a process's descendants. The search stops after a few thousand."""
+    pids: list[int] = []
+    pending = [root]
+    while pending and len(pids) < _PROCESSES_MAX:
+        children = _children_of_all_threads(pending.pop())
+        pids += children
+        pending += children
+    return pids
+
+
+def _children_of_all_threads(pid: int) -> list[int]:
+    children: list[int] = []
+    with contextlib.suppress(OSError):  # The process has exited in the meantime.
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            children += linux.children(int(thread))
+    return children
 
 
 def kill_all(tracer: int = 0) -> None:

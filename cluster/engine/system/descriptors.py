@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import math
 import os
 from collections.abc import Callable
 
 READ_SIZE_BYTES = 256 * 1024
 _DRAIN_S = 0.5
+_PIPE_BYTES_MAX = 1 << 20
+"""The largest buffer that a program without privileges can give a pipe."""
 
 
 class Source:
@@ -19,19 +22,27 @@ class Source:
         os.set_blocking(descriptor, False)
         self._descriptor = descriptor
         self._ending: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._deadline_s = math.inf
+        self._late_bytes = 0
 
     async def read(self) -> bytes:
         """Return the available data, or b"" at the end."""
-        while True:
+        while self._late_bytes < _PIPE_BYTES_MAX:
+            # A slow reader must still get all that was buffered before the deadline.
+            is_late = asyncio.get_running_loop().time() > self._deadline_s
             try:
-                return os.read(self._descriptor, READ_SIZE_BYTES)
+                data = os.read(self._descriptor, READ_SIZE_BYTES)
+                if is_late:
+                    self._late_bytes += len(data)
+                return data
             except BlockingIOError:
-                if not await self._wait():
+                if is_late or not await self._wait():
                     return b""
             except OSError as error:
                 if error.errno == errno.EIO:  # The last process has closed the terminal.
                     return b""
                 raise
+        return b""
 
     async def _wait(self) -> bool:
         """Wait for more data. Return False if no more data will arrive."""
@@ -44,11 +55,14 @@ class Source:
         finally:
             asyncio.get_running_loop().remove_reader(self._descriptor)
 
-    def finish_soon(self) -> None:
+    def finish_soon(self, *, is_bounded: bool = False) -> None:
         """Report EOF once the remaining output is drained.
 
         Call this after the writer has exited, because its children may keep the descriptor open.
+        With `is_bounded`, even children that never pause cannot delay the end.
         """
+        if is_bounded:
+            self._deadline_s = asyncio.get_running_loop().time() + _DRAIN_S
         if not self._ending.done():
             self._ending.set_result(None)
 

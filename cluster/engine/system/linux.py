@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import fcntl
 import os
+import struct
 from collections.abc import Iterable
 
 CLONE_NEWNS = 0x00020000
@@ -27,6 +28,9 @@ _NS_GET_USERNS = 0xB701
 _CAPABILITY_VERSION = 0x20080522
 _KEYCTL_JOIN_SESSION_KEYRING = 1
 _MOUNT_SETATTR = 442
+_SIG_SETMASK = 2
+_SIGNAL_SET_BYTES = 128
+_PF_EXITING = 4
 _ATTR_IDMAP, _AT_EMPTY_PATH = 0x100000, 0x1000
 ATTR_RDONLY, ATTR_NODEV = 1, 4
 """Flags for `restrict`."""
@@ -246,11 +250,19 @@ def install_seccomp_filter(code: bytes) -> None:
     prctl(_PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, ctypes.addressof(header))
 
 
-def set_capabilities(mask: int) -> None:
+def set_capabilities(mask: int, *, is_effective: bool = True) -> None:
     """Set the effective and permitted capabilities, and clear the inheritable ones."""
-    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION, 0)
-    low, high = mask & 0xFFFFFFFF, mask >> 32
-    _check(_libc.capset(header, (ctypes.c_uint32 * 6)(low, low, 0, high, high, 0)), "capset")
+    effective = mask if is_effective else 0
+    header = struct.pack("Ii", _CAPABILITY_VERSION, 0)
+    low = struct.pack("3I", effective & 0xFFFFFFFF, mask & 0xFFFFFFFF, 0)
+    high = struct.pack("3I", effective >> 32, mask >> 32, 0)
+    _check(_libc.capset(header, low + high), "capset")
+
+
+def block_signals(is_blocked: bool) -> None:
+    """Block or unblock all signals. Python's function is slow, because it builds sets of enums."""
+    mask = (b"\xff" if is_blocked else b"\0") * _SIGNAL_SET_BYTES
+    _check(_libc.sigprocmask(_SIG_SETMASK, mask, None), "sigprocmask")
 
 
 def new_session_keyring() -> None:
@@ -267,8 +279,7 @@ def rename_process(title: str) -> None:
     with open("/proc/self/stat", "rb") as file:
         start, end = map(int, file.read().rpartition(b")")[2].split()[45:47])
     ctypes.memmove(start, title.encode().ljust(end - start, b"\0"), end - start)
-    name = ctypes.create_string_buffer(os.fsencode(os.path.basename(title)))
-    prctl(PR_SET_NAME, ctypes.addressof(name))
+    _check(_libc.prctl(PR_SET_NAME, os.fsencode(os.path.basename(title))), "prctl")
 
 
 def close_files_except(*kept: int) -> None:
@@ -292,6 +303,12 @@ def start_ticks(pid: int) -> int:
 def is_zombie(pid: int) -> bool:
     with open(f"/proc/{pid}/stat", "rb") as file:
         return file.read().rpartition(b")")[2].split()[0] in (b"Z", b"X")
+
+
+def is_exiting(pid: int) -> bool:
+    """Return whether a process has begun to exit. PID 1 then kills the rest of its namespace."""
+    with open(f"/proc/{pid}/stat", "rb") as file:
+        return bool(int(file.read().rpartition(b")")[2].split()[6]) & _PF_EXITING)
 
 
 def children(pid: int) -> list[int]:

@@ -205,6 +205,18 @@ class PodRunner:
     def containers(self, name: str) -> list[Container]:
         return [c for c in self._node.runtime.containers(self.uid) if c.name == name]
 
+    def termination(self, container: Container | None) -> str:
+        """Return why the kubelet stops or has stopped a container, or "" if it does not."""
+        intent = self._records.intent
+        if intent.forced is not None:
+            return f"{intent.forced.reason}: {intent.forced.message}"
+        if self._is_going:
+            return "the pod was deleted"
+        attempt = intent.attempts.get((container.name, container.attempt)) if container else None
+        if attempt is not None and attempt.kill_reason is not None:
+            return f"the kubelet has stopped the container ({attempt.kill_reason})"
+        return ""
+
     async def _run(self) -> None:
         delay_s: float | None = None
         while not self._released:

@@ -57,7 +57,9 @@ class Upgrade:
     run: Callable[[Link], Awaitable[None]]
 
 
-Handler = Callable[[Request], Awaitable[Response | Upgrade]]
+AnyResponse = Response | Upgrade | messages.Response
+"""Only the last type leaves the connection open for further requests."""
+Handler = Callable[[Request], Awaitable[AnyResponse]]
 
 
 async def once(data: bytes) -> AsyncIterator[bytes]:
@@ -75,14 +77,17 @@ class HandlerAdapter:
         """Wrap a handler. Its unexpected errors are reported through `tasks`."""
         self._handler, self._tasks = handler, tasks
 
-    async def __call__(self, given: messages.Request) -> None:
+    async def __call__(self, given: messages.Request) -> messages.Response | None:
         answer = await _while_connected(given, self._answer(given))
+        if isinstance(answer, messages.Response):
+            return answer
         if isinstance(answer, Upgrade):
             await self._upgrade(given, answer)
         elif answer is not None:
             await _while_connected(given, _send(given, answer))
+        return None
 
-    async def _answer(self, given: messages.Request) -> Response | Upgrade:
+    async def _answer(self, given: messages.Request) -> AnyResponse:
         query = {name: values[-1] for name, values in given.query.items()}
         peer, headers = given.peer_certificate, given.headers
         request = Request(given.method, given.path, query, peer, headers, given.query, given.body)

@@ -16,10 +16,17 @@ from cluster.client.reviews import Unauthenticated
 from cluster.engine.interface.containers import Container
 from cluster.engine.interface.interactive import Interactive
 from cluster.http.listener import HttpListener
+from cluster.kubelet.commands import table
 from cluster.kubelet.containers import logs
 from cluster.kubelet.pods import pod_status, pod_worker
 from cluster.kubelet.serving import log_files, log_query
-from cluster.kubelet.serving.http_server import HandlerAdapter, Request, Response, Upgrade, once
+from cluster.kubelet.serving.http_server import (
+    AnyResponse,
+    HandlerAdapter,
+    Request,
+    Response,
+    once,
+)
 from cluster.kubelet.stats.pages import Page
 from cluster.kubelet.streams import routes
 from cluster.kubelet.streams.routes import Streams
@@ -68,6 +75,7 @@ class KubeletServer:
         """Additional pages by path."""
         self.images: Callable[[Request], Awaitable[Response]] | None = None
         """Handles the requests below /images/."""
+        self.commands: table.CommandTable | None = None
         self.log_folder = ""
         """The node's log directory, or "" to serve no log files."""
         self.tells_services = False
@@ -95,7 +103,7 @@ class KubeletServer:
     async def stop(self) -> None:
         await self._listener.abort()
 
-    async def _handle(self, request: Request) -> Response | Upgrade:
+    async def _handle(self, request: Request) -> AnyResponse:
         try:
             if not await self._may(request):
                 return _text(403, "forbidden\n")
@@ -103,6 +111,8 @@ class KubeletServer:
             return _text(401, "Unauthorized")
         if request.path.startswith(routes.PREFIXES) and request.method in ("GET", "POST"):
             return await self._streams.handle(request)
+        if request.path == table.PATH and request.method == "POST" and self.commands is not None:
+            return await self.commands.handle(request)
         if request.path.startswith("/images/") and self.images is not None:
             return await self.images(request)
         if request.method != "GET":

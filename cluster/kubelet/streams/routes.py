@@ -265,7 +265,7 @@ def wanted_streams(values: Mapping[str, list[str]]) -> StreamOptions:
         stdout=flag("output"),
         stderr=flag("error") and not tty,
         tty=tty,
-        outlives_client=not flag("killOnDisconnect"),
+        outlives_client=True,
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import command_checks
 import pytest
 from containerd import IMAGE, Containerd
 from dra_driver import DraDriver, allocate, claim
@@ -18,6 +20,7 @@ from node_cluster import pod as any_pod
 from patience import eventually, output_with, seconds, timeout
 from registries import PASSWORD, USER, docker_registry
 
+import raykube
 from cluster.engine.images import packing
 from cluster.engine.images.store import ImageStore
 from cluster.engine.system.host import architecture
@@ -48,6 +51,15 @@ def test_the_node_reports_its_container_runtime(cluster: Cluster) -> None:
     cluster.kubectl("wait", "--for=condition=Ready", "node/node-1", timeout())
     info = cluster.get("node", "node-1")["status"]["nodeInfo"]
     assert info["containerRuntimeVersion"].startswith("containerd://1.")
+
+
+def test_the_python_api_runs_commands_and_kills_them_at_their_deadline(cluster: Cluster) -> None:
+    with (
+        contextlib.closing(raykube.Cluster(cluster.kubeconfig, None)) as kube,
+        command_checks.sandbox(kube, IMAGE) as sandbox,
+    ):
+        for check in command_checks.WITH_ANY_RUNTIME:
+            check(sandbox)
 
 
 def test_a_pod_runs_from_its_image_and_reports_it(cluster: Cluster) -> None:

@@ -17,7 +17,6 @@ import uvloop
 from patience import eventually, seconds
 
 import raykube
-from cluster.handle import pod as pod_module
 
 pytestmark = pytest.mark.needs("containers", "kubectl")
 BOUND = {"spec": {"nodeName": "node-1"}}
@@ -64,16 +63,15 @@ def test_exec_passes_bytes_and_the_exit_code(pod: raykube.Pod) -> None:
     assert pod.exec('echo "$B $C $PWD"', env={"C": "'"}, cwd="/usr").stdout == b"$(A) $$ ' /usr\n"
 
 
-def test_exec_reports_failures(kube: raykube.Cluster, pod: raykube.Pod, monkeypatch) -> None:
+def test_exec_reports_failures(kube: raykube.Cluster, pod: raykube.Pod) -> None:
     with pytest.raises(subprocess.CalledProcessError, match=r"/missing.*No such file"):
         pod.exec(["ls", "/missing"], check=True)
     with pytest.raises(raykube.ApiError, match="no-such-program"):
         pod.exec(["no-such-program"])
     with pytest.raises(raykube.ApiError, match="not found"):
         kube.pod("typo").exec("true")
-    monkeypatch.setattr(pod_module, "OUTPUT_BYTES_MAX", 1 << 20)
     with pytest.raises(OSError, match="exceeds 1 MiB"):
-        pod.exec(["yes"])
+        pod.exec(["yes"], output_limit=1 << 20)
 
 
 def test_a_timeout_stops_a_command(pod: raykube.Pod) -> None:

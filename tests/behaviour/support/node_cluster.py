@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shutil
 import subprocess
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -85,12 +86,12 @@ class Cluster:
             base.with_suffix(f".{part}").write_bytes(data)
         return {part: str(base.with_suffix(f".{part}")) for part in parts}
 
-    async def _start(self) -> None:
-        api = self.api = ApiServer(MemoryStore())
+    async def _start_api(self, address: str) -> None:
+        api = self.api = ApiServer(self._store)
         await self._run(
             api,
             name="api-0",
-            address="127.0.0.1:0",
+            address=address,
             advertise_address="127.0.0.1",
             store=[],
             tls=self._files("kube-apiserver", names=["127.0.0.1"]),
@@ -101,6 +102,22 @@ class Cluster:
         while not (await api.health()).ready:
             await asyncio.sleep(0.01)
         self.server = f"https://{api.address}"
+
+    @contextlib.contextmanager
+    def without_api(self) -> Iterator[None]:
+        """Stop the API server during the block. Its connections break, as in a crash."""
+        self._call(self.api._listener.abort())
+        self._started.remove(self.api)
+        self._call(self.api.stop())
+        try:
+            yield
+        finally:
+            self._call(self._start_api(self.api.address))
+            self._started.insert(0, self._started.pop())  # It must be the last to stop.
+
+    async def _start(self) -> None:
+        self._store = MemoryStore()
+        await self._start_api("127.0.0.1:0")
         await self.start_kubelet()
         proxy = self._client("system:kube-proxy")
         await self._run(Proxy(), node_name="node-1", client=proxy, **self._proxy())

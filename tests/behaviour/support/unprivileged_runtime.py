@@ -47,12 +47,12 @@ class Node:
     """A runtime with shortcuts for tests. `home` is the directory that the test passed to `run`."""
 
     def __init__(self, host: str, executor: str) -> None:
-        self.host, self.home, self._executor = host, _HOME, executor
+        self.host, self.home, self.executor = host, _HOME, executor
         self.data_dir = str(self.home / "node" / "data")
         self.images = LocalImages(ImageStore(str(self.home / "images")), settings.parse({}))
 
     async def start_runtime(self) -> None:
-        self.runtime = ProcessRuntime(self.data_dir, images=self.images, oci_runtime=self._executor)
+        self.runtime = ProcessRuntime(self.data_dir, images=self.images, oci_runtime=self.executor)
         await self.runtime.start(lambda _uid: None)
 
     async def start(self, image: str, *command: str, **changes: Any) -> Container:

@@ -178,7 +178,7 @@ def exit_code(text: bytes) -> int:
     try:
         status: dict[str, Any] = json.loads(text)
     except ValueError:
-        raise RuntimeFailure("ExecFailed", "the runtime reported no exit status") from None
+        raise RuntimeFailure("SessionFailed", "the runtime reported no exit status") from None
     if status.get("status") == "Success":
         return 0
     for cause in (status.get("details") or {}).get("causes") or ():

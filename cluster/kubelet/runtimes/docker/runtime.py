@@ -17,8 +17,8 @@ from typing import Any
 
 from actors.seams import Seams
 from cluster.engine.cgroups.tree import Tree
+from cluster.engine.executors.executable import CANNOT_START
 from cluster.engine.interface.containers import (
-    CANNOT_START,
     Container,
     ContainerSpec,
     ExecResult,

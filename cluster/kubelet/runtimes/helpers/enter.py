@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 import signal
 
+from cluster.engine.executors import bundle
+from cluster.engine.executors.executable import CANNOT_START
 from cluster.engine.shim import legacy, session
 from cluster.engine.system import linux
 
@@ -23,8 +25,10 @@ def main(folder: str, command: list[str]) -> None:
     signal.signal(signal.SIGTERM, lambda *_: os.write(cancel, b"c"))
     try:
         legacy.migrate(folder)
-        running = session.Command(folder, command, [None, 1, 1], tty=False)
+        container = bundle.load(folder)
+        process = session.process_of(container, {"command": command, "tty": False})
+        running = session.Command(container, process, [None, 1, 1])
     except OSError as error:
         os.write(1, f"cannot run {command[0]!r}: {error}\n".encode(errors="replace"))
-        os._exit(session.CANNOT_START)
+        os._exit(CANNOT_START)
     os._exit(running.wait(cancelled))

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from actors.tasks import wait_for
-from cluster.client import Client, ClientError, pod_exec
+from cluster.client import Client, ClientError, commands
 from cluster.client.paths import path, resource_of
 from cluster.lab.chaos.checks.probes import SHOWN_CHARACTERS
 from cluster.lab.chaos.faults.injector import NoTarget
@@ -51,7 +51,7 @@ async def _probe(client: Client, pod: Object, where: Object) -> tuple[bool | Non
         is_known, succeeded = '"kind":"Status"' not in output, 200 <= response.status < 300
     else:
         container = where.get("container") or pod["spec"]["containers"][0]["name"]
-        code, output = await pod_exec.execute(client, pod, container, where["exec"])
+        code, output = await commands.execute(client, pod, container, where["exec"])
         is_known, succeeded, outcome = code not in _NOT_EXECUTED, code == 0, f"exit code {code}"
     text = f"{outcome}, {output.strip()[:SHOWN_CHARACTERS]!r}"
     return (succeeded and where.get("contains", "") in output if is_known else None), text

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from cluster.client import pod_exec
+from cluster.client import commands
 from cluster.lab.chaos.faults import pod_roles
 from cluster.lab.chaos.faults.injector import NoTarget
 from cluster.lab.chaos.spec.experiment import read
@@ -17,7 +17,7 @@ WHERE = {"exec": ["role"], "container": "db", "contains": "primary", "timeout": 
 
 
 def select(monkeypatch: pytest.MonkeyPatch, matches: bool, **results: Any) -> list[str]:
-    monkeypatch.setattr(pod_exec, "execute", AsyncMock(side_effect=results.values()))
+    monkeypatch.setattr(commands, "execute", AsyncMock(side_effect=results.values()))
     pods = {name: {} for name in results}
     return [*asyncio.run(pod_roles.select(Mock(), pods, WHERE | {"matches": matches}))]
 

@@ -1,0 +1,56 @@
+"""Moves a process into the cgroups of a container, and counts the kernel's kills there."""
+
+from __future__ import annotations
+
+import os
+
+_TOP = "/sys/fs/cgroup"
+
+
+def open_for_joining(members_file: str) -> int:
+    """Open the file to which a process with one thread writes "0". Raises OSError."""
+    try:
+        # Moving only the calling thread avoids a global lock, which can take over 10 ms.
+        return os.open(members_file.removesuffix("cgroup.procs") + "tasks", os.O_WRONLY)
+    except FileNotFoundError:  # This is cgroup v2.
+        return os.open(members_file, os.O_WRONLY)
+
+
+def files_to_join(pid: int) -> list[str] | None:
+    """Return the `cgroup.procs` files of a process's cgroups that this process is not in.
+
+    Return None unless all of them are writable, and list that process.
+    """
+    own = _read_lines("/proc/self/cgroup")
+    theirs = _read_lines(f"/proc/{pid}/cgroup")
+    if len(theirs) != len(own):
+        return None
+    files = []
+    for line in theirs:
+        if line not in own:
+            _, controllers, path = line.split(":", 2)
+            files.append(f"{_mount_point(controllers)}{path}/cgroup.procs")
+    # The mount points are only the conventional ones, so each result needs proof.
+    if all(os.access(file, os.W_OK) and str(pid) in _read_lines(file) for file in files):
+        return files
+    return None
+
+
+def count_memory_kills(kills_file: str) -> int:
+    """Return the number of a cgroup's processes that the kernel has killed for lack of memory."""
+    counters = dict(line.split() for line in _read_lines(kills_file))
+    return int(counters.get("oom_kill", 0))
+
+
+def _mount_point(controllers: str) -> str:
+    if controllers:
+        return f"{_TOP}/{controllers.removeprefix('name=')}"
+    return _TOP if os.path.exists(f"{_TOP}/cgroup.procs") else f"{_TOP}/unified"
+
+
+def _read_lines(path: str) -> list[str]:
+    try:
+        with open(path, "rb", buffering=0) as file:
+            return os.fsdecode(file.read()).splitlines()
+    except OSError:
+        return []

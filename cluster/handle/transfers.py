@@ -1,0 +1,94 @@
+"""Copies files and directories between the caller and a container."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+import warnings
+from dataclasses import replace
+from pathlib import Path
+from typing import IO
+
+from cluster.handle import archives, process
+from cluster.handle.errors import InfrastructureError
+from cluster.handle.process import BoundedBuffer, Runner
+from cluster.machinery.node_commands import ERRNO_BASE, Reason, Transfer
+from cluster.machinery.status import ApiError
+
+_SHELL_CODES_FROM = 126
+"""A shell uses the codes from this one for missing programs and for signals."""
+
+
+async def run(
+    runner: Runner,
+    transfer: Transfer,
+    timeout_s: float | None,
+    stdin: IO[bytes] | None = None,
+    stdout: IO[bytes] | None = None,
+    user: str | int | None = None,
+) -> None:
+    """Run a transfer. Raises OSError or InfrastructureError."""
+    spec = replace(process.spec_of((), None, "", user, timeout_s), transfer=transfer)
+    failure = f"failed to {'write' if stdin else 'read'} {transfer.path} in pod {runner.target[0]}"
+    stderr = BoundedBuffer()
+    try:
+        result = (await runner.run(spec, stdin, stdout or stderr, stderr)).result()
+    except InfrastructureError:
+        raise
+    except ApiError as error:
+        text = f"{failure}: {str(error).strip()}"
+        if error.reason == Reason.NOT_RUNNING:
+            text += "; to copy a program's files after it exits, run the program with exec()"
+        raise OSError(text) from error
+    notes = process.tail(stderr.getvalue())
+    if result.reason == Reason.TIMED_OUT:
+        raise TimeoutError(f"{failure} within {timeout_s:g} s")
+    if result.reason == Reason.OUT_OF_MEMORY:
+        raise OSError(f"{failure}: OOMKilled: the container has run out of memory")
+    if ERRNO_BASE < result.code < _SHELL_CODES_FROM:
+        number = result.code - ERRNO_BASE
+        cause = notes.rpartition("\n")[2].removeprefix(f"[Errno {number}] ")
+        raise OSError(number, f"{failure}: {cause or os.strerror(number)}")
+    if result.code:
+        raise OSError(f"{failure}: {notes or f'exit code {result.code}'}")
+    if notes:
+        warnings.warn(f"while copying {transfer.path}: {notes}", stacklevel=1)
+
+
+async def upload(
+    runner: Runner, source: Path, destination: str, timeout_s: float | None, *, follow_links: bool
+) -> None:
+    if not source.is_dir():
+        transfer = Transfer("upload", destination, source.name, source.stat().st_mode & 0o777)
+        with await runner.session.offload(lambda: source.open("rb")) as file:
+            await run(runner, transfer, timeout_s, stdin=file)
+        return
+    with tempfile.TemporaryFile() as archive:
+        await runner.session.offload(
+            lambda: archives.pack(source, archive, follow_links=follow_links)
+        )
+        archive.seek(0)
+        await run(runner, Transfer("unpack", destination), timeout_s, stdin=archive)
+
+
+async def download(
+    runner: Runner, source: str, destination: Path, timeout_s: float | None, *, follow_links: bool
+) -> None:
+    transfer = Transfer("download", source, follows_links=bool(follow_links))
+    # A failed download must not replace an earlier copy.
+    with tempfile.TemporaryFile() as received:
+        await run(runner, transfer, timeout_s, stdout=received)
+        await runner.session.offload(lambda: _save(received, destination, Path(source).name))
+
+
+def _save(received: IO[bytes], destination: Path, name: str) -> None:
+    received.seek(0)
+    if received.read(1) == b"d":
+        archives.unpack(received, destination)
+        return
+    if destination.is_dir():
+        destination /= name
+    destination.parent.mkdir(parents=True, exist_ok=True)
+    with destination.open("wb") as file:
+        shutil.copyfileobj(received, file)
