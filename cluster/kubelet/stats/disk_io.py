@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
 
-from cluster.engine.containers.process_usage import descendants
+from cluster.engine.system import descendants
 
 SECTOR_BYTES = 512
 DiskIo = Mapping[str, Mapping[str, int]]
@@ -53,7 +53,7 @@ def of_processes(first_pid: int, data_dir: str) -> DiskIo:
     The kernel does not report the device, so the bytes count for that of the node's directory.
     """
     totals: Counter[str] = Counter()
-    for pid in (first_pid, *descendants(first_pid)):
+    for pid in (first_pid, *descendants.find(first_pid)):
         with contextlib.suppress(OSError):  # The process has exited.
             lines = Path(f"/proc/{pid}/io").read_text("ascii").splitlines()
             fields = dict(line.split(": ") for line in lines)
