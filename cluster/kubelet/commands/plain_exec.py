@@ -19,13 +19,16 @@ from cluster.machinery.node_commands import Spec
 
 _KILL_TIMEOUT_S = 10.0
 _KILL_MARKED = """
-PROBE=$1 grep -qsF "$1" /proc/self/environ || exit 1
+cat /proc/self/environ >/dev/null || exit 1
 has_found=$2
 for round in 1 2 3 4 5 6 7 8 9 10; do
-    files=$(grep -lsF "$1" /proc/[0-9]*/environ)
-    [ "$files" ] || { [ "$has_found" ]; exit; }
-    has_found=yes
-    for file in $files; do pid=${file#/proc/}; kill -9 "${pid%/*}"; done
+    is_clean=yes
+    for process in /proc/[0-9]*; do
+        case $(cat $process/environ) in
+        *"$1"*) kill -9 ${process#/proc/}; is_clean=; has_found=yes
+        esac
+    done
+    if [ "$is_clean" ]; then [ "$has_found" ]; exit; fi
 done
 exit 1
 """
