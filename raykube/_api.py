@@ -10,10 +10,11 @@ from actors.version import VERSION
 from cluster.handle.async_cluster import AsyncCluster
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
+from cluster.handle.errors import InfrastructureError
 from cluster.handle.experiments import ExperimentFailed, ExperimentUndecided
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
-from cluster.handle.process import AsyncProcess, Process
+from cluster.handle.process import AsyncProcess, CompletedCommand, OutputLimitExceeded, Process
 from cluster.handle.user_functions import Step
 from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
@@ -27,8 +28,11 @@ __all__ = [
     "AsyncProcess",
     "Cluster",
     "CommandFailed",
+    "CompletedCommand",
     "ExperimentFailed",
     "ExperimentUndecided",
+    "InfrastructureError",
+    "OutputLimitExceeded",
     "Pod",
     "Process",
     "Step",
@@ -40,7 +44,16 @@ __all__ = [
 __version__ = VERSION
 
 # Pickles then load these classes through `raykube`, which works next to a user's cluster.py.
-for _pickled in (Cluster, ApiError, CommandFailed, ExperimentFailed, ExperimentUndecided):
+for _pickled in (
+    Cluster,
+    ApiError,
+    CommandFailed,
+    CompletedCommand,
+    OutputLimitExceeded,
+    ExperimentFailed,
+    ExperimentUndecided,
+    InfrastructureError,
+):
     _pickled.__module__ = "raykube"
 
 
