@@ -1,4 +1,4 @@
-"""What a person waits for: pods, rollouts, Jobs, exec and logs, through kubectl.
+"""What a person waits for: pods, rollouts, Jobs, exec, port-forward and logs, through kubectl.
 
 usage: scripts/bench everyday [--peer KUBECONFIG] [--rounds 3] [--scale 1.0] [--save-image FILE]
 
@@ -12,8 +12,11 @@ includes kubectl, the containers and the idle cluster.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import os
+import re
+import socket
 import statistics
 import subprocess
 import time
@@ -45,6 +48,17 @@ class Namespace:
         obj = {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "spec": spec}
         self.kubectl("create", "--filename=-", stdin=json.dumps(obj).encode())
 
+    @contextlib.contextmanager
+    def forwarded(self, pod: str, port: int) -> Iterator[int]:
+        """Run `kubectl port-forward`, and provide its local port."""
+        command = [*self._command, "port-forward", "--address=127.0.0.1", pod, f":{port}"]
+        # kubectl prints a line for each connection, which nothing reads.
+        with subprocess.Popen(command, stdout=subprocess.PIPE, pipesize=1 << 20) as process:
+            try:
+                yield int(re.findall(rb":(\d+) ->", process.stdout.readline())[0])
+            finally:
+                process.kill()
+
     def run_to_completion(self, name: str, script: str) -> None:
         self.create("v1", "Pod", name, pod_spec(script, "Never"))
         self.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", TIMEOUT)
@@ -53,6 +67,13 @@ class Namespace:
 def pod_spec(script: str, restart: str = "Always") -> Object:
     container = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script]}
     return {"containers": [container | {"imagePullPolicy": "Never"}], "restartPolicy": restart}
+
+
+def fetch_page(port: int) -> None:
+    with socket.create_connection(("127.0.0.1", port)) as connection:
+        connection.sendall(b"GET /hostname HTTP/1.0\r\n\r\n")
+        with connection.makefile("rb") as response:
+            assert b" 200 " in response.read()
 
 
 def steps(namespace: Namespace, scale: float) -> Iterator[str]:
@@ -75,6 +96,13 @@ def steps(namespace: Namespace, scale: float) -> Iterator[str]:
     script = f"dd if=/dev/zero bs=1000000 count={megabytes} 2>/dev/null"
     assert len(kubectl("exec", "one", "--", "sh", "-c", script)) == megabytes * 10**6
     yield f"{megabytes} MB out of exec"
+    kubectl("exec", "one", "--", "busybox", "httpd", "-p", "8080", "-h", "/etc")
+    connections = max(1, round(200 * scale))
+    with namespace.forwarded("one", 8080) as port:
+        yield ""
+        for _ in range(connections):
+            fetch_page(port)
+        yield f"{connections} connections through port-forward"
     namespace.run_to_completion("write", f"seq {written}")
     yield f"write {written:,} log lines"
     assert kubectl("logs", "read").count(b"\n") == read

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol
 
-from actors.seams.clock import Clock
+from actors.seams.clock import Clock, TimerHandle
 from actors.tasks import Tasks, alongside
 from cluster.kubelet.streams.remote_command import PING_S
 from cluster.streaming.link import Channel, Link
@@ -70,7 +70,7 @@ class SpdyPortForward:
         self._dial, self._clock = dial, clock
         session = Session(streams_max=STREAMS_MAX)
         self._connection = Connection(channel, session, self._opened)
-        self._waiting: dict[str, Stream] = {}
+        self._waiting: dict[str, tuple[Stream, TimerHandle]] = {}
         self._tasks = Tasks(clock)
 
     async def run(self) -> None:
@@ -79,6 +79,8 @@ class SpdyPortForward:
         try:
             await self._connection.run()
         finally:
+            for _, timer in self._waiting.values():
+                timer.cancel()
             await self._tasks.stop()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -97,21 +99,19 @@ class SpdyPortForward:
             return
         own = stream.stream_id if kind == "error" else stream.stream_id - 2
         request = stream.headers.get("requestid") or str(own)
-        other = self._waiting.pop(request, None)
-        if other is None:
-            self._waiting[request] = stream
-            self._spawn(self._give_up(request, stream))
-        else:
-            data, error = (stream, other) if kind == "data" else (other, stream)
-            self._spawn(self._forward(data, error))
+        if request not in self._waiting:
+            timer = self._clock.call_later(PAIR_TIMEOUT_S, self._give_up, request)
+            self._waiting[request] = stream, timer
+            return
+        other, timer = self._waiting.pop(request)
+        timer.cancel()
+        data, error = (stream, other) if kind == "data" else (other, stream)
+        self._spawn(self._forward(data, error))
 
-    async def _give_up(self, request: str, stream: Stream) -> None:
+    def _give_up(self, request: str) -> None:
         """Reset a data or error stream if the other stream of its pair is not opened in time."""
-        await self._clock.sleep(PAIR_TIMEOUT_S)
-        if self._waiting.get(request) is stream:
-            del self._waiting[request]
-            with contextlib.suppress(ConnectionError):
-                await stream.reset()
+        stream, _ = self._waiting.pop(request)
+        self._spawn(stream.reset())
 
     async def _forward(self, data: Stream, error: Stream) -> None:
         with contextlib.suppress(ConnectionError):
@@ -135,8 +135,7 @@ class _PairedStream:
         self._data, self._error = data, error
 
     async def finish(self) -> None:
-        await self._data.finish()
-        await self._error.finish()
+        await self._data.finish(self._error)
 
 
 def _port(text: str) -> int:

@@ -147,9 +147,10 @@ class Streams:
         if not address:
             raise NotHere(f'pod not found ("{pod}_{namespace}")')
         clock = self._seams.clock
+        dialer = dialing.Dialer(network) if network else None
 
         async def dial(port: int) -> Link:
-            return await self._dial(network, address, port, f"{namespace}/{pod}")
+            return await self._dial(dialer, address, port, f"{namespace}/{pod}")
 
         if not websocket.wanted(request.headers):
             protocol = spdy_protocol(request.headers, (port_forward.SPDY_PROTOCOL,))
@@ -180,12 +181,12 @@ class Streams:
         uids = [m["uid"] for m in every if (m.get("namespace"), m["name"]) == (namespace, name)]
         return self._runtime.network(uids[0]) if uids else ""
 
-    async def _dial(self, network: str, address: str, port: int, pod: str) -> Link:
+    async def _dial(self, dialer: dialing.Dialer | None, address: str, port: int, pod: str) -> Link:
         """Connect to a pod's port. If the pod has its own network namespace, also try loopback."""
         try:
             async with asyncio.timeout(DIAL_TIMEOUT_S):
-                if network:
-                    _, link = await dialing.connect(network, address, port, Link)
+                if dialer is not None:
+                    _, link = await dialer.connect(address, port, Link)
                 else:
                     target = localhost_of(self._seams.network, address, port)
                     _, link = await self._seams.network.connect(*target, Link)

@@ -33,9 +33,9 @@ class Stream:
         """Write data, waiting while the connection is full. Raises ConnectionError."""
         await self._owner.send(self.stream_id, data)
 
-    async def finish(self) -> None:
-        """Close the outgoing direction."""
-        await self._owner.finish(self.stream_id)
+    async def finish(self, *others: Stream) -> None:
+        """Close the outgoing direction, and that of `others` in the same packet."""
+        await self._owner.finish(self.stream_id, *(each.stream_id for each in others))
 
     async def reset(self) -> None:
         """Close both directions."""
@@ -110,9 +110,10 @@ class Connection:
         self._session.send(stream_id, data)
         await self._flush()
 
-    async def finish(self, stream_id: int) -> None:
-        self._session.finish(stream_id)
-        self._tidy(stream_id)
+    async def finish(self, *stream_ids: int) -> None:
+        for stream_id in stream_ids:
+            self._session.finish(stream_id)
+            self._tidy(stream_id)
         await self._flush()
 
     async def reset(self, stream_id: int) -> None:
