@@ -65,6 +65,31 @@ def delete(folder: str, record: Json) -> None:
         _control(folder, record, "delete", "--force", record["id"])
 
 
+def delete_exited(bundle: Bundle) -> None:
+    """Like `delete`, for a container without processes. It avoids starting runc where possible."""
+    is_plain_runc = [os.path.basename(word) for word in bundle.record["executor"]] == ["runc"]
+    if is_plain_runc and not bundle.config["hooks"]:
+        with contextlib.suppress(OSError, ValueError, LookupError, AttributeError):
+            _remove_runc_state(bundle)
+            return
+    delete(bundle.folder, bundle.record)
+
+
+def _remove_runc_state(bundle: Bundle) -> None:
+    """Remove the state and cgroups that runc has created. Raises an error for anything unusual."""
+    directory = os.path.join(bundle.folder, STATE, bundle.record["id"])
+    with open(os.path.join(directory, "state.json"), "rb") as file:
+        cgroups = json.load(file)["cgroup_paths"].values()
+    for cgroup in cgroups:
+        if os.path.basename(cgroup) != bundle.record["id"]:
+            raise ValueError(f"the cgroup {cgroup} is not the container's own")
+        # Controllers can share a directory, and without root runc may not have created one.
+        if os.path.isdir(cgroup):
+            os.rmdir(cgroup)
+    os.unlink(file.name)
+    os.rmdir(directory)
+
+
 def _command(folder: str, record: Json) -> list[str]:
     return [*record["executor"], "--root", os.path.join(folder, STATE)]
 

@@ -110,9 +110,14 @@ def _overlay(lower: str, layer: str, target: str, flags: int = linux.MS_NODEV) -
     os.chmod(f"upper/{layer}", 0o755)
     options = f"lowerdir={lower},upperdir=upper/{layer},workdir=work/{layer}"
     if not id_maps.available().is_complete:
-        # Without `volatile`, unmounting each of the many host overlays syncs the whole disk.
-        options += ",userxattr" if layer == "root" else ",userxattr,volatile"
-    linux.mount("overlay", target, "overlay", flags, options)
+        options += ",userxattr"
+    try:
+        # Otherwise, each unmount syncs the whole disk. No container's root is used after a reboot.
+        linux.mount("overlay", target, "overlay", flags, f"{options},volatile")
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # The option needs Linux 5.10.
+            raise
+        linux.mount("overlay", target, "overlay", flags, options)
     if os.statvfs(target).f_flag & os.ST_RDONLY:  # The kernel falls back to this without an error.
         raise OSError(errno.EROFS, "the node's directory cannot be the upper layer of an overlay")
 

@@ -100,7 +100,7 @@ class _Shim:
         self._kill_rest()
         self._drain()
         self._attachments.close()
-        external.delete(self._container.folder, self._record)
+        external.delete_exited(self._container)
         self._record_exit(out_of_memory)
 
     def _wait_for_creator(self, pipes: streams.Pipes) -> StartedProcess:
@@ -139,11 +139,21 @@ class _Shim:
     def _send_signals(self) -> None:
         while self._signals and self._status is None:
             number = self._signals.pop(0)
-            # Starting the runtime is expensive. For SIGKILL, it also thaws a frozen container.
-            is_direct = self._record.get("shares_host_kernel") and number != signal.SIGKILL
-            uses_runtime = self._record["executor"] and not is_direct
-            if not (uses_runtime and external.send_signal(self._container, number)):
-                os.kill(self._init, number)
+            if self._record["executor"] and not self._record.get("shares_host_kernel"):
+                if not external.send_signal(self._container, number):
+                    os.kill(self._init, number)
+                continue
+            os.kill(self._init, number)  # Starting the runtime would be expensive.
+            if number == signal.SIGKILL and self._record["executor"] and self._is_frozen():
+                external.send_signal(self._container, number)  # This also thaws the container.
+
+    def _is_frozen(self) -> bool:
+        """Whether the freezer of cgroup v1 keeps the container from dying."""
+        for members in self._container.cgroup.get("members", ()):
+            path = os.path.join(os.path.dirname(members), "freezer.state")
+            with contextlib.suppress(OSError), open(path, "rb") as file:
+                return file.read().strip() != b"THAWED"
+        return False
 
     def _take_streams(self, ends: dict[str, int]) -> None:
         if self._master is not None:
