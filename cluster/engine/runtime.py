@@ -140,6 +140,7 @@ class ProcessRuntime:
         self._on_change: Callable[[str], None] = lambda _uid: None
         self._launcher = Launcher(os.path.join(self.data_dir, "pods"))
         self._tasks = Tasks()
+        self._memory_limits = memory_limits.Enforcer(self._tasks, self.kill)
         self._holders: dict[str, str] = {}
 
     @property
@@ -523,22 +524,16 @@ class ProcessRuntime:
         elif folder := self._folders.get(container_id):
             used = await asyncio.to_thread(memory_limits.measure, folder, limit)
             self._check_new_limit(container_id, limit, used)
-            had_limit = memory_limits.read(folder)
             memory_limits.write(folder, limit)
             views.write_memory(folder, limit, used)
-            if not had_limit:
-                self._limit_memory(container_id, folder)
+            if container_id in self._watched:
+                self._memory_limits.add(container_id, folder)
 
     def _check_new_limit(self, container_id: str, limit: int, used: int) -> None:
         if limit and used > limit:
             name = self._known[container_id].name
             text = f'container "{name}" memory limit ({limit}) below current usage ({used})'
             raise OSError(errno.EBUSY, f"attempting to set {text}")
-
-    def _limit_memory(self, container_id: str, folder: str) -> None:
-        if memory_limits.read(folder):
-            wait, kill = partial(self.wait, container_id), partial(self.kill, container_id)
-            self._tasks.run("memory limit", memory_limits.enforce(folder, wait, kill), container_id)
 
     def _started(self, folder: str, error: str) -> Container:
         container = records.load(folder)
@@ -576,8 +571,8 @@ class ProcessRuntime:
             self._group_of[container_id] = path
         self._ended[container_id] = asyncio.Event()
         if container.running:
+            self._memory_limits.add(container_id, folder)
             self._watch(container_id, folder)
-            self._limit_memory(container_id, folder)
         else:
             self._remove_group(container_id)
             self._ended[container_id].set()
@@ -613,6 +608,7 @@ class ProcessRuntime:
         asyncio.get_running_loop().add_reader(descriptor, self._on_end, container_id)
 
     def _unwatch(self, container_id: str) -> None:
+        self._memory_limits.discard(container_id)
         descriptor = self._watched.pop(container_id, None)
         if descriptor is not None:
             asyncio.get_running_loop().remove_reader(descriptor)

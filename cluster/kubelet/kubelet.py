@@ -609,9 +609,10 @@ class Kubelet:
                 runner.references_changed()
 
     def _allocations_changed(self) -> None:
-        """Wake all pods, because the resources that they wait for may be free now."""
+        """Wake the pods that wait for resources, which may be free now."""
         self._balance_groups()
-        for runner in sorted(self._runners.values(), key=lambda r: resizing.retry_rank(r.pod)):
+        waiting = [runner for runner in self._runners.values() if runner.may_need_resources]
+        for runner in sorted(waiting, key=lambda r: resizing.retry_rank(r.pod)):
             runner.wake()
 
     def _released(self, uid: str) -> None:

@@ -12,6 +12,7 @@ import os
 from collections.abc import Awaitable, Callable
 
 from actors import state_files
+from actors.tasks import Tasks
 from cluster.engine import records
 from cluster.engine.cgroups import views
 from cluster.engine.containers import process_usage
@@ -41,19 +42,55 @@ def measure(folder: str, limit_bytes: int) -> int:
     return process_usage.unreclaimable_bytes(folder, shim.pid)
 
 
-async def enforce(
-    folder: str, wait: Callable[[float], Awaitable[bool]], kill: Callable[[], Awaitable[None]]
-) -> None:
-    """Kill a container once it exceeds its limit. `wait` returns True when it has exited."""
-    while not await wait(PERIOD_S):
-        limit_bytes = read(folder)
-        used_bytes = await asyncio.to_thread(measure, folder, limit_bytes)
-        if limit_bytes != read(folder):  # The container was resized during the measurement.
-            continue
-        is_exceeded = 0 < limit_bytes < used_bytes
-        with contextlib.suppress(OSError):  # A full disk must not disable the limit.
+class Enforcer:
+    """Kills containers that exceed their limits. `kill` takes a container's ID."""
+
+    def __init__(self, tasks: Tasks, kill: Callable[[str], Awaitable[None]]) -> None:
+        self._tasks = tasks
+        self._kill = kill
+        self._containers: dict[str, process_usage.ActivityMonitor] = {}
+        self._measuring: set[str] = set()
+        self._polling: asyncio.Task[None] | None = None
+
+    def add(self, container_id: str, folder: str) -> None:
+        """Enforce the limit of a running container, if it has one. Call this after a resize too."""
+        if not read(folder):
+            return
+        self._containers[container_id] = process_usage.ActivityMonitor(folder)
+        if self._polling is None or self._polling.done():
+            self._polling = self._tasks.keep("memory limits", self._poll)
+
+    def discard(self, container_id: str) -> None:
+        self._containers.pop(container_id, None)
+
+    async def _poll(self) -> None:
+        while self._containers:
+            await asyncio.sleep(PERIOD_S)
+            for container_id, monitor in self._containers.items():
+                if container_id not in self._measuring and monitor.has_run():
+                    # Reading /proc can block, which must not delay the other containers.
+                    self._measuring.add(container_id)
+                    check = self._check(container_id, monitor)
+                    self._tasks.run("memory limit", check, container_id)
+
+    async def _check(self, container_id: str, monitor: process_usage.ActivityMonitor) -> None:
+        folder = monitor.folder
+
+        def measure_and_list(limit_bytes: int) -> int:
+            monitor.list_processes()
+            return measure(folder, limit_bytes)
+
+        try:
+            limit_bytes = read(folder)
+            used_bytes = await asyncio.to_thread(measure_and_list, limit_bytes)
+            if limit_bytes != read(folder):  # The container was resized during the measurement.
+                return
+            is_exceeded = 0 < limit_bytes < used_bytes
+            with contextlib.suppress(OSError):  # A full disk must not disable the limit.
+                if is_exceeded:
+                    write(folder, limit_bytes, is_exceeded=True)
+                views.write_memory(folder, limit_bytes, used_bytes)
             if is_exceeded:
-                write(folder, limit_bytes, is_exceeded=True)
-            views.write_memory(folder, limit_bytes, used_bytes)
-        if is_exceeded:
-            await kill()
+                await self._kill(container_id)
+        finally:
+            self._measuring.discard(container_id)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -34,6 +35,41 @@ class _Process:
     major_page_faults: int
     resident_pages: int
     shared_pages: int
+
+
+class ActivityMonitor:
+    """Detects an idle container, at a small fraction of the cost of a measurement.
+
+    A process needs CPU time to allocate memory or to fork. The usage therefore stays the same until
+    a known process runs or an exec session begins.
+    """
+
+    def __init__(self, folder: str) -> None:
+        self.folder = folder
+        self._pids: list[int] = []
+        self._state: object = None
+
+    def has_run(self) -> bool:
+        """Return whether the usage may have changed. If so, call `list_processes` and measure."""
+        previous = self._state
+        cpu_times = {pid: _cpu_time_ns(pid) for pid in self._pids}
+        self._state = cpu_times, records.exec_sessions(self.folder)
+        is_known = bool(cpu_times) and None not in cpu_times.values()
+        return not is_known or self._state != previous
+
+    def list_processes(self) -> None:
+        roots = [records.process_of(self.folder), *records.exec_sessions(self.folder)]
+        pids = [root.pid for root in roots if root is not None and root.is_alive()]
+        self._pids = [*pids, *(pid for root in pids for pid in descendants.find(root))]
+
+
+def _cpu_time_ns(pid: int) -> int | None:
+    """Return the exact CPU time of all threads of a process, or None if it is unavailable."""
+    clock_id = (~pid << 3) | 2  # This is clock_getcpuclockid, which Python lacks.
+    try:
+        return time.clock_gettime_ns(clock_id)
+    except OSError:
+        return None
 
 
 def of_groups(

@@ -38,6 +38,13 @@ def violation(pod: Object, used: DiskUsage) -> tuple[str, str]:
     return next((each for each in found if each[1]), ("", ""))
 
 
+def has_limits(pod: Object) -> bool:
+    """Whether any disk usage could be a `violation`."""
+    volumes = pod["spec"].get("volumes") or ()
+    has_size_limit = any((each.get("emptyDir") or {}).get("sizeLimit") for each in volumes)
+    return has_size_limit or any(map(_limit, pod["spec"].get("containers") or ()))
+
+
 def _volume(pod: Object, used: DiskUsage) -> str:
     for volume in pod["spec"].get("volumes") or ():
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")

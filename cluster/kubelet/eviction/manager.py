@@ -129,10 +129,10 @@ class EvictionManager:
         now_s = self._seams.clock.now()
         self._pressure = self._pressure.after(found, self._settings.thresholds, now_s)
         await self._report_conditions()
-        candidates = await self._candidates()
+        due = self._pressure.due(now_s)
+        candidates = await self._candidates(under_pressure=due is not None)
         if any(runner.is_ending and not runner.is_over for runner in self._runners()):
             return  # Wait until the last eviction has freed its resources.
-        due = self._pressure.due(now_s)
         if due is not None and not await self._made_room(due):
             self._evict_one(candidates, due, found[due.signal])
 
@@ -186,15 +186,18 @@ class EvictionManager:
                 return
         log.warning("%s is at %d, but no pod can be evicted", due.signal, found.available)
 
-    async def _candidates(self) -> list[Candidate]:
+    async def _candidates(self, *, under_pressure: bool) -> list[Candidate]:
         """Measure the running pods, and return them as candidates for node pressure eviction.
 
-        Pods that exceed their ephemeral storage limits are evicted immediately instead.
+        Pods that exceed their ephemeral storage limits are evicted immediately instead. Without
+        pressure, only pods with such limits are measured.
         """
-        usage = await self._runtime.usage()
+        usage = await self._runtime.usage() if under_pressure else {}
         found = []
         for runner in self._runners():
             if runner.is_ending or runner.is_over:
+                continue
+            if not (under_pressure or local_storage.has_limits(runner.pod)):
                 continue
             volumes = await asyncio.to_thread(measurements.volumes, self._data_dir, runner.pod)
             layers = await asyncio.to_thread(measurements.layers, self._data_dir, runner.pod)

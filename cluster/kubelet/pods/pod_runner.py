@@ -155,6 +155,14 @@ class PodRunner:
         running = any(each.running for each in self._node.runtime.containers(self.uid))
         return self._status.get("phase") in ("Succeeded", "Failed") and not running
 
+    @property
+    def may_need_resources(self) -> bool:
+        """Whether a start or a resize is incomplete."""
+        allocated = self._resizer.allocated
+        if allocated is None or self._failures:
+            return True
+        return bool(allocated.unenforced()) or self._resizer.is_requested(self.pod)
+
     def end(self, reason: str, message: str, grace_s: float) -> None:
         """Stop the pod and mark it as failed, for example on eviction.
 

@@ -133,7 +133,10 @@ class StatsPages:
             found = self._runtime.containers(uid)
             running = [c for c in found if c.container_id in usage]
             ids = [c.container_id for c in running]
-            whole, parts = await asyncio.to_thread(pressure.of_pod, self._groups, uid, ids)
+            whole = pressure.NONE
+            parts: Mapping[str, pressure.Pressures] = {}
+            if self._groups is not None and self._groups.tree.version == 2:
+                whole, parts = await asyncio.to_thread(pressure.of_pod, self._groups, uid, ids)
             used = [ContainerUsage(c, usage[c.container_id], parts.get(c.container_id, {}))
                     for c in running]  # fmt: skip
             volumes, own = await self._volumes(uid), self._interface(uid, links)
