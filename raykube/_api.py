@@ -12,8 +12,10 @@ from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
 from cluster.handle.errors import InfrastructureError
 from cluster.handle.experiments import ExperimentFailed, ExperimentUndecided
+from cluster.handle.mounts import Mount
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
+from cluster.handle.pod_specs import ExitCode
 from cluster.handle.process import AsyncProcess, Process
 from cluster.handle.user_functions import Step
 from cluster.lifecycle import requests
@@ -28,9 +30,11 @@ __all__ = [
     "AsyncProcess",
     "Cluster",
     "CommandFailed",
+    "ExitCode",
     "ExperimentFailed",
     "ExperimentUndecided",
     "InfrastructureError",
+    "Mount",
     "Pod",
     "Process",
     "Step",
@@ -43,6 +47,10 @@ __version__ = VERSION
 
 # Pickles then load these classes through `raykube`, which works next to a user's cluster.py.
 for _pickled in (
+    AsyncPod,
+    Pod,
+    Mount,
+    ExitCode,
     Cluster,
     ApiError,
     CommandFailed,

@@ -60,8 +60,9 @@ from cluster.engine.sandboxes import pod_directories, pod_ipc
 from cluster.engine.sandboxes.pod_networks import PodNetworks
 from cluster.engine.shim import legacy
 from cluster.engine.shim.shim import KILL_NOW
-from cluster.engine.system import id_maps
+from cluster.engine.system import id_maps, landlock
 from cluster.engine.system.host import kernel_version
+from cluster.machinery import declared_features
 
 log = logging.getLogger(__name__)
 
@@ -153,6 +154,15 @@ class ProcessRuntime:
     def handlers(self) -> Collection[str]:
         installed = self._installed if self.isolation == "root" else [BUILTIN.name]
         return {"", self.name, _GPU_HANDLER, *installed, *([] if self._is_apart else [proot.NAME])}
+
+    @property
+    def features(self) -> Sequence[str]:
+        features = []
+        if self._networks is not None and self._is_apart:
+            features.append(declared_features.OFFLINE_PODS)
+        if self._is_apart or self._traces or (self._proot and landlock.is_available()):
+            features.append(declared_features.READ_ONLY)
+        return features
 
     def mounts_read_only_below(self, handler: str) -> bool:
         return self._is_apart and self._installed.get(handler, BUILTIN).shares_host_kernel
@@ -301,7 +311,9 @@ class ProcessRuntime:
                 await pod_ipc.make(self.data_dir, sandbox, self._any_process(sandbox.uid))
             if self._networks is not None and not sandbox.host_network:
                 sysctls = isolation.network_defaults() | dict(sandbox.sysctls)
-                await self._networks.attach(sandbox.uid, sandbox.addresses, sysctls)
+                await self._networks.attach(
+                    sandbox.uid, sandbox.addresses, sysctls, is_offline=sandbox.is_offline
+                )
         except OSError as error:
             raise SandboxFailure(f"Failed to create pod sandbox: {error}") from error
         shares = sandbox.share_processes and self._is_apart and not sandbox.host_pid

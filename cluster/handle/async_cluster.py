@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import builtins
 import contextlib
-import os
 import secrets
 import time
 import warnings
-from collections.abc import AsyncIterator, Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Literal, cast, get_args
 
 from actors.tasks import wait_for
-from cluster.client import Client, ClientError, UnknownOutcome, Unreachable
+from cluster.client import Client, ClientError
 from cluster.controllers import discovery
 from cluster.handle import (
     causes,
@@ -28,9 +27,11 @@ from cluster.handle import (
 )
 from cluster.handle.commands import Commands
 from cluster.handle.kinds import Kinds, namespace_for
+from cluster.handle.mounts import Mount
 from cluster.handle.pod import AsyncPod
 from cluster.handle.pod_tracking import PodTracker
 from cluster.handle.session import Session
+from cluster.handle.starting import starts_pod
 from cluster.handle.waits import WAIT_S
 from cluster.machinery import lifetimes, meta, readiness
 from cluster.machinery.meta import Object
@@ -291,7 +292,7 @@ class AsyncCluster:
         """Return a handle on a container of an existing pod."""
         return AsyncPod(self._session, name, namespace or "default", container)
 
-    @contextlib.asynccontextmanager
+    @starts_pod
     async def run(
         self,
         image: str,
@@ -301,6 +302,9 @@ class AsyncCluster:
         cpu: float | str | None = None,
         memory: int | str | None = None,
         gpus: int = 0,
+        network: bool = True,
+        mounts: Mapping[str, Mount] | None = None,
+        shm_size: int | str | None = None,
         namespace: str = "",
         labels: Mapping[str, str] | None = None,
         container: Mapping[str, Any] | None = None,
@@ -308,27 +312,24 @@ class AsyncCluster:
         owner: owners.Owner | None = "auto",
         lifetime_s: float | None = None,
         timeout_s: float = START_S,
-    ) -> AsyncIterator[AsyncPod]:
-        """Run a pod during the `with` block, which begins when the pod is ready or has exited.
+    ) -> AsyncPod:
+        """Start a pod, and return it when it is ready or has exited.
 
-        `container` and `spec` hold further fields of the manifest. The cluster also deletes the pod
-        when the calling Ray actor or job exits, or after `lifetime_s`. Raises RuntimeError if the
-        pod cannot start, and TimeoutError after `timeout_s`.
+        The pod is deleted by `terminate`, after its `with` block, when its `owner` in Ray exits, or
+        after `lifetime_s`. `container` and `spec` hold further fields of the manifest. Raises
+        RuntimeError if the pod cannot start, InfrastructureError if the cluster stops the pod, and
+        TimeoutError after `timeout_s`, which an image pull restarts.
         """
         pod = self.pod(f"run-{secrets.token_hex(6)}", namespace, container=pod_specs.CONTAINER)
         annotations = await self._annotations(owner, lifetime_s)
         labels = {**(labels or {}), **self._tracker.labels}
         metadata = {"name": pod.name, "labels": labels, "annotations": annotations}
         main = pod_specs.container(image, command, env or {}, cpu=cpu, memory=memory, gpus=gpus)
-        main = merge_patch.apply(main, dict(container or {}))
-        manifest, pid = pod_specs.pod(metadata, main, spec or {}), os.getpid()
-        try:
-            await self._call(lambda client: _create_pod(client, manifest, pod, self._tracker))
-            await pod._await_start(timeout_s)
-            yield pod
-        finally:
-            if os.getpid() == pid:  # A forked child must not delete its parent's pod.
-                await self._call(lambda client: _delete_pod(client, pod))
+        manifest = pod_specs.pod(metadata, pod_specs.override(main, container or {}), spec or {})
+        pod_specs.add_mounts(manifest, mounts or {}, shm_size)
+        pod_specs.set_network(manifest, network)
+        await pod._start(manifest, self._tracker, timeout_s)
+        return pod
 
     async def logs(
         self,
@@ -340,8 +341,9 @@ class AsyncCluster:
         previous: bool = False,
     ) -> str:
         """Return a container's log, or only its last `tail` lines. Raises ApiError."""
-        return await self.pod(pod, namespace, container=container).logs(
-            tail=tail, previous=previous
+        target = await self.pod(pod, namespace, container=container)._target()
+        return await self._call(
+            lambda client: diagnostics.read_log(client, *target, tail=tail, previous=previous)
         )
 
     async def describe(self, namespace: str = "default") -> str:
@@ -386,31 +388,3 @@ class AsyncCluster:
     async def _locate(self, obj: Object, namespace: str = "") -> tuple[Resource, str]:
         resource = await self._resource(obj["kind"], obj["apiVersion"])
         return resource, namespace_for(resource, obj["metadata"].get("namespace") or namespace)
-
-
-async def _create_pod(client: Client, manifest: Object, pod: AsyncPod, tracker: PodTracker) -> None:
-    """Create a pod. Unlike a creation, an apply rejects unknown fields and can be repeated."""
-    tracker.add(client, pod._tracked)
-    with _repeating_if_unknown():
-        created = await client.patch("pods", pod.name, manifest, pod.namespace, kind="apply")
-    pod._tracked.pin(created)
-
-
-async def _delete_pod(client: Client, pod: AsyncPod) -> None:
-    try:
-        with _repeating_if_unknown():
-            await client.delete("pods", pod.name, pod.namespace)
-    except ApiError as error:
-        if error.code != 404:
-            raise
-
-
-@contextlib.contextmanager
-def _repeating_if_unknown() -> Iterator[None]:
-    """Make the session repeat an idempotent write whose outcome is unknown."""
-    try:
-        yield
-    except (UnknownOutcome, ApiError) as error:
-        if isinstance(error, ApiError) and error.code != 504:
-            raise
-        raise Unreachable(str(error)) from error

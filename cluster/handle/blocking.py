@@ -39,6 +39,18 @@ def method(
     return call
 
 
+def factory(
+    function: Callable[Concatenate[A, P], Awaitable[T]], wrap: Callable[[T], U]
+) -> Callable[Concatenate[Blocking[A], P], U]:
+    """Return a method whose result `wrap` converts to its blocking form."""
+
+    @functools.wraps(function)
+    def create(self: Blocking[A], /, *arguments: P.args, **options: P.kwargs) -> U:
+        return wrap(finish(function(self._wrapped, *arguments, **options)))
+
+    return create
+
+
 def iterator(
     function: Callable[Concatenate[A, P], AsyncGenerator[T, None]],
 ) -> Callable[Concatenate[Blocking[A], P], Iterator[T]]:

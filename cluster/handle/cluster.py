@@ -119,7 +119,7 @@ class Cluster(blocking.Blocking[AsyncCluster]):
     logs = blocking.method(AsyncCluster.logs)
     describe = blocking.method(AsyncCluster.describe)
     service_address = blocking.method(AsyncCluster.service_address)
-    run = blocking.context(AsyncCluster.run, Pod)
+    run = blocking.factory(AsyncCluster.run, Pod)
 
     def pod(self, name: str, namespace: str = "", *, container: str = "") -> Pod:
         """Return a handle on a container of an existing pod, for commands, files and ports."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import io
 import os
@@ -11,22 +12,36 @@ import shutil
 import subprocess
 import tempfile
 import warnings
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from functools import partial
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Self, TypeVar
 
 from actors.tasks import wait_for
-from cluster.client import Client, pod_exec, port_forward
-from cluster.handle import archives, blocking, causes, diagnostics, notices, pod_specs, waits
+from cluster.client import Client, ClientError, pod_exec, port_forward
+from cluster.handle import (
+    archives,
+    blocking,
+    causes,
+    diagnostics,
+    isolation,
+    notices,
+    owners,
+    pod_lifecycle,
+    pod_pickles,
+    pod_specs,
+    waits,
+)
 from cluster.handle.errors import InfrastructureError
 from cluster.handle.pod_specs import Command, ExitCode
-from cluster.handle.pod_tracking import TrackedPod
+from cluster.handle.pod_tracking import PodTracker, TrackedPod
 from cluster.handle.process import AsyncProcess, Process, to_bytes
-from cluster.handle.session import Session, until_reachable
+from cluster.handle.session import Call, Session, until_reachable
+from cluster.machinery import lifetimes
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
+T = TypeVar("T")
 AnyPath = str | os.PathLike[str]
 OUTPUT_BYTES_MAX = 256 << 20
 _LINE_BYTES_MAX = 1 << 20
@@ -54,6 +69,8 @@ class AsyncPod:
         self._session, self._container = session, container
         self.name, self.namespace = name, namespace
         self._tracked = TrackedPod(name, namespace)
+        self._writer = pod_lifecycle.PodWriter(self._tracked)
+        self._entered_in_pid = 0
 
     async def exec(
         self,
@@ -149,18 +166,28 @@ class AsyncPod:
     async def logs(self, *, tail: int | None = None, previous: bool = False) -> str:
         """Return the container's log, or only its last `tail` lines. Raises ApiError."""
         target = await self._target()
-        return await self._session.call(
-            lambda client: diagnostics.read_log(client, *target, tail=tail, previous=previous)
+        return await self._ask_node(
+            self._tracked,
+            lambda client: diagnostics.read_log(client, *target, tail=tail, previous=previous),
         )
 
     async def follow_logs(self, *, tail: int | None = None) -> AsyncGenerator[str, None]:
-        """Yield the log's lines, without line breaks, until the container exits."""
+        """Yield the log's lines, without line breaks, until the container exits.
+
+        Raises InfrastructureError if the log stops for another cause.
+        """
         target, rest = await self._target(), b""
-        async with self._session.enter(
-            lambda client: diagnostics.open_log(client, *target, tail=tail, follow=True)
-        ) as stream:
+        pod = await self._ask_api(self._tracked.pinned)
+        followed_id = pod_specs.running_id(pod.latest, self._container)
+        async with self._session.enter(lambda _: contextlib.AsyncExitStack()) as stack:
+            stream = await self._ask_node(
+                pod,
+                lambda client: stack.enter_async_context(
+                    diagnostics.open_log(client, *target, tail=tail, follow=True)
+                ),
+            )
             chunks = stream.chunks()
-            while chunk := await self._session.call(lambda _: anext(chunks, b"")):
+            while chunk := await self._ask_node(pod, lambda _: anext(chunks, b"")):
                 *lines, rest = (rest + chunk).split(b"\n")
                 if len(rest) > _LINE_BYTES_MAX:
                     lines, rest = [*lines, rest], b""
@@ -168,6 +195,11 @@ class AsyncPod:
                     yield line.decode(errors="replace")
         if rest:
             yield rest.decode(errors="replace")
+        await self._ask_api(
+            lambda client: pod_lifecycle.confirm_end_of_log(
+                client, pod, self._container, followed_id
+            )
+        )
 
     @contextlib.asynccontextmanager
     async def port_forward(self, port: int, local_port: int = 0) -> AsyncIterator[tuple[str, int]]:
@@ -182,7 +214,7 @@ class AsyncPod:
 
     async def get(self) -> Object:
         """Return the Pod object. Raises ApiError."""
-        return await self._session.call(self._tracked.get)
+        return await self._ask_api(self._tracked.get)
 
     async def wait(self, timeout_s: float = waits.WAIT_S) -> ExitCode:
         """Wait for the container's exit code, whose `reason` is "Exited" or "OOMKilled".
@@ -190,12 +222,79 @@ class AsyncPod:
         Raises InfrastructureError if the cluster stops the container, TimeoutError or RuntimeError.
         """
         *_, container = await self._target()
-        pod = await self._until(
-            lambda pod: pod_specs.exit_code(pod, container) is not None, "exit", timeout_s
+        return await self._ask_api(
+            lambda client: pod_lifecycle.wait_for_exit(client, self._tracked, container, timeout_s)
         )
-        code = pod_specs.exit_code(pod, container)
-        assert code is not None
-        return code
+
+    async def set_lifetime(self, lifetime_s: float | None) -> None:
+        """Have the cluster delete the pod `lifetime_s` from now. None removes the limit.
+
+        Raises InfrastructureError if the earlier lifetime has already expired.
+        """
+        delete_at = owners.annotate(None, None, lifetime_s).get(lifetimes.DELETE_AT)
+        await self._ask_api(lambda client: self._writer.set_deletion_time(client, delete_at))
+
+    async def terminate(self) -> None:
+        """Delete the pod if it still exists, without waiting for its node."""
+        # The deletion continues even if the caller is cancelled again, as under anyio.
+        deletion = self._session.connection.submit(self._delete)
+        await self._session.call(lambda _: asyncio.shield(asyncio.wrap_future(deletion)))
+
+    async def _delete(self, client: Client) -> None:
+        """Delete the pod. The reference to this object keeps its connection open meanwhile."""
+        await self._writer.delete(client)
+
+    async def __aenter__(self) -> Self:
+        if not self._uid:
+            raise TypeError("`with` deletes only pods from run(): call terminate() instead")
+        self._entered_in_pid = os.getpid()
+        return self
+
+    async def __aexit__(self, _type: object, error: BaseException | None, _trace: object) -> None:
+        if os.getpid() != self._entered_in_pid:
+            return  # A forked child must not delete its parent's pod.
+        try:
+            # The loss of the pod explains, for example, a failed connection to a forwarded port.
+            needs_cause = isinstance(error, Exception) and not isinstance(
+                error, InfrastructureError
+            )
+            if error and needs_cause and (fate := await self._session.call(self._fate)):
+                error.add_note(str(fate))
+        finally:
+            await self._terminate_after(error)
+
+    def __getstate__(self) -> pod_pickles.PodState:
+        return pod_pickles.save(self._session, self._tracked, self._container)
+
+    def __setstate__(self, state: pod_pickles.PodState) -> None:
+        session = pod_pickles.open_session(state)
+        AsyncPod.__init__(self, session, state["name"], state["namespace"], state["container"])
+        if state["pinned"]:
+            self._tracked.pin(state["pinned"])
+
+    async def _terminate_after(self, error: BaseException | None) -> None:
+        """Delete the pod. A failure does not replace the `error` that the caller is raising."""
+        try:
+            await self.terminate()
+        except ApiError as failure:
+            if error is None:
+                raise
+            error.add_note(f"failed to delete pod {self.name}: {failure}")
+
+    async def _ask_api(self, call: Call[T]) -> T:
+        try:
+            return await self._session.call(call)
+        except ClientError as error:
+            raise self._tracked.error("APIUnreachable", str(error)) from error
+
+    async def _ask_node(self, pod: TrackedPod, call: Call[T]) -> T:
+        """Make a request that the API server forwards to the pod's kubelet."""
+        try:
+            return await self._ask_api(lambda client: pod.guard(client, call(client)))
+        except ApiError as error:
+            if error.code < 500 or isinstance(error, InfrastructureError):
+                raise
+            raise pod.error("NodeUnreachable", str(error)) from error
 
     @property
     def _uid(self) -> str:
@@ -217,9 +316,27 @@ class AsyncPod:
                 return None
         return fate
 
+    async def _start(self, manifest: Object, tracker: PodTracker, timeout_s: float) -> None:
+        """Create the pod and wait for its start. After any failure, the pod is deleted."""
+
+        async def create(client: Client) -> None:
+            await pod_lifecycle.check_claims(client, manifest, self.namespace)
+            restricted = await isolation.restrict(client, manifest)
+            tracker.add(client, self._tracked)
+            await self._writer.create(client, restricted)
+
+        try:
+            await self._ask_api(create)
+            await self._await_start(timeout_s)
+        except BaseException as error:
+            await self._terminate_after(error)
+            raise
+
     async def _await_start(self, timeout_s: float) -> None:
         try:
-            pod = await self._until(pod_specs.has_started, "start", timeout_s)
+            pod = await self._ask_api(
+                lambda client: pod_lifecycle.wait_for_start(client, self._tracked, timeout_s)
+            )
         except RuntimeError as error:
             find = partial(causes.pod_warnings, name=self.name, namespace=self.namespace)
             for warning in await self._session.call(find):
@@ -240,21 +357,6 @@ class AsyncPod:
                 RuntimeWarning,
                 stacklevel=1,
             )
-
-    async def _until(self, check: Callable[[Object], bool], verb: str, timeout_s: float) -> Object:
-        async def wait(client: Client) -> Object:
-            tracked = await self._tracked.pinned(client)
-            try:
-                return await wait_for(tracked.until(client, check), timeout_s)
-            except TimeoutError:
-                if fate := await tracked.fate(client):
-                    raise fate from None
-            if check(tracked.latest):
-                return tracked.latest
-            cause = await causes.explain(client, tracked.latest)
-            raise TimeoutError(f"pod {self.name} did not {verb} within {timeout_s:g} s: {cause}")
-
-        return await self._session.call(wait)
 
     async def _target(self) -> tuple[str, str, str]:
         """Return the pod's name, its namespace, and the container that kubectl would choose."""
@@ -332,6 +434,18 @@ class Pod(blocking.Blocking[AsyncPod]):
     port_forward = blocking.context(AsyncPod.port_forward, lambda address: address)
     get = blocking.method(AsyncPod.get)
     wait = blocking.method(AsyncPod.wait)
+    set_lifetime = blocking.method(AsyncPod.set_lifetime)
+    terminate = blocking.method(AsyncPod.terminate)
+
+    def __enter__(self) -> Self:
+        blocking.finish(self._wrapped.__aenter__())
+        return self
+
+    def __exit__(self, *error: Any) -> None:
+        blocking.finish(self._wrapped.__aexit__(*error))
+
+    def __repr__(self) -> str:
+        return f"<raykube.Pod {self.namespace}/{self.name}>"
 
 
 def _prepare(command: Command, env: Mapping[str, str] | None, cwd: str) -> list[str]:

@@ -7,12 +7,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from cluster.handle import causes, diagnostics
-from cluster.machinery import lifetimes, meta
+from cluster.handle.mounts import Mount
+from cluster.machinery import declared_features, lifetimes, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.patch import merge_patch
 
 Command = str | Sequence[str]
 CONTAINER = "main"
+VOLUME_PREFIX = "raykube-mount-"
 _START_ERRORS = (
     "ContainerCannotRun", "CreateContainerConfigError", "CreateContainerError", "ErrImageNeverPull",
     "ErrImagePull", "ImagePullBackOff", "InvalidImageName", "RunContainerError", "StartError",
@@ -59,6 +61,15 @@ def _escape(text: str) -> str:
     return text.replace("$", "$$")
 
 
+def override(main: Object, fields: Mapping[str, Any]) -> Object:
+    """Merge a user's fields into a container. Variables are merged by name."""
+    merged: Object = merge_patch.apply(main, dict(fields))
+    added = fields.get("env") or ()
+    names = {each.get("name") for each in added}
+    merged["env"] = [*(each for each in main["env"] if each["name"] not in names), *added]
+    return merged
+
+
 def pod(metadata: Object, main: Object, spec: Mapping[str, Any]) -> Object:
     defaults = {
         "restartPolicy": "Never",
@@ -69,8 +80,66 @@ def pod(metadata: Object, main: Object, spec: Mapping[str, Any]) -> Object:
     merged = merge_patch.apply(defaults, dict(spec))
     merged["containers"] = [main, *merged.get("containers", ())]
     # An idle shell ignores SIGTERM, and would hold the pod's resources for 2 s after its deletion.
-    metadata = merge_patch.apply(metadata, {"annotations": {lifetimes.KILL_AT_ONCE: "true"}})
+    annotations = {lifetimes.KILL_AT_ONCE: "true", declared_features.STRICT_ANNOTATION: "true"}
+    metadata = merge_patch.apply(metadata, {"annotations": annotations})
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": merged}
+
+
+def add_mounts(pod: Object, mounts: Mapping[str, Mount], shm_size: int | str | None) -> None:
+    """Add volumes to the pod's main container, next to those from `container` and `spec`."""
+    entries = [*mounts.items()]
+    if shm_size is not None:
+        entries.append(("/dev/shm", Mount.scratch(shm_size, in_memory=True)))
+    spec = pod["spec"]
+    main = spec["containers"][0]
+    claims: dict[str, str] = {}
+    for number, (path, mount) in enumerate(entries):
+        if not isinstance(mount, Mount):
+            raise TypeError(f"expected a raykube.Mount for {path}, found {mount!r}")
+        if not os.path.isabs(path):
+            raise ValueError(f"expected an absolute path in `mounts`, found {path}")
+        name = new_name = f"{VOLUME_PREFIX}{number}"
+        if claim := mount.source.get("persistentVolumeClaim"):
+            # A kubelet mounts a claim only once for each pod.
+            name = claims.setdefault(claim["claimName"], new_name)
+        if name == new_name:
+            spec["volumes"] = [*spec.get("volumes", ()), {**mount.source, "name": name}]
+        use = {
+            "name": name,
+            "mountPath": os.fspath(path),
+            "readOnly": mount.read_only,
+            "subPath": mount.sub_path,
+        }
+        if mount.read_only and "hostPath" in mount.source:
+            use["recursiveReadOnly"] = "IfPossible"
+        main["volumeMounts"] = [*main.get("volumeMounts", ()), use]
+
+
+def set_network(pod: Object, network: bool) -> None:
+    """Request a pod with only a loopback interface, unless `network` is True."""
+    if not isinstance(network, bool):  # Docker's value "none" would count as true.
+        raise TypeError(f"expected True or False for `network`, found {network!r}")
+    if network:
+        return
+    spec = pod["spec"]
+    for field in ("hostNetwork", "hostPID"):
+        if spec.get(field):
+            raise ValueError(f"network=False cannot isolate a pod with {field}: remove one of them")
+    for each in (*spec["containers"], *spec.get("initContainers", ())):
+        if (each.get("securityContext") or {}).get("privileged"):
+            raise ValueError("network=False cannot isolate a privileged container")
+        for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
+            if each.get(probe) and "exec" not in each[probe]:
+                raise ValueError(f"with network=False, a {probe} cannot connect: use `exec`")
+    pod["metadata"]["annotations"][declared_features.OFFLINE_ANNOTATION] = "true"
+
+
+def running_id(pod: Object, container: str) -> str:
+    """Return the ID of a container's running instance, or ""."""
+    for status in diagnostics.container_statuses(pod):
+        if status["name"] == container and (status.get("state") or {}).get("running"):
+            return str(status.get("containerID", ""))
+    return ""
 
 
 def exit_code(pod: Object, container: str) -> ExitCode | None:

@@ -18,7 +18,7 @@ from typing import TypeVar, cast
 
 from actors.backoff import Backoff
 from actors.tasks import Tasks, alongside, wait_for
-from cluster.client import Client, ClientError
+from cluster.client import Client, ClientError, Unreachable
 from cluster.client.paths import resource_of
 from cluster.client.reflector import Reflector, lean
 from cluster.handle import fates, session
@@ -93,6 +93,14 @@ class TrackedPod:
             await wait_for(self._refresh(client), _LOOKUP_S)
         return await self._judge(client)
 
+    async def verify(self, client: Client) -> None:
+        """Raise InfrastructureError unless the API confirms that the pod is undisturbed."""
+        asked_at_s = time.monotonic()
+        if fate := await self.fate(client):
+            raise fate
+        if self._read_at_s < asked_at_s:
+            raise self.error("APIUnreachable", "no API server has reported the pod's state")
+
     async def until(self, client: Client, check: Callable[[Object], bool]) -> Object:
         """Return the pod once it passes `check`. Raises InfrastructureError."""
         backoff = Backoff(*RECHECK_S)
@@ -121,6 +129,8 @@ class TrackedPod:
                     await self._recheck(client)
             try:
                 return cast(T, task.result())
+            except Unreachable:
+                raise  # The session repeats the request.
             except (ApiError, ClientError) as error:
                 if fate := await self.fate(client):
                     raise fate from error

@@ -310,14 +310,14 @@ class Kubelet:
         an image.
         """
         if self._images is not None and isinstance(images := self._runtime.images, LocalImages):
-            return ImageVolume(images, self._images.access)
+            return ImageVolume(images, self._images.access, events)
         own = node_store.from_config(config, data_dir, self._seams.on_host())
         access = image_access.from_config(
             config, own, "volumes", self._seams.clock, self._providers
         )
         collector = wiring.image_collector(access, self._seams, config, events)
         self._parts.append(collector.stop)
-        return ImageVolume(own, access)
+        return ImageVolume(own, access, events)
 
     def _make_volumes(
         self,
@@ -374,6 +374,7 @@ class Kubelet:
             devices=self._changing_amounts,
             strict_groups=self._runtime.strict_groups,
             handlers=wiring.handlers(self._runtime),
+            runtime_features=self._runtime.features,
             images=self._images.report if self._images is not None else None,
             is_external=config["cloud_provider"] == "external",
             tunnel_endpoint=config["tunnel_endpoint"],

@@ -16,6 +16,17 @@ WEB_SOCKETS = "ExtendWebSocketsToKubelet"
 
 OWN = tuple(sorted((RESIZED_INIT_CONTAINERS, RESIZED_PODS, RESTARTED_PODS, WEB_SOCKETS)))
 """The features that raykube's nodes declare."""
+OFFLINE_PODS, READ_ONLY = "RaykubeOfflinePods", "RaykubeReadOnlyMounts"
+"""raykube's own features, which depend on a node's runtime and host."""
+OFFLINE_ANNOTATION = "raykube.dev/offline"
+STRICT_ANNOTATION = "raykube.dev/strict-isolation"
+"""With the value "true", a security setting that a node would ignore is an error."""
+
+
+def is_offline(pod: Object) -> bool:
+    """Return whether a pod may have only a loopback interface. A misspelled value fails closed."""
+    annotations = pod["metadata"].get("annotations") or {}
+    return bool(annotations.get(OFFLINE_ANNOTATION, "false") != "false")
 
 
 def of_node(node: Object) -> frozenset[str]:

@@ -63,6 +63,8 @@ class PodSandbox:
     runtime_handler: str = ""
     """The handler of the pod's RuntimeClass, or "" for the default."""
     host_network: bool = False
+    is_offline: bool = False
+    """Whether the pod's network has only a loopback interface."""
     host_pid: bool = False
     host_ipc: bool = False
     share_processes: bool = False
@@ -293,6 +295,11 @@ class Runtime(Protocol):
     @property
     def strict_groups(self) -> bool:
         """Whether the runtime can ignore the supplementary groups that an image defines."""
+        ...
+
+    @property
+    def features(self) -> Sequence[str]:
+        """The names from `machinery.declared_features` of the isolation that the runtime adds."""
         ...
 
     def maps_users(self, handler: str) -> bool:

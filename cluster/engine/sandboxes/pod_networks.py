@@ -41,10 +41,30 @@ class PodNetworks:
         """Return the path of a pod's namespace, or "" if it has none."""
         return namespace_path(os.path.dirname(self._folder), uid)
 
-    async def attach(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
+    async def attach(
+        self,
+        uid: str,
+        addresses: Sequence[str],
+        sysctls: Mapping[str, str],
+        *,
+        is_offline: bool = False,
+    ) -> None:
         """Create a pod's network unless it exists. Raises OSError."""
         if not self.path(uid):
-            await namespaces.apart(partial(self._make, uid, addresses, sysctls))
+            make = self._make_offline if is_offline else self._make
+            await namespaces.apart(partial(make, uid, addresses, sysctls))
+
+    def _make_offline(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
+        """Create a namespace without a link to the node, which no packet can enter or leave."""
+        path = os.path.join(self._folder, uid, _FILE)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        linux.unshare(linux.CLONE_NEWNET)
+        with Netlink() as inside:
+            inside.set_up(LOOPBACK)
+            for address in addresses:  # Programs bind to the address of their host name.
+                inside.add_address(address, LOOPBACK)
+        sysctl.write(sysctl.having(sysctl.NETWORK, sysctls))
+        namespaces.hold(path)
 
     def _make(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
         """Create and configure a pod's network namespace.

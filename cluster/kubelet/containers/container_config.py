@@ -15,6 +15,7 @@ from cluster.engine.interface.containers import (
 )
 from cluster.kubelet.containers.environment import ConfigError, expand
 from cluster.kubelet.pods.sysctls import with_dots
+from cluster.machinery import declared_features
 from cluster.machinery.meta import Object
 
 
@@ -47,6 +48,7 @@ def sandbox(
         annotations=metadata.get("annotations") or {},
         runtime_handler=runtime_handler,
         host_network=bool(spec.get("hostNetwork")),
+        is_offline=declared_features.is_offline(pod),
         host_pid=bool(spec.get("hostPID")),
         host_ipc=bool(spec.get("hostIPC")),
         share_processes=bool(spec.get("shareProcessNamespace")),

@@ -27,6 +27,7 @@ from cluster.kubelet.pods.cancellation import StopSignal
 from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
+from cluster.machinery import declared_features
 from cluster.machinery.meta import Object
 from cluster.netfilter.policy_gate import NotIsolated, PoliciesUnknown
 
@@ -63,6 +64,7 @@ class ContainerStarter:
         Raises NotYet, ConfigError, ImageNotReady, AddressesExhausted, SandboxFailure,
         RuntimeFailure or Stopped.
         """
+        self._check_offline(pod)
         handler = await runtime_handler(self._node.client, pod)
         async with self._stopping.interrupts():
             await self._prepare_devices(pod)
@@ -74,9 +76,21 @@ class ContainerStarter:
             objects = await self._inputs.fetch(environment.references(container))
         spec = replace(self._spec(pod, container, action, objects, shared), needs_image=has_image)
         spec, warnings = security_modules.resolve(pod, container, spec, self._node.runtime.name)
+        if warnings and shared.annotations.get(declared_features.STRICT_ANNOTATION) == "true":
+            raise ConfigError("; ".join(warnings))
         for warning in warnings:
             self._tell("Warning", "SecurityContextIgnored", warning, spec.name)
         return await self._run(pod, await self._with_devices(pod, container, spec))
+
+    def _check_offline(self, pod: Object) -> None:
+        if not declared_features.is_offline(pod):
+            return
+        is_supported = declared_features.OFFLINE_PODS in self._node.runtime.features
+        if not is_supported or pod["spec"].get("hostNetwork"):
+            raise ConfigError(
+                f"{declared_features.OFFLINE_ANNOTATION} needs `--pod-network own`, "
+                "`--runtime process` and a pod without hostNetwork"
+            )
 
     async def _wait_for_policies(self, pod: Object, ips: Sequence[str]) -> None:
         if self._node.network_isolation is None:

@@ -43,6 +43,8 @@ class NodeFacts:
     strict_groups: bool = False
     handlers: Sequence[Object] = ()
     """The runtime handlers for RuntimeClasses, in the format of the node's status."""
+    runtime_features: Sequence[str] = ()
+    """The declared features that depend on the runtime."""
     is_external: bool = False
     """Whether a cloud controller manager initializes the node."""
     tunnel_endpoint: str = ""
@@ -124,6 +126,7 @@ class NodeAgent:
             pressure=self._pressure(),
             strict_groups=facts.strict_groups,
             handlers=facts.handlers,
+            runtime_features=facts.runtime_features,
             limitations=facts.limitations,
         )
         if len(facts.ips) > 1:

@@ -125,6 +125,7 @@ def status(
     problem: str = "",
     strict_groups: bool = False,
     handlers: Sequence[Object] = (),
+    runtime_features: Collection[str] = (),
     limitations: Sequence[Mapping[str, str]] | None = None,
 ) -> Object:
     """Build the node's status, keeping the transition times of the `old` Node.
@@ -144,7 +145,7 @@ def status(
         },
         **({"runtimeHandlers": [*handlers]} if handlers else {}),
         "features": {"supplementalGroupsPolicy": strict_groups},
-        "declaredFeatures": list(declared_features.OWN),
+        "declaredFeatures": sorted((*declared_features.OWN, *runtime_features)),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
         "nodeInfo": {
             "architecture": architecture(),

@@ -140,9 +140,8 @@ def test_a_finished_pod_has_its_log_and_exit_code_until_the_block_exits(
     ],
 )
 def test_a_pod_that_cannot_start_is_explained_and_removed(kube, image, command, options, cause):
-    run = kube.run(image, command, labels={"fails": "yes"}, **options, **BOUND)
-    with pytest.raises((RuntimeError, raykube.ApiError), match=cause), run:
-        pass
+    with pytest.raises((RuntimeError, raykube.ApiError), match=cause):
+        kube.run(image, command, labels={"fails": "yes"}, **options, **BOUND)
     assert not kube.list("pods", selector="fails")
 
 

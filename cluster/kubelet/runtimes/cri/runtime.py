@@ -133,6 +133,10 @@ class CriRuntime(ManagedRuntime):
         self.strict_groups = bool(answer.features.supplemental_groups_policy)
         self._handlers = {each.name: each.features for each in answer.runtime_handlers}
 
+    @property
+    def features(self) -> Sequence[str]:
+        return ()
+
     def maps_users(self, handler: str) -> bool:
         return handler in self._handlers and bool(self._handlers[handler].user_namespaces)
 

@@ -79,6 +79,10 @@ class DockerRuntime(ManagedRuntime):
 
     # -- the runtime as a whole ------------------------------------------------------------------
 
+    @property
+    def features(self) -> Sequence[str]:
+        return ()
+
     def maps_users(self, handler: str) -> bool:
         return False
 

@@ -7,10 +7,13 @@ if the image is replaced. A lock prevents the image's removal (see `images.roots
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 
 from actors import state_files
+from cluster.client.events import EventRecorder
 from cluster.engine import records
 from cluster.engine.images.flattening import flatten
 from cluster.engine.images.local import LocalImages, UnpackedImage
@@ -26,7 +29,8 @@ from cluster.machinery.image_names import InvalidName
 class ImageVolume:
     name = "kubernetes.io/image"
 
-    def __init__(self, images: LocalImages, access: ImageAccess) -> None:
+    def __init__(self, images: LocalImages, access: ImageAccess, events: EventRecorder) -> None:
+        self._events = events
         self.images, self._access = images, access
         self._locks: dict[str, int] = {}
 
@@ -49,7 +53,7 @@ class ImageVolume:
             raise ConfigError(f"volume {wanted.name}: the image has no reference")
         secrets = [wanted.objects.get(("secrets", name)) for name in pull_secrets(wanted.pod)]
         found = [secret for secret in secrets if secret is not None]
-        prepared = await self._prepare(reference, source.get("pullPolicy") or "", found, wanted.pod)
+        prepared = await self._prepare(reference, source.get("pullPolicy") or "", found, wanted)
         old = self._locks.pop(wanted.identity, None)
         self._locks[wanted.identity] = prepared.lock
         if old is not None:
@@ -57,8 +61,9 @@ class ImageVolume:
         await asyncio.to_thread(_show, prepared.layers, placed.path)
 
     async def _prepare(
-        self, reference: str, policy: str, secrets: list[Object], pod: Object
+        self, reference: str, policy: str, secrets: list[Object], wanted: VolumeSpec
     ) -> UnpackedImage:
+        pod = wanted.pod
         policy = policy or policy_of({"image": reference})
 
         async def given() -> list[Object]:
@@ -67,17 +72,32 @@ class ImageVolume:
         try:
             here = None if policy == "Always" else await self.images.find(reference)
             if here is not None and here.is_remote:
-                here = await self.images.fetch(reference)
+                with self._reporting_pull(wanted, reference):
+                    here = await self.images.fetch(reference)
             may_use = here and await self._access.may_use(reference, here, given, pod)
             prepared = await self.images.prepare(reference) if may_use else None
             if prepared is None and policy != "Never":
-                await self._access.pull(reference, given, pod)
+                with self._reporting_pull(wanted, reference):
+                    await self._access.pull(reference, given, pod)
                 prepared = await self.images.prepare(reference)
         except (PullFailed, InvalidName) as error:
             raise NotReady(f'failed to pull image "{reference}": {error}') from None
         if prepared is None:
             raise NotReady(f'image "{reference}" is not present with pull policy of {policy}')
         return prepared
+
+    @contextlib.contextmanager
+    def _reporting_pull(self, volume: VolumeSpec, reference: str) -> Iterator[None]:
+        """Record the events that explain why the pod waits, as for a container's image."""
+        subject = {"kind": "Pod", "apiVersion": "v1"} | volume.pod
+        record = partial(self._events.event, subject, field_path=f"spec.volumes{{{volume.name}}}")
+        record("Normal", "Pulling", f'Pulling image "{reference}"')
+        try:
+            yield
+        except Exception as error:
+            record("Warning", "Failed", f'Failed to pull image "{reference}": {error}')
+            raise
+        record("Normal", "Pulled", f'Successfully pulled image "{reference}"')
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
         await asyncio.to_thread(_hide, placed.path)

@@ -1,0 +1,8 @@
+"""Run a program in a container of the running cluster."""
+
+import raykube
+
+kube = raykube.connect()
+with kube.run("python:3.13-slim", memory="1Gi", lifetime_s=600) as pod:
+    pod.write_file("/tmp/job.py", "print(6 * 7)")
+    print(pod.exec(["python", "/tmp/job.py"], timeout_s=30).stdout)
