@@ -16,7 +16,7 @@ from cluster.handle.mounts import Mount
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
 from cluster.handle.pod_specs import ExitCode
-from cluster.handle.process import AsyncProcess, Process
+from cluster.handle.process import AsyncProcess, CompletedCommand, OutputLimitExceeded, Process
 from cluster.handle.user_functions import Step
 from cluster.lifecycle import requests
 from cluster.lifecycle.directory import clusters
@@ -30,11 +30,13 @@ __all__ = [
     "AsyncProcess",
     "Cluster",
     "CommandFailed",
+    "CompletedCommand",
     "ExitCode",
     "ExperimentFailed",
     "ExperimentUndecided",
     "InfrastructureError",
     "Mount",
+    "OutputLimitExceeded",
     "Pod",
     "Process",
     "Step",
@@ -54,6 +56,8 @@ for _pickled in (
     Cluster,
     ApiError,
     CommandFailed,
+    CompletedCommand,
+    OutputLimitExceeded,
     ExperimentFailed,
     ExperimentUndecided,
     InfrastructureError,

@@ -1,5 +1,3 @@
-"""Run a program in a container of the running cluster."""
-
 import raykube
 
 kube = raykube.connect()
