@@ -7,6 +7,7 @@ import sys
 from typing import Any, Literal
 
 from actors.version import VERSION
+from cluster.handle import ray_match
 from cluster.handle.async_cluster import AsyncCluster
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
@@ -79,7 +80,8 @@ def up(
     cluster of the calling driver, task or job. Outside of Ray, or with `ray_address=""`, it runs on
     a private Ray head.
 
-    With `exist_ok`, a running cluster of this name is returned as it is, whatever its options.
+    With `exist_ok`, a running cluster of this name is returned as it is, whatever its options,
+    unless it runs on another Ray cluster.
     """
     commands = _commands(name, ray_address)
     counts = {"nodes": nodes, "members": members}
@@ -93,6 +95,9 @@ def up(
             error.add_note("raykube.up(exist_ok=True) and raykube.connect() use a running cluster")
             raise
         commands.perform(requests.Start())
+        # Outside of Ray, a caller without `ray_address` accepts any Ray cluster.
+        if commands.ray_address or ray_address is not None:
+            ray_match.check(commands)
     return _handle(commands)
 
 

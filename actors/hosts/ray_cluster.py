@@ -65,7 +65,7 @@ def check(address: str) -> None:
     Raises HostUnavailable if the head is down, and ConnectionError if `auto` finds no Ray cluster.
     A wrong token or version raises Ray's own errors, which `refusal` can explain.
     """
-    found = _resolved(address)
+    found = resolve(address)
     if "://" in found or ":" not in found:
         return
     host, _, port = found.rpartition(":")
@@ -109,7 +109,7 @@ def mute_raylets() -> None:
         worker.__dict__["print_to_stdstream"] = lambda *_, **__: None
 
 
-def _resolved(address: str) -> str:
+def resolve(address: str) -> str:
     """Return the address that `ray.init` will use. Ray has no public function for this."""
     if address != "auto":  # RAY_ADDRESS does not override an explicit address.
         return address

@@ -1,7 +1,7 @@
-"""Identifies a user's Ray actors and jobs, and finds out whether they have exited.
+"""Identifies a user's Ray tasks, actors and jobs, and finds out whether they have exited.
 
-An identity is `SESSION/job/ID` or `SESSION/actor/ID/RESTARTS`. A new Ray cluster reuses job IDs,
-and a restarted actor keeps its ID although it has lost its state.
+An identity is `SESSION/job/ID`, `SESSION/actor/ID/RESTARTS` or `SESSION/task/WORKER/NUMBER`. A new
+Ray cluster reuses job IDs, and a restarted actor keeps its ID although it has lost its state.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Collection
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import ray
 
@@ -16,6 +17,9 @@ from actors.errors import HostUnavailable
 from actors.hosts import ray_head
 from actors.hosts.ray_connection import namespace
 from actors.hosts.ray_reservations import RayCalls
+
+if TYPE_CHECKING:
+    from actors.hosts.ray_task_states import TaskMonitor
 
 _hosted: set[tuple[str, Path]] = set()
 
@@ -42,15 +46,30 @@ def current_job() -> str:
     return f"{_session()}/job/{ray.get_runtime_context().get_job_id()}"
 
 
+def actor_identity(actor_id: str, restarts: int) -> str:
+    return f"{_session()}/actor/{actor_id}/{restarts}"
+
+
 @functools.cache
 def _identify_actor(actor_id: str) -> str:
-    return f"{_session()}/actor/{actor_id}/{ray._private.state.actors(actor_id)['NumRestarts']}"
+    return actor_identity(actor_id, ray._private.state.actors(actor_id)["NumRestarts"])
 
 
 def current_actor() -> str:
     """Return the calling actor's identity, or "" in a driver or task."""
     actor_id = ray._private.worker.global_worker.actor_id
     return "" if actor_id.is_nil() else _identify_actor(actor_id.hex())
+
+
+def current_task() -> str:
+    """Return the calling task's identity, or "" in a driver or actor. Raises HostUnavailable."""
+    worker = ray._private.worker.global_worker
+    if worker.mode != ray.WORKER_MODE or not worker.actor_id.is_nil():
+        return ""
+    from actors.hosts import ray_task_states  # It imports gRPC.
+
+    task = ray_task_states.current()
+    return f"{_session()}/task/{task.worker_id}/{task.number}" if task else ""
 
 
 def _session() -> str:
@@ -60,12 +79,28 @@ def _session() -> str:
 class Owners:
     def __init__(self) -> None:
         self._calls = RayCalls()
+        self._monitor: TaskMonitor | None = None
 
     async def exited(self, identities: Collection[str]) -> set[str]:
-        """Return the identities whose actor or job has exited. Raises HostUnavailable."""
+        """Return the identities whose task, actor or job has exited. Raises HostUnavailable."""
         if not ray.is_initialized():
             raise HostUnavailable("this cluster does not run on Ray")
-        return await self._calls.run(lambda: _find_exited(identities))
+        tasks = {each for each in identities if each.startswith(f"{_session()}/task/")}
+        others = set(identities) - tasks
+        return await self._calls.run(lambda: _find_exited(others) | self._find_finished(tasks))
+
+    def _find_finished(self, identities: set[str]) -> set[str]:
+        if not identities:
+            return set()
+        from actors.hosts.ray_task_states import Task, TaskMonitor  # It imports gRPC.
+
+        tasks = {}
+        for identity in identities:
+            *_, worker_id, number = identity.split("/")
+            tasks[identity] = Task(worker_id, int(number))
+        self._monitor = self._monitor or TaskMonitor()
+        finished = self._monitor.find_finished(tasks.values())
+        return {identity for identity, task in tasks.items() if task in finished}
 
 
 def _find_exited(identities: Collection[str]) -> set[str]:

@@ -77,6 +77,9 @@ class HostReservations:
         self._calls = RayCalls()
         self._worker_anchor: object = None
 
+    async def host_id(self) -> str:
+        return self._node_id
+
     async def total(self) -> Bundle:
         nodes = await self._calls.run(ray.nodes)
         return dict(next(node for node in nodes if node["NodeID"] == self._node_id)["Resources"])
@@ -131,7 +134,7 @@ class HostReservations:
         """
 
         def ask() -> str:
-            inside = PlacementGroupSchedulingStrategy(_handle(group), 0)
+            inside = PlacementGroupSchedulingStrategy(group_handle(group), 0)
             task = _GPU_TASK.options(scheduling_strategy=inside).remote()
             device, self._worker_anchor = ray.get(task, timeout=_WORKER_S)
             return str(device)
@@ -239,7 +242,7 @@ def _named(prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
             yield group, entry
 
 
-def _handle(group: str) -> PlacementGroup:
+def group_handle(group: str) -> PlacementGroup:
     return PlacementGroup(ray.PlacementGroupID(bytes.fromhex(group)))
 
 
@@ -249,4 +252,4 @@ def _host_of(group: PlacementGroup) -> str:
 
 
 def _remove(group: str) -> None:
-    ray.util.remove_placement_group(_handle(group))
+    ray.util.remove_placement_group(group_handle(group))

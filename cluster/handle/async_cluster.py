@@ -310,6 +310,7 @@ class AsyncCluster:
         container: Mapping[str, Any] | None = None,
         spec: Mapping[str, Any] | None = None,
         owner: owners.Owner | None = "auto",
+        borrow: bool = True,
         lifetime_s: float | None = None,
         timeout_s: float = START_S,
     ) -> AsyncPod:
@@ -319,15 +320,24 @@ class AsyncCluster:
         after `lifetime_s`. `container` and `spec` hold further fields of the manifest. Raises
         RuntimeError if the pod cannot start, InfrastructureError if the cluster stops the pod, and
         TimeoutError after `timeout_s`, which an image pull restarts.
+
+        With `borrow`, the pod uses the resources of the calling Ray task or actor.
         """
         pod = self.pod(f"run-{secrets.token_hex(6)}", namespace, container=pod_specs.CONTAINER)
-        annotations = await self._annotations(owner, lifetime_s)
+        annotations, caller = await self._session.offload(
+            lambda: owners.annotate_pod(self._commands, owner, lifetime_s)
+        )
         labels = {**(labels or {}), **self._tracker.labels}
         metadata = {"name": pod.name, "labels": labels, "annotations": annotations}
         main = pod_specs.container(image, command, env or {}, cpu=cpu, memory=memory, gpus=gpus)
         manifest = pod_specs.pod(metadata, pod_specs.override(main, container or {}), spec or {})
         pod_specs.add_mounts(manifest, mounts or {}, shm_size)
         pod_specs.set_network(manifest, network)
+        if caller and borrow:
+            from cluster.handle.children import Child  # It imports Ray.
+
+            outlives = owner in (None, "job")
+            pod._child = Child(self._session, caller, manifest, pod.namespace, outlives=outlives)
         await pod._start(manifest, self._tracker, timeout_s)
         return pod
 

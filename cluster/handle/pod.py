@@ -7,11 +7,11 @@ import contextlib
 import io
 import os
 import warnings
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from actors.tasks import wait_for
 from cluster.client import Client, ClientError, port_forward
@@ -40,6 +40,9 @@ from cluster.machinery.meta import Object
 from cluster.machinery.node_commands import Transfer
 from cluster.machinery.status import ApiError
 
+if TYPE_CHECKING:
+    from cluster.handle.children import Child
+
 T = TypeVar("T")
 AnyPath = str | os.PathLike[str]
 _LINE_BYTES_MAX = 1 << 20
@@ -55,6 +58,7 @@ class AsyncPod:
         self._tracked = TrackedPod(name, namespace)
         self._writer = pod_lifecycle.PodWriter(self._tracked)
         self._entered_in_pid = 0
+        self._child: Child | None = None
 
     async def exec(
         self,
@@ -240,7 +244,11 @@ class AsyncPod:
 
     async def _delete(self, client: Client) -> None:
         """Delete the pod. The reference to this object keeps its connection open meanwhile."""
-        await self._writer.delete(client)
+        try:
+            await self._writer.delete(client)
+        finally:
+            if self._child is not None:
+                await self._child.release(client)
 
     async def __aenter__(self) -> Self:
         if not self._uid:
@@ -324,6 +332,8 @@ class AsyncPod:
             await self._writer.create(client, restricted)
 
         try:
+            if self._child is not None:
+                await self._child.prepare(timeout_s)
             await self._ask_api(create)
             await self._await_start(timeout_s)
         except BaseException as error:
@@ -331,10 +341,12 @@ class AsyncPod:
             raise
 
     async def _await_start(self, timeout_s: float) -> None:
+        def wait(client: Client) -> Awaitable[Object]:
+            start = pod_lifecycle.wait_for_start(client, self._tracked, timeout_s)
+            return self._child.supervise(self._tracked, start) if self._child else start
+
         try:
-            pod = await self._ask_api(
-                lambda client: pod_lifecycle.wait_for_start(client, self._tracked, timeout_s)
-            )
+            pod = await self._ask_api(wait)
         except RuntimeError as error:
             find = partial(causes.pod_warnings, name=self.name, namespace=self.namespace)
             for warning in await self._session.call(find):

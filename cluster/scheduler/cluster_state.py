@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from actors.seams import Clock
-from cluster.machinery import meta
+from cluster.machinery import loans, meta
 from cluster.machinery.meta import Object
 from cluster.scheduler.columns import Columns
 from cluster.scheduler.framework.events import ClusterEvent
@@ -218,7 +218,15 @@ def _pod_view(pod: Object) -> tuple[Any, ...]:
     claims = status.get("resourceClaimStatuses")
     gone = metadata.get("deletionTimestamp")
     progress = status.get("startTime"), meta.condition(pod, "PodResizePending")
-    return pod["spec"], metadata.get("labels"), gone, resizes, claims, progress
+    return (
+        pod["spec"],
+        metadata.get("labels"),
+        gone,
+        resizes,
+        claims,
+        progress,
+        loans.annotation(pod),
+    )
 
 
 def _finished(pod: Object) -> bool:

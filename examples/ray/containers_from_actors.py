@@ -23,7 +23,7 @@ class Worker:
 
 
 ray.init()
-kube = raykube.up(nodes="auto", members=1, exist_ok=True)
+kube = raykube.up(name="on-ray", nodes="auto", members=1, exist_ok=True)
 # If some hosts lack raykube, use Worker.options(runtime_env=raykube.runtime_env()).
 workers = [Worker.remote() for _ in range(4)]
 squares = ray.get([workers[n % 4].square.remote(kube, n) for n in range(COUNT)])

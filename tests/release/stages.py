@@ -25,6 +25,7 @@ _PROFILE_TESTS = [
     for name in ("host_profiles", "real_images", "first_use", "gpus_and_volumes", "shared_home")
 ]
 _POWER_CUTS = "tests/behaviour/lifecycle/test_power_cuts.py"
+_EPISODES = "-n 0 -s tests/behaviour/handle/test_episodes.py"
 _CHART_TESTS = [
     f"tests/behaviour/charts/test_{name}.py" for name in ("popular_charts", "real_programs")
 ]
@@ -78,6 +79,7 @@ def stages(inputs: Inputs, commit: str) -> list[Stage]:
             needs_root,
         ),
         Stage("power-cuts", [_test(_POWER_CUTS, "RAYKUBE_POWER_CUTS=0..49 ")], needs_root),
+        Stage("episodes", [_test(_EPISODES, "RAYKUBE_EPISODES=1000 ")], needs_root),
         Stage("upgrades", [_test(path) for path in _UPGRADE_TESTS], needs_root),
         Stage(
             "differential",

@@ -15,6 +15,7 @@ from cluster.apiserver.admission import (
     owner_references,
     plugins,
     policies,
+    ray_loans,
     registrations,
 )
 from cluster.apiserver.admission.chain import About, Chain, Plugin
@@ -257,6 +258,7 @@ def _validating(dependencies: AdmissionDependencies) -> list[Named]:
     return [
         ("LimitPodHardAntiAffinityTopology", optional_plugins.limit_hard_anti_affinity),
         ("OwnerReferencesPermissionEnforcement", owners),
+        ("", ray_loans.plugin(authorizer)),
         ("PersistentVolumeClaimResize", About(classes.claim_resize(storage), CLAIMS)),
         ("CertificateApproval", About(certificates.approval(authorizer), requests)),
         ("CertificateSigning", About(certificates.signing(authorizer), requests)),

@@ -41,7 +41,7 @@ def allocatable(node: Node) -> dict[str, str]:
 
 def requests(node: Node, pod: Object) -> Amounts:
     """Return a pod's requests, without `nvidia.com/gpu` if Ray does not provide that resource."""
-    amounts = admission.requests(pod)
+    amounts = admission.node_requests(pod)
     if not alias_capacity(node):
         amounts.pop(NVIDIA_GPU, None)
     return amounts

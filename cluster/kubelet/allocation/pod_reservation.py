@@ -8,6 +8,7 @@ from cluster.kubelet.allocation import node_gpus, ray_resources
 from cluster.kubelet.allocation.reservations import HostFull, NotReserved
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods.admission import Refusal
+from cluster.machinery import loans
 from cluster.machinery.meta import Object
 
 RETRY_S = 1.0
@@ -63,6 +64,8 @@ class PodReservation:
     async def _reserve(self, pod: Object) -> NotReserved | None:
         try:
             if self._node.reservations is not None:
+                if loan := loans.of(pod):
+                    await self._node.reservations.borrow(self._uid, loan)
                 await self._node.reservations.reserve(
                     self._uid, node_gpus.requests(self._node, pod)
                 )

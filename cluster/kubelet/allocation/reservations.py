@@ -25,7 +25,9 @@ from actors.seams import Clock
 from actors.tasks import Tasks
 from cluster.engine import records
 from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation.borrowers import Borrowers, FindExited
 from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU, Amounts, excess, together
+from cluster.machinery.loans import Loan
 
 log = logging.getLogger(__name__)
 
@@ -87,11 +89,17 @@ class Reservations:
     """
 
     def __init__(
-        self, ray: RayHost, clock: Clock, data_dir: str, gpu_lost: Callable[[str, str], None]
+        self,
+        ray: RayHost,
+        clock: Clock,
+        data_dir: str,
+        gpu_lost: Callable[[str, str], None],
+        find_exited: FindExited,
     ) -> None:
         self._ray, self._clock, self._gpu_lost = ray, clock, gpu_lost
         self._path = os.path.join(data_dir, _FILE)
         self._claims = _saved_claims(data_dir)
+        self.borrowers = Borrowers(find_exited, clock, data_dir)
         self._groups: dict[str, Amounts] = {}
         self.capacity: Amounts = {}
         self.held_by_others: Amounts = {}
@@ -111,23 +119,45 @@ class Reservations:
                 # The cluster or Ray was restarted. Pods that have stopped must reserve again.
                 self._save({uid: c for uid, c in self._claims.items() if is_running(uid)})
             await self._sample()
+        await self.borrowers.check_lenders()  # Otherwise the groups for debts would be released.
         self._tasks.keep("ray reservations", self._run)
+        self._tasks.keep("ray lenders", lambda: self.borrowers.run(self._gpu_lost))
 
     async def stop(self) -> None:
         """Stop reconciling. The reservations are kept, because the containers keep running."""
         await self._tasks.stop()
 
     def uids(self) -> set[str]:
-        return set(self._claims)
+        return set(self._claims) | self.borrowers.uids()
 
     def gpus(self, uid: str) -> Sequence[str]:
-        return list(self._claims.get(uid, _NOTHING).gpus)
+        return [*self._claims.get(uid, _NOTHING).gpus, *self.borrowers.gpus(uid)]
+
+    def unavailable(self) -> Amounts:
+        """Return the resources that are in use, but that the scheduler does not count."""
+        return together([self.held_by_others, self.borrowers.debt()])
 
     def gpus_by_name(self) -> Amounts:
         """Count the pods' GPUs by the resource name with which they were requested."""
         aliased = sum(claim.aliased for claim in self._claims.values())
         total = sum(len(claim.gpus) for claim in self._claims.values())
         return {GPU: total - aliased, NVIDIA_GPU: aliased}
+
+    async def borrow(self, uid: str, loan: Loan) -> None:
+        """Let a pod use the resources of a Ray task or actor. Raises NotReserved."""
+        if uid in self.borrowers.uids() or not (loan.gpus or loan.outlives_lender):
+            return
+        try:
+            is_over = loan.gpus and loan.lender in await self.borrowers.check_lenders(loan.lender)
+        except HostUnavailable as error:
+            raise NotReserved(str(error)) from error
+        if is_over:
+            self._gpu_lost(uid, loan.gpus[0])
+            raise NotReserved("the Ray task or actor that has lent its GPUs has exited")
+        in_use = {device for other in self.uids() - {uid} for device in self.gpus(other)}
+        if busy := in_use.intersection(loan.gpus):
+            raise NotReserved(f"another pod still uses GPU {min(busy)}")
+        self.borrowers.add(uid, loan)
 
     async def reserve(self, uid: str, requests: Amounts) -> None:
         """Increase a pod's reservation to cover its requests.
@@ -162,6 +192,7 @@ class Reservations:
 
     def release(self, uid: str) -> None:
         """Release a pod's reservation. Call this only when none of its containers can run."""
+        self.borrowers.remove(uid)
         if self._claims.pop(uid, None) is not None:
             self._changed.set()
             try:
@@ -199,7 +230,9 @@ class Reservations:
     async def _grow(self, uid: str, more: Amounts, gpu_count: int, aliased: int) -> None:
         await self._restore_gpus()
         await self._release_unused_gpus()
-        missing = excess(together([self._claimed(), more]), self._pooled()) if more else {}
+        deficit = excess(together([self._claimed(), more]), self._pooled())
+        # A pod that borrows its CPUs must not wait for CPUs that other pods lack.
+        missing = {name: amount for name, amount in deficit.items() if name in more}
         await self._check_room({**missing, GPU: gpu_count})
         if missing and await self._add(missing) is None:
             raise HostFull(missing)
@@ -208,8 +241,8 @@ class Reservations:
             if (group := await self._add({GPU: 1})) is None:
                 raise HostFull([GPU])
             gpus[await self._ray.gpu_of(group)] = group
-        if gpus.keys() & self._lost_gpus().keys():  # Its previous owner is still being stopped.
-            raise HostFull([GPU])
+        if gpus.keys() & {*self._lost_gpus(), *self.borrowers.all_gpus()}:
+            raise HostFull([GPU])  # The device's previous pod is still being stopped.
         old = self._claims.get(uid, _NOTHING)
         claim = Claim(together([old.amounts, more]), {**old.gpus, **gpus}, old.aliased or aliased)
         self._save(self._claims | {uid: claim})
@@ -259,7 +292,8 @@ class Reservations:
         return together(self._pool().values())
 
     def _claimed(self) -> Amounts:
-        return together(claim.amounts for claim in self._claims.values())
+        claims = [claim.amounts for claim in self._claims.values()]
+        return together([*claims, self.borrowers.debt()])
 
     def _deficit(self) -> Amounts:
         return excess(self._claimed(), self._pooled())

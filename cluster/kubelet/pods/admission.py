@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from cluster.kubelet.devices import claims
-from cluster.machinery import host_ports, node_matching, quantity
+from cluster.machinery import host_ports, loans, node_matching, quantity
 from cluster.machinery.extended_resources import may_be_devices
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
@@ -34,6 +34,11 @@ def requests(pod: Object) -> dict[str, int]:
     needed = {name: max(running.get(name, 0), largest.get(name, 0)) for name in names}
     needed |= amounts((spec.get("resources") or {}).get("requests") or {})  # Pod-level requests.
     return _sum([needed, amounts(spec.get("overhead") or {})])
+
+
+def node_requests(pod: Object) -> dict[str, int]:
+    """Return a pod's requests without the resources that it borrows from a Ray task or actor."""
+    return loans.uncovered(pod, requests(pod))
 
 
 def container_requests(pod: Object, container: Object) -> dict[str, int]:
@@ -86,7 +91,7 @@ def _crowded(pod: Object, capacity: Mapping[str, int], used: Mapping[str, int]) 
 
     Extended resources that the node does not advertise are skipped, because DRA may provide them.
     """
-    wanted = requests(pod) | {"pods": 1}
+    wanted = node_requests(pod) | {"pods": 1}
     for name, amount in sorted(wanted.items()):
         if name not in capacity and may_be_devices(name):
             continue
@@ -128,7 +133,7 @@ def resize_refusal(
     pod: Object, used: Mapping[str, int], capacity: Mapping[str, int]
 ) -> Refusal | None:
     """Return why a resize is infeasible or deferred (KEP-1287), or None."""
-    wanted = requests(pod)
+    wanted = node_requests(pod)
     for name in ("cpu", "memory"):
         amount, whole = wanted.get(name, 0), capacity.get(name, 0)
         if amount > whole:

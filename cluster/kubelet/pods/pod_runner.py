@@ -378,7 +378,7 @@ class PodRunner:
 
     @property
     def requests(self) -> dict[str, int]:
-        """The pod's allocated requests. See `admission.requests`."""
+        """The pod's allocated requests. See `admission.node_requests`."""
         return self._given()[1]
 
     def _given(self) -> tuple[Object, dict[str, int]]:
@@ -390,7 +390,7 @@ class PodRunner:
         old = self._source
         if old is None or old[0] is not pod or old[1] is not allocated:
             given = resizing.as_given(pod, allocated)
-            self._source, self._known = source, (given, admission.requests(given))
+            self._source, self._known = source, (given, admission.node_requests(given))
         return self._known
 
     async def _resize(self) -> None:

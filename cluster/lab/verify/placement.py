@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cluster.lab.verify.history import Change, History, is_over
+from cluster.machinery import loans
 from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts
 from cluster.scheduler.model.requests import amounts, pod_requests
@@ -36,7 +37,9 @@ class Placement:
             self._bound.get(before, {}).pop(uid, None)
         elif after and change.old is not None and not before and change.new is not None:
             self.bindings += 1
-            self._bound.setdefault(after, {})[uid] = pod_requests(change.new)
+            self._bound.setdefault(after, {})[uid] = loans.uncovered(
+                change.new, pod_requests(change.new)
+            )
             yield from self._overcommitted(change, after, history)
 
     def _overcommitted(self, change: Change, name: str, history: History) -> Iterator[str]:

@@ -62,7 +62,11 @@ def record_head(cluster: ClusterSpec, address: str) -> None:
 
 def head_address(cluster: ClusterSpec) -> str:
     """Return the address of an external Ray cluster's head, or "" for a private head."""
-    return state_files.read_disposable(cluster.path(_HEAD_FILE), bytes.decode) or ""
+    return recorded_head(cluster.folder)
+
+
+def recorded_head(directory: str) -> str:
+    return state_files.read_disposable(Path(directory, _HEAD_FILE), bytes.decode) or ""
 
 
 def record_ray_address(folder: str, address: str) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, overload
 
-from cluster.machinery import host_ports
+from cluster.machinery import host_ports, loans
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts
@@ -40,7 +40,8 @@ _NAMES_BEFORE_0_4 = tuple(name for name in _NAMES if name != "scored_incoming")
 class PodInfo(_Fields):
     """A pod with its scheduling requirements parsed.
 
-    `requests` includes the pod overhead. `scored` holds the requests used for scoring, with
+    `requests` includes the pod overhead, and excludes what the pod borrows from a Ray task.
+    `scored` holds the requests used for scoring, with
     defaults for missing CPU and memory requests, and `scored_incoming` those of a pending pod.
     """
 
@@ -100,7 +101,7 @@ class PodInfo(_Fields):
             metadata.get("labels") or {},
             int(spec.get("priority") or 0),
             bool(metadata.get("deletionTimestamp")),
-            requests,
+            loans.uncovered(pod, requests),
             *scored_requests(pod, requests),
             tuple(host_ports.of_pod(spec)),
             Affinity.of(pod),

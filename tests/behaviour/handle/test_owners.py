@@ -18,7 +18,7 @@ EXAMPLE = Path(__file__).parents[3] / "examples/ray/containers_from_actors.py"
 RESERVATIONS = """
 import ray
 ray.init()
-print(*{group["state"] for group in ray.util.placement_group_table().values()})
+print(len(ray.util.placement_group_table()))  # The pods borrow from their actors.
 """
 MODULE = """
 import os
@@ -37,7 +37,7 @@ class Owner:
 RESTART = """
 import os, ray, raykube, cluster
 ray.init()
-kube = raykube.up(nodes="auto", members=1, exist_ok=True)
+kube = raykube.up(name="on-ray", nodes="auto", members=1, exist_ok=True)
 ray.get(ray.remote(max_calls=1)(cluster.create).remote(kube, "job", owner="job"))
 actor = ray.remote(max_restarts=1, max_task_retries=-1)(cluster.Owner).remote(kube)
 first = ray.get(actor.secret.remote())
@@ -49,7 +49,7 @@ kube.wait_gone("secret", "marker", timeout_s=300)
 assert [each["metadata"]["name"] for each in kube.list("secrets", "default")] == [second, "job"]
 os._exit(0)
 """
-JOB_EXITED = 'import raykube; raykube.connect().wait_gone("secret", "job", timeout_s=300)'
+JOB_EXITED = 'import raykube; raykube.connect("on-ray").wait_gone("secret", "job", timeout_s=300)'
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +78,7 @@ def test_the_example_leaves_nothing_after_an_actor_is_killed(hosts: Hosts, count
     assert "Pods left by a killed actor: 0\n" in output
     for user in (login(hosts, number) for number in hosts.numbers):
         eventually(lambda user=user: "sleep 900" not in user.run("ps", "-eo", "args"))
-    eventually(lambda: python(hosts, "-c", RESERVATIONS) == "REMOVED\n")
+    eventually(lambda: python(hosts, "-c", RESERVATIONS) == "0\n")
 
 
 @pytest.mark.more

@@ -13,6 +13,12 @@ from capabilities import fixture_needs
 from cluster.lab.harness.hosts import Hosts
 
 pytestmark = [pytest.mark.cluster, pytest.mark.more, pytest.mark.timeout(1800)]
+ON_ANOTHER_RAY = """
+try:
+    raykube.up(exist_ok=True)
+except raykube.CommandFailed as error:
+    print(error)
+"""
 
 
 def shell(hosts: Hosts, commands: str) -> str:
@@ -35,6 +41,33 @@ def test_the_guides_for_several_hosts_work_one_after_the_other() -> None:
         shell(running, "raykube examples")
         for page in manual_pages.ON_TWO_HOSTS:
             follow(running, page)
+
+
+@pytest.mark.needs("host-profiles", "iptables")
+def test_the_readme_works_from_top_to_bottom() -> None:
+    readme = (manual_pages.DOCS.parent / "README.md").read_text()
+    # test_first_use.py covers the installation, and the benchmarks cover the full load.
+    substitutes = {
+        "scripts/run ": "raykube examples; raykube demo ",
+        "scripts/test ": "true ",
+        ".venv/bin/": "",
+        "--report shop.html": "--report shop.html || [ $? = 1 ]",
+        "--nodes 1000 --pods 10000 --churn 20/s --watchers 100 --duration 10m": (
+            "--nodes 5 --pods 10 --churn 2/s --watchers 1 --duration 10s"
+        ),
+    }
+    for original, substitute in substitutes.items():
+        assert original in readme
+        readme = readme.replace(original, substitute)
+    with profile_hosts("user", 1, registry=False, ray=False) as running:
+        output = ""
+        for language, text in manual_pages.BLOCK.findall(readme):
+            if language == "python":
+                output += shell(running, f"python - <<'END'\n{text}{ON_ANOTHER_RAY}END")
+            elif not language:
+                output += shell(running, text)
+    for expected in ("[0, 1, 4, 9]", "default runs on its own private Ray head", "verdict: Failed"):
+        assert expected in output
 
 
 @pytest.fixture(scope="module")

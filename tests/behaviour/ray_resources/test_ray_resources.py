@@ -22,6 +22,10 @@ def test_pods_and_ray_tasks_share_one_account() -> None:
     run("sharing")
 
 
+def test_pods_use_the_resources_of_their_tasks_and_actors() -> None:
+    assert isolated(str(HERE / "nesting.py")) == 0, "see the captured output"
+
+
 def test_running_pods_do_not_depend_on_rays_head() -> None:
     run("head_loss")
 

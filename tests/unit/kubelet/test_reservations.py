@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import itertools
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +17,10 @@ from actors.simulation.loop import VirtualLoop
 from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.allocation.ray_resources import GPU, NVIDIA_GPU
 from cluster.kubelet.allocation.reservations import HostFull, NotReserved, Reservations
+from cluster.machinery.loans import Loan
 
 Bundle = Mapping[str, float]
+LENDER, NEXT_LENDER = (f"session/task/{'a' * 56}/{number}" for number in (1, 2))
 TOTAL = {"CPU": 4.0, "memory": 1024.0, "GPU": 3.0}
 
 
@@ -34,6 +36,7 @@ class Host:
         self.held: dict[str, Bundle] = {}
         self.devices: dict[str, str] = {}
         self.lost: list[tuple[str, str]] = []
+        self.exited: set[str] = set()
         self.is_down = self.loses_responses = False
         self._directory, self._numbers = directory, itertools.count()
         self._kubelet: Reservations | None = None
@@ -41,7 +44,11 @@ class Host:
     async def new_kubelet(self, *running: str) -> Reservations:
         await self.stop()
         self._kubelet = Reservations(
-            self, LoopClock(), str(self._directory), lambda *lost: self.lost.append(lost)
+            self,
+            LoopClock(),
+            str(self._directory),
+            lambda *lost: self.lost.append(lost),
+            self.find_exited,
         )
         await self._kubelet.start(running.__contains__)
         return self._kubelet
@@ -64,6 +71,10 @@ class Host:
         await asyncio.sleep(0.01)
         if self.is_down:
             raise HostUnavailable("no head")
+
+    async def find_exited(self, lenders: Collection[str]) -> set[str]:
+        await self._call()
+        return self.exited.intersection(lenders)
 
     async def total(self) -> Bundle:
         return TOTAL
@@ -187,7 +198,8 @@ async def test_after_a_restart_of_ray_running_pods_get_their_own_gpus_back(host,
 
 def test_a_file_that_a_power_loss_left_empty_has_no_claims(tmp_path: Path) -> None:
     (tmp_path / "ray-reservations.json").touch()
-    assert not Reservations(Host(tmp_path), LoopClock(), str(tmp_path), print).uids()
+    host = Host(tmp_path)
+    assert not Reservations(host, LoopClock(), str(tmp_path), print, host.find_exited).uids()
 
 
 def test_amounts_survive_rays_floating_point_numbers() -> None:
@@ -227,3 +239,54 @@ async def test_removed_groups_are_restored_for_both_gpu_names(
     host.take("task", {"GPU": 1})
     await asyncio.sleep(15)
     assert set(host.lost) == {("a", host.devices["task"])}
+
+
+@on_host
+async def test_a_borrowed_gpu_has_one_pod_until_that_pod_stops(
+    host: Host, node: Reservations
+) -> None:
+    await node.borrow("a", Loan(LENDER, {GPU: 1}, ("0",)))
+    node = await host.new_kubelet("a")
+    assert node.gpus("a") == ["0"]
+    assert await host.settled("GPU") == 0
+    assert not host.lost
+
+    host.exited.add(LENDER)
+    await asyncio.sleep(1)
+    assert set(host.lost) == {("a", "0")}
+    next_loan = Loan(NEXT_LENDER, {GPU: 1}, ("0",))
+    with pytest.raises(NotReserved, match="still uses GPU 0"):
+        await node.borrow("b", next_loan)
+    with pytest.raises(HostFull):
+        await node.reserve("c", {GPU: 1})
+    node.release("a")
+    await node.borrow("b", next_loan)
+
+
+@on_host
+async def test_only_a_lender_that_is_known_to_run_lends_gpus(
+    host: Host, node: Reservations
+) -> None:
+    host.exited.add(LENDER)
+    with pytest.raises(NotReserved, match="has exited"):
+        await node.borrow("a", Loan(LENDER, {GPU: 1}, ("0",)))
+    host.is_down = True
+    with pytest.raises(NotReserved, match="no head"):
+        await node.borrow("a", Loan(NEXT_LENDER, {GPU: 1}, ("0",)))
+    assert not node.gpus("a")
+
+
+@on_host
+async def test_a_pod_that_outlives_its_lender_gets_the_next_free_cpus(
+    host: Host, node: Reservations
+) -> None:
+    host.take("tasks", {"CPU": 4})
+    await node.borrow("a", Loan(LENDER, {"cpu": 1000}, outlives_lender=True))
+    host.exited.add(LENDER)
+    assert await host.settled("CPU") == 0
+    await node.reserve("needs-no-cpu", {"memory": 1})
+    del host.held["tasks"]
+    assert await host.settled("CPU") == 1
+    assert node.unavailable() == {"cpu": 1000}
+    node.release("a")
+    assert await host.settled("CPU") == 0

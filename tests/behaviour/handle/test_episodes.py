@@ -1,0 +1,58 @@
+"""An evaluation gets right answers or infrastructure errors, whatever fails under it.
+
+RAYKUBE_EPISODES sets the number of episodes. The job and its checks are in episodes.py.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+from cloud_hosts import announce_preemption
+from patience import eventually
+from profile_hosts import login, profile_hosts
+from random_cases import first_seed
+from ray_machines import NOTICED_SOON
+
+COUNT = int(os.environ.get("RAYKUBE_EPISODES", "32"))
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.timeout(1200 + 3 * COUNT),
+    pytest.mark.needs("host-profiles"),
+]
+
+
+@pytest.mark.parametrize("profile", ["user-single-id", "restricted"])
+def test_episodes_are_right_or_fail_visibly_and_leave_nothing(profile: str) -> None:
+    seed = first_seed()
+    print(f"RAYKUBE_SEED={seed}", flush=True)
+    settings = NOTICED_SOON | {"RAY_health_check_failure_threshold": "5"}
+    with profile_hosts(profile, 3, settings=settings) as hosts:
+        script = shutil.copy(Path(__file__).with_name("episodes.py"), hosts.shared)
+        # The job requests the faults that it cannot inject, with files of these names.
+        faults = {
+            "drain": lambda: announce_preemption(hosts, 2, 20),
+            "loss": lambda: hosts.power_off(3),
+        }
+        command = [*hosts.inside(1), "python", "-u", script, str(COUNT), str(seed)]
+        job = subprocess.Popen(command, env=hosts.environment)  # It stops with its host.
+        while job.poll() is None:
+            for name in [name for name in faults if (hosts.shared / name).exists()]:
+                faults.pop(name)()
+            time.sleep(0.2)
+        if job.returncode:
+            print(login(hosts).tried("sh", "-c", "tail -n 30 ~/.raykube/*/logs/[acn]*").stdout)
+        assert job.returncode == 0, "see the captured output"
+
+        def has_no_pod_processes() -> bool:
+            for number in (1, 2):
+                assert "sleep " not in login(hosts, number).run("ps", "-eo", "args").replace(
+                    "sleep infinity", ""
+                )
+            return True
+
+        eventually(has_no_pod_processes)
