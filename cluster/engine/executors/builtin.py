@@ -109,7 +109,7 @@ def fork(
 ) -> StartedProcess:
     """Run `child` in a new process, and wait until it has executed its program or failed."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    pid = os.fork()
+    pid = linux.fork()
     if pid == 0:
         try:
             ours.close()

@@ -66,7 +66,7 @@ def _fork_under_reaper(status_pipe: int, report: socket.socket, *, has_terminal:
     linux.block_signals(True)  # The reaper must survive `kill -1` and `pkill`.
     if has_terminal:
         fcntl.ioctl(0, termios.TIOCNOTTY)
-    if command := os.fork():
+    if command := linux.fork():
         _reap(command, status_pipe, report)
     os.setsid()
     if has_terminal:

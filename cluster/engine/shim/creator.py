@@ -38,7 +38,7 @@ class Creator:
             bundle.folder, proot_calls.handlers(bundle), is_traced="traced" in bundle.record
         )
         self._link, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        self.pid = os.fork()
+        self.pid = linux.fork()
         if self.pid == 0:
             self._run(theirs, translate)
         theirs.close()

@@ -28,6 +28,8 @@ def main() -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     if _PROTECTED not in os.environ:
         _restart_from_read_only_mount()
+    # `shutil` would load these libraries, and each mapping makes every fork and exit slower.
+    sys.modules.update(dict.fromkeys(("bz2", "lzma")))  # type: ignore[arg-type]
     # These imports take most of the startup time, so they come after the restart.
     for name in ("session", "shim"):
         importlib.import_module(f"{__package__}.{name}")
@@ -41,7 +43,7 @@ def main() -> None:
         if not folder:
             os._exit(0)
         try:
-            if os.fork() == 0:
+            if linux.fork() == 0:
                 _serve(os.fsdecode(folder), descriptors)
         except OSError as error:
             os.write(descriptors[0], f"{FORK_FAILED}: {error}".encode())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import ctypes
 import fcntl
 import os
@@ -42,6 +43,7 @@ SECBIT_NO_SETUID_FIXUP = 4
 """Keep capabilities when the user ID changes."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
+_fork_with_gil = ctypes.PyDLL(None, use_errno=True).fork
 
 
 def _check(result: int, what: str) -> None:
@@ -57,6 +59,19 @@ def syscall(number: int, *arguments: object) -> int:
     if result < 0:
         _check(result, f"system call {number}")
     return result
+
+
+def fork() -> int:
+    """Fork, without Python's handlers if they have no other thread to clean up after.
+
+    The handlers write to so many shared pages that they double the cost of a fork.
+    """
+    if _thread._count():
+        return os.fork()
+    pid: int = _fork_with_gil()
+    if pid < 0:
+        _check(pid, "fork")
+    return pid
 
 
 def unshare(flags: int) -> None:

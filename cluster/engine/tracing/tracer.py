@@ -36,7 +36,7 @@ def trace_next_child(
     parent, (reader, writer) = os.getpid(), os.pipe()
     with contextlib.suppress(OSError):  # Yama would otherwise let only ancestors trace.
         linux.prctl(_PR_SET_PTRACER, parent)
-    if (tracer := os.fork()) == 0:
+    if (tracer := linux.fork()) == 0:
         try:
             linux.close_files_except(writer)
             os.chdir("/proc")

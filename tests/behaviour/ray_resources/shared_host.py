@@ -38,7 +38,8 @@ def isolated(*arguments: str) -> int:
     unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     with tempfile.TemporaryDirectory(prefix="rk-") as home:
         environment = os.environ | SETTINGS | {
-            "PYTHONPATH": f"{HERE}:{HERE.parents[1]}", "RAYKUBE_HOME": home,
+            "PYTHONPATH": f"{HERE}:{HERE.parents[1]}:{HERE.parent / 'support'}",
+            "RAYKUBE_HOME": home,
             "RAYKUBE_HOST_FILES": "always", "RAY_AUTH_MODE": "token",
             "RAY_AUTH_TOKEN": os.urandom(32).hex(), "RAY_START_HOOK": ray_lean.HOOK,
         }  # fmt: skip
