@@ -20,9 +20,10 @@ from actors import syscalls
 from cluster.engine.executors import bundle, extensions, transfers, users
 from cluster.engine.executors.bundle import Bundle, Json
 from cluster.engine.shim.creator import Creator
-from cluster.engine.system import descendants, linux, paths
+from cluster.engine.system import cgroup_membership, descendants, linux, paths
 
 _KILLED_CODE = 128 + signal.SIGKILL
+_HOST_COUNTERS = "/proc/vmstat"
 _KILL_TIMEOUT_S = 4.0
 _KILL_PAUSE_S = 0.005
 _READ_BYTES = 64 << 10
@@ -36,7 +37,7 @@ class OwnedCommand:
         """Start the command. `options` is built by `containers.commands`. Raises OSError."""
         self._container = container
         self._init = syscalls.pidfd_open(bundle.init_pid(container.folder))
-        self._memory_kills = container.count_memory_kills()
+        self._memory_kills = self._count_memory_kills()
         self._statuses: dict[int, int] = {}
         self._status_pipe: int | None = None
         self.outputs: list[int] = []
@@ -86,7 +87,7 @@ class OwnedCommand:
             "code": code,
             "has_exited": status is not None,
             "has_killed_all": is_clean and not has_exited,
-            "ran_out_of_memory": code != 0 and self._has_new_memory_kills(),
+            "ran_out_of_memory": self._ran_out_of_memory(code),
             "is_container_exiting": code >= 128 and self._is_container_exiting(),
         }
         with contextlib.suppress(OSError):
@@ -164,8 +165,14 @@ class OwnedCommand:
             time.sleep(_KILL_PAUSE_S)
         return self._has_all_processes
 
-    def _has_new_memory_kills(self) -> bool:
-        return self._container.count_memory_kills() > self._memory_kills
+    def _count_memory_kills(self) -> int:
+        own_file = self._container.cgroup.get("kills")
+        return cgroup_membership.count_memory_kills(own_file or _HOST_COUNTERS)
+
+    def _ran_out_of_memory(self, code: int) -> bool:
+        # The host's counter includes other containers, so it explains only a SIGKILL.
+        may_be_affected = code != 0 if self._container.cgroup.get("kills") else code == _KILLED_CODE
+        return may_be_affected and self._count_memory_kills() > self._memory_kills
 
     def _is_container_exiting(self) -> bool:
         try:

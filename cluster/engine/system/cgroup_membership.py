@@ -38,8 +38,10 @@ def files_to_join(pid: int) -> list[str] | None:
 
 def count_memory_kills(kills_file: str) -> int:
     """Return the number of a cgroup's processes that the kernel has killed for lack of memory."""
-    counters = dict(line.split() for line in _read_lines(kills_file))
-    return int(counters.get("oom_kill", 0))
+    for line in _read_lines(kills_file):
+        if line.startswith("oom_kill "):
+            return int(line.split()[1])
+    return 0
 
 
 def _mount_point(controllers: str) -> str:

@@ -55,7 +55,7 @@ def of_outcome(
         return Exit(Reason.POD_TERMINATED, code, after.termination)
     container_reason = after.container.reason if after.container is not None else ""
     if died_with_container:
-        is_memory = outcome.ran_out_of_memory or container_reason == Reason.OUT_OF_MEMORY
+        is_memory = container_reason == Reason.OUT_OF_MEMORY
         reason = Reason.OUT_OF_MEMORY if is_memory else Reason.CONTAINER_EXITED
         return Exit(reason, code, after.describe_container())
     if is_past_deadline and not outcome.has_exited:
