@@ -48,11 +48,13 @@ def test_episodes_are_right_or_fail_visibly_and_leave_nothing(profile: str) -> N
             print(login(hosts).tried("sh", "-c", "tail -n 30 ~/.raykube/*/logs/[acn]*").stdout)
         assert job.returncode == 0, "see the captured output"
 
-        def has_no_pod_processes() -> bool:
-            for number in (1, 2):
-                assert "sleep " not in login(hosts, number).run("ps", "-eo", "args").replace(
-                    "sleep infinity", ""
-                )
+        def has_no_leftovers() -> bool:
+            for user in (login(hosts, 1), login(hosts, 2)):
+                processes = user.run("ps", "-eo", "args")
+                assert "sleep 98765" not in processes
+                assert "/tmp/go" not in processes
+            # The drained host's kubelet may have stopped before it could remove files.
+            assert not login(hosts).run("ls", f"{hosts.home}/.raykube/default/nodes/node-0/pods")
             return True
 
-        eventually(has_no_pod_processes)
+        eventually(has_no_leftovers)
