@@ -276,7 +276,9 @@ class _NodeCommand:
         try:
             reply = await self._post_with_retries(request)
         except Exception as error:
-            self._can_cancel = False  # Another request would only delay the error.
+            # After an outage or a refused start, another request would only delay the error.
+            is_refusal = isinstance(error, ApiError) and error.code in (400, 401, 403)
+            self._can_cancel = is_refusal and request.spec is None
             is_gone = isinstance(error, ApiError) and error.code == 404
             if is_gone and (request.spec is None or self._had_outage):
                 raise Interrupted(Reason.POD_TERMINATED, str(error)) from error

@@ -156,10 +156,17 @@ class AsyncPod:
         *,
         timeout_s: float | None = None,
         follow_links: bool = False,
+        output_limit: int | None = None,
     ) -> None:
         """Copy a file or directory out of the container, in the same way as `upload`."""
         paths = os.fspath(source), Path(destination)
-        await transfers.download(await self._runner(), *paths, timeout_s, follow_links=follow_links)
+        await transfers.download(
+            await self._runner(),
+            *paths,
+            timeout_s,
+            follow_links=follow_links,
+            output_limit=output_limit,
+        )
 
     async def logs(self, *, tail: int | None = None, previous: bool = False) -> str:
         """Return the container's log, or only its last `tail` lines. Raises ApiError."""

@@ -11,7 +11,7 @@ import warnings
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import IO, Any, TypeVar
+from typing import IO, Any, Protocol, TypeVar
 
 from actors.tasks import alongside
 from cluster.client import Client, UnknownOutcome, commands
@@ -52,6 +52,10 @@ class OutputLimitExceeded(OSError):
 
     stdout = b""
     stderr = b""
+
+
+class Writer(Protocol):
+    def write(self, data: bytes, /) -> int: ...
 
 
 class BoundedBuffer(io.BytesIO):
@@ -116,7 +120,7 @@ class Runner:
         return completed
 
     async def run(
-        self, spec: Spec, stdin: IO[bytes] | None, stdout: IO[bytes], stderr: IO[bytes]
+        self, spec: Spec, stdin: IO[bytes] | None, stdout: Writer, stderr: Writer
     ) -> commands.Command:
         """Run a command until it has a result, and copy its streams."""
         spec = replace(spec, has_stdin=stdin is not None)
@@ -168,7 +172,7 @@ class Runner:
             raise fate
 
 
-async def _receive(command: commands.Command, stdout: IO[bytes], stderr: IO[bytes]) -> None:
+async def _receive(command: commands.Command, stdout: Writer, stderr: Writer) -> None:
     while output := await command.read():
         name, data = output
         (stderr if name == "stderr" else stdout).write(data)

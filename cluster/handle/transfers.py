@@ -20,12 +20,30 @@ _SHELL_CODES_FROM = 126
 """A shell uses the codes from this one for missing programs and for signals."""
 
 
+class _BoundedFile:
+    """Keeps a container's huge or sparse files from filling the caller's disk."""
+
+    def __init__(self, file: IO[bytes], limit_bytes: int | None) -> None:
+        self._file = file
+        if limit_bytes is None:  # The data is stored a second time when it is unpacked.
+            limit_bytes = shutil.disk_usage(tempfile.gettempdir()).free // 2
+        self._limit_bytes = limit_bytes
+
+    def write(self, data: bytes) -> int:
+        if self._file.tell() + len(data) > self._limit_bytes + 1:  # The first byte is the type.
+            raise process.OutputLimitExceeded(
+                f"the download exceeds {self._limit_bytes} bytes: raise output_limit, whose "
+                "default is half of the free space in TMPDIR"
+            )
+        return self._file.write(data)
+
+
 async def run(
     runner: Runner,
     transfer: Transfer,
     timeout_s: float | None,
     stdin: IO[bytes] | None = None,
-    stdout: IO[bytes] | None = None,
+    stdout: process.Writer | None = None,
     user: str | int | None = None,
 ) -> None:
     """Run a transfer. Raises OSError or InfrastructureError."""
@@ -73,12 +91,18 @@ async def upload(
 
 
 async def download(
-    runner: Runner, source: str, destination: Path, timeout_s: float | None, *, follow_links: bool
+    runner: Runner,
+    source: str,
+    destination: Path,
+    timeout_s: float | None,
+    *,
+    follow_links: bool,
+    output_limit: int | None,
 ) -> None:
     transfer = Transfer("download", source, follows_links=bool(follow_links))
     # A failed download must not replace an earlier copy.
     with tempfile.TemporaryFile() as received:
-        await run(runner, transfer, timeout_s, stdout=received)
+        await run(runner, transfer, timeout_s, stdout=_BoundedFile(received, output_limit))
         await runner.session.offload(lambda: _save(received, destination, Path(source).name))
 
 

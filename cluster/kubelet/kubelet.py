@@ -28,7 +28,7 @@ from cluster.kubelet import configuration, wiring
 from cluster.kubelet.allocation import node_gpus, ray_resources, resizing
 from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.cgroups.pods import PodGroups
-from cluster.kubelet.commands.table import CommandTable, Target
+from cluster.kubelet.commands.table import CommandTable, PodNotAdopted, Target
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
@@ -655,6 +655,8 @@ class Kubelet:
     def _runner_of(self, target: Target) -> PodRunner | None:
         if target.uid in self._runners:
             return self._runners[target.uid]
+        if any(each.running for each in self._runtime.containers(target.uid)):
+            raise PodNotAdopted
         # A mirror pod has another UID than its static pod.
         runner = self._runner(target.namespace, target.pod)
         return runner if runner is not None and runner.mirror is not None else None

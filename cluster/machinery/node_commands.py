@@ -148,6 +148,7 @@ class Reason(StrEnum):
     NOT_RUNNING = "ContainerNotRunning"
     CONTAINER_EXITED = "ContainerExited"
     POD_TERMINATED = "PodTerminated"
+    HOST_OUT_OF_MEMORY = "HostOutOfMemory"
     LOST = "CommandLost"
 
 

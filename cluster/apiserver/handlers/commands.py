@@ -116,4 +116,4 @@ def _refusal(node: str, code: int, body: bytes) -> status.ApiError:
     if code == 429:
         return status.failure(429, "TooManyCommands", text)
     # For example, the kubelet could not review this server's permissions.
-    return status.failure(504, node_commands.NODE_UNREACHABLE, text)
+    return status.failure(503 if code == 503 else 504, node_commands.NODE_UNREACHABLE, text)

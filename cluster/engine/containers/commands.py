@@ -22,8 +22,7 @@ from cluster.engine.interface.interactive import (
     StreamOptions,
     streams_of,
 )
-from cluster.engine.shim import attachments, creator, session, streams
-from cluster.engine.shim.launcher import FORK_FAILED
+from cluster.engine.shim import attachments, session, streams
 from cluster.engine.system import terminal
 from cluster.engine.system.descriptors import Sink, Source, readable
 from cluster.machinery.node_commands import Spec
@@ -173,10 +172,9 @@ async def _start_session(
             reason = str(failure) or f"no response within {_START_TIMEOUT_S:.0f} s"
             raise RuntimeFailure("SessionFailed", f"the command did not start: {reason}") from None
         cause = response.decode(errors="replace") or "the exec session was killed"
-        if not response or cause.startswith(FORK_FAILED) or cause == creator.KILLED:
-            raise RuntimeFailure("SessionFailed", cause)
         if response != session.STARTED:
-            raise RuntimeFailure("ExecFailed", cause)
+            reason = "ExecFailed" if cause.startswith(session.PROGRAM_ERROR) else "SessionFailed"
+            raise RuntimeFailure(reason, cause.removeprefix(session.PROGRAM_ERROR))
         on_failure.pop_all()
     return link, ends
 

@@ -16,7 +16,14 @@ from typing import NoReturn
 
 from cluster.engine.executors import become, extensions, filesystem, hooks
 from cluster.engine.executors.become import HostHandles
-from cluster.engine.executors.bundle import PAUSE, Bundle, Json, StartedProcess, init_pid
+from cluster.engine.executors.bundle import (
+    PAUSE,
+    Bundle,
+    Json,
+    ProgramError,
+    StartedProcess,
+    init_pid,
+)
 from cluster.engine.system import cgroup_membership, linux, mapped_users, paths, sysctl
 
 _NEW = {
@@ -143,7 +150,7 @@ def _follow(link: socket.socket, on_mounted: Callable[[], None]) -> int | None:
         elif message == _TERMINAL:
             (master,) = descriptors
         else:
-            raise OSError(message[1:].decode(errors="replace"))
+            raise ProgramError(message[1:].decode(errors="replace"))
 
 
 def _first_process(bundle: Bundle, pipes: Pipes, host: HostHandles, link: socket.socket) -> None:

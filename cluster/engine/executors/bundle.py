@@ -24,6 +24,10 @@ PAUSE = "raykube.dev/pause"
 """Annotation of a container that runs no program and only holds a PID namespace open."""
 
 
+class ProgramError(OSError):
+    """A process cannot start because of its settings or its container, and not of the node."""
+
+
 class Bundle(NamedTuple):
     folder: str
     record: Json

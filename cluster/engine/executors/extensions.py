@@ -56,6 +56,8 @@ def apply(process: Json, env: dict[str, str], report: socket.socket) -> None:
             raise OSError(f'chdir to cwd ("{directory}") failed: {error.strerror}') from None
         env["PWD"] = os.getcwd()
     if extensions.transfer is not None:
+        if process["user"]["uid"] != 0:  # An exec would drop them too.
+            linux.set_capabilities(0)
         report.close()
         transfers.run(extensions.transfer)
 
@@ -78,6 +80,8 @@ def _reap(command: int, status_pipe: int, report: socket.socket) -> NoReturn:
     try:
         report.close()
         os.closerange(0, 3)
+        with contextlib.suppress(OSError):
+            linux.set_capabilities(0)
         while True:  # The wait fails after the last descendant has exited.
             pid, status = os.wait()
             if pid == command:

@@ -13,7 +13,7 @@ import socket
 import subprocess
 from collections.abc import Sequence
 
-from cluster.engine.executors.bundle import Bundle, Json, StartedProcess
+from cluster.engine.executors.bundle import Bundle, Json, ProgramError, StartedProcess
 
 STATE = "state"
 _CONTROL_TIMEOUT_S = 10.0
@@ -102,7 +102,7 @@ def _detach(
             command.append(bundle.record["id"])
             if code := subprocess.call(command, stdin=stdin, stdout=stdout, stderr=stderr):
                 cause = _last_error(log) or f"exit code {code}"
-                raise OSError(f"{os.path.basename(command[0])}: {cause}")
+                raise ProgramError(f"{os.path.basename(command[0])}: {cause}")
             with open(pid_file, encoding="utf-8") as file:
                 pid = int(file.read())
             return StartedProcess(pid, _receive_terminal(listener) if has_terminal else None)

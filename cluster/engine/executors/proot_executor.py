@@ -15,7 +15,13 @@ from collections.abc import Sequence
 
 from actors import syscalls
 from cluster.engine.executors import become, proot_filter
-from cluster.engine.executors.bundle import SECCOMP_PROGRAM, Bundle, Json, StartedProcess
+from cluster.engine.executors.bundle import (
+    SECCOMP_PROGRAM,
+    Bundle,
+    Json,
+    ProgramError,
+    StartedProcess,
+)
 from cluster.engine.system import descendants, landlock, linux
 
 _IMPORT_ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../../.."))
@@ -58,7 +64,7 @@ def execute(bundle: Bundle, process: Json, pipes: Sequence[int | None]) -> Start
     if error or not pid:
         descendants.kill_all(tracer)
         error = error or b"proot failed: " + os.pread(errors, _ERROR_BYTES_MAX, 0)
-        raise OSError(error.decode(errors="replace"))
+        raise ProgramError(error.decode(errors="replace"))
     return StartedProcess(int(pid), master, tracer=tracer)
 
 

@@ -7,8 +7,10 @@ restrictions. It must load nothing from that root. Each line on stderr is a warn
 from __future__ import annotations
 
 import contextlib
+import errno
 import importlib
 import os
+import stat
 from typing import IO, TYPE_CHECKING, NoReturn
 
 from cluster.engine.executors.bundle import Json
@@ -60,6 +62,8 @@ def _dispatch(transfer: Json, stdin: IO[bytes], stdout: IO[bytes]) -> None:
             stdout.write(b"d")
             pack(path, stdout, _report, follows_links=transfer["follows_links"])
         case "download":
+            if not stat.S_ISREG(os.stat(path).st_mode):  # It may block, or have no end.
+                raise OSError(errno.EINVAL, "neither a regular file nor a directory", path)
             stdout.write(b"f")
             _read(path, stdout)
 
@@ -82,8 +86,11 @@ def _write(path: str, source: IO[bytes], mode: int | None = None) -> None:
     if parent and not os.path.exists(parent):
         os.makedirs(parent, exist_ok=True)
     with open(path, "wb") as file:
-        if mode is not None:
-            os.fchmod(file.fileno(), mode & 0o777)
+        if mode is not None and stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+            try:
+                os.fchmod(file.fileno(), mode & 0o777)
+            except PermissionError:
+                _report(f"kept the mode of {path!r}, which belongs to another user")
         copy(source, file)
 
 

@@ -117,6 +117,7 @@ class Outcome:
     """Whether `code` is the command's own. Otherwise the runtime has killed or lost the command."""
     has_killed_all: bool = False
     ran_out_of_memory: bool = False
+    was_host_out_of_memory: bool = False
     is_container_exiting: bool = False
 
 

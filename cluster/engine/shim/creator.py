@@ -13,11 +13,11 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from cluster.engine.executors import builtin, external, proot_calls, proot_executor, rootfs, traced
-from cluster.engine.executors.bundle import Bundle, Json, StartedProcess
+from cluster.engine.executors.bundle import Bundle, Json, ProgramError, StartedProcess
 from cluster.engine.system import linux
 from cluster.translation import translator
 
-KILLED = "killed while it was being created"
+_PROGRAM_ERROR = b"\1"
 _STARTED = b"\0"
 _MESSAGE_BYTES_MAX = 4096
 
@@ -52,8 +52,10 @@ class Creator:
                 message, descriptors, _, _ = socket.recv_fds(self._link, _MESSAGE_BYTES_MAX, 2)
             except BlockingIOError:
                 message = b""
+        if message.startswith(_PROGRAM_ERROR):
+            raise ProgramError(message[1:].decode(errors="replace"))
         if not message.startswith(_STARTED):
-            raise OSError(message.decode(errors="replace") or KILLED)
+            raise OSError(message.decode(errors="replace") or "killed while it was being created")
         has_mounts = self._process is None and self._bundle.is_tracked_by_mounts
         mounts = descriptors.pop() if has_mounts else None
         pid, tracer = map(int, message[1:].split())
@@ -70,7 +72,8 @@ class Creator:
             descriptors = [each for each in (master, mounts) if each is not None]
             socket.send_fds(parent, [_STARTED + b"%d %d" % (pid, tracer)], descriptors)
         except BaseException as failure:
-            parent.send(str(failure).encode(errors="replace")[:_MESSAGE_BYTES_MAX])
+            kind = _PROGRAM_ERROR if isinstance(failure, ProgramError) else b""
+            parent.send((kind + str(failure).encode(errors="replace"))[:_MESSAGE_BYTES_MAX])
         finally:
             os._exit(0)
 

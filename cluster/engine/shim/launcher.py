@@ -17,7 +17,6 @@ import sys
 
 from cluster.engine.system import linux
 
-FORK_FAILED = "failed to fork a helper process"
 _CONTROL = 0
 _PATH_SIZE_BYTES = 8192
 _PROTECTED = "RAYKUBE_READ_ONLY_EXECUTABLE"
@@ -46,7 +45,7 @@ def main() -> None:
             if linux.fork() == 0:
                 _serve(os.fsdecode(folder), descriptors)
         except OSError as error:
-            os.write(descriptors[0], f"{FORK_FAILED}: {error}".encode())
+            os.write(descriptors[0], f"failed to fork a helper process: {error}".encode())
         for descriptor in descriptors:
             os.close(descriptor)
 

@@ -18,7 +18,7 @@ from functools import partial
 
 from actors import syscalls
 from cluster.engine.executors import bundle, extensions, transfers, users
-from cluster.engine.executors.bundle import Bundle, Json
+from cluster.engine.executors.bundle import Bundle, Json, ProgramError
 from cluster.engine.shim.creator import Creator
 from cluster.engine.system import cgroup_membership, descendants, linux, paths
 
@@ -44,7 +44,10 @@ class OwnedCommand:
         """The session's own ends of stdout and stderr, or of the terminal."""
         process = process | {"env": [*process["env"], options["marker"]]}
         if options["user"]:
-            process["user"] = _resolve_user(container, options["user"])
+            try:
+                process["user"] = _resolve_user(container, options["user"])
+            except OSError as error:
+                raise ProgramError(str(error)) from None
         if process["terminal"]:
             process["consoleSize"] = {"width": options["columns"], "height": options["rows"]}
         if _supports_extensions(container, process, options):
@@ -83,11 +86,13 @@ class OwnedCommand:
             status = None  # Without its tracer, the command has not run on the container's files.
         code = _KILLED_CODE if status is None else _exit_code(status)
         is_clean = status is None and self._kill()
+        ran_out_of_memory = self._ran_out_of_memory(code)
         outcome = {
             "code": code,
             "has_exited": status is not None,
             "has_killed_all": is_clean and not has_exited,
-            "ran_out_of_memory": self._ran_out_of_memory(code),
+            "ran_out_of_memory": ran_out_of_memory,
+            "was_host_out_of_memory": ran_out_of_memory and self._has_stayed_below_limit(),
             "is_container_exiting": code >= 128 and self._is_container_exiting(),
         }
         with contextlib.suppress(OSError):
@@ -173,6 +178,13 @@ class OwnedCommand:
         # The host's counter includes other containers, so it explains only a SIGKILL.
         may_be_affected = code != 0 if self._container.cgroup.get("kills") else code == _KILLED_CODE
         return may_be_affected and self._count_memory_kills() > self._memory_kills
+
+    def _has_stayed_below_limit(self) -> bool:
+        own_file = self._container.cgroup.get("kills")
+        if own_file:
+            return cgroup_membership.has_stayed_below_limit(own_file)
+        # Without a cgroup, the kubelet enforces the limit, and kills the whole container.
+        return not self._is_container_exiting()
 
     def _is_container_exiting(self) -> bool:
         try:

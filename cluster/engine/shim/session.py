@@ -24,6 +24,7 @@ from collections.abc import Iterator, Sequence
 
 from actors import syscalls
 from cluster.engine.executors import builtin, bundle
+from cluster.engine.executors.bundle import ProgramError
 from cluster.engine.executors.executable import CANNOT_START
 from cluster.engine.shim import legacy, streams
 from cluster.engine.shim.creator import Creator
@@ -31,6 +32,8 @@ from cluster.engine.shim.owned_command import OwnedCommand
 from cluster.engine.system import descendants, linux
 
 STARTED = b"\0"
+PROGRAM_ERROR = "\1"
+"""Precedes the error of an owned command, unless the node is at fault."""
 _PIPE_BYTES = 256 * 1024
 _HANG_UP_S = 0.3
 _ROUNDS = 20
@@ -96,8 +99,10 @@ def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
     with _registered(container):
         try:
             command = _start(container, request, kubelet, STARTED)
-        except OSError:
+        except OSError as error:
             descendants.kill_all()
+            if isinstance(error, ProgramError) and "owned" in request:
+                raise OSError(f"{PROGRAM_ERROR}{error}") from None
             raise
         try:
             with kubelet:

@@ -44,6 +44,24 @@ def count_memory_kills(kills_file: str) -> int:
     return 0
 
 
+def has_stayed_below_limit(kills_file: str) -> bool:
+    """Return True if neither a container's cgroup nor its pod's has reached its memory limit.
+
+    The counter of kills also includes those for the host's lack of memory.
+    """
+    container = os.path.dirname(kills_file)
+    return all(map(_has_stayed_below_limit, (container, os.path.dirname(container))))
+
+
+def _has_stayed_below_limit(directory: str) -> bool:
+    if events := _read_lines(f"{directory}/memory.events"):
+        return "oom 0" in events
+    peak = _read_lines(f"{directory}/memory.max_usage_in_bytes")
+    limit = _read_lines(f"{directory}/memory.limit_in_bytes")
+    # The allocation that fails is not part of the peak.
+    return bool(peak and limit) and int(peak[0]) < 0.9 * int(limit[0])
+
+
 def _mount_point(controllers: str) -> str:
     if controllers:
         return f"{_TOP}/{controllers.removeprefix('name=')}"

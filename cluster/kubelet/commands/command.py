@@ -30,6 +30,8 @@ from cluster.machinery.node_commands import (
 
 ID_VARIABLE = "RAYKUBE_COMMAND_ID"
 _TIMEOUT_MAX_S = 365 * 86400.0
+_START_MIN_S = 30.0
+_START_MAX_S = 120.0
 _POLL_S = 0.02
 _EXPECTED_EXIT_S = 15.0
 """How long a container that has begun to exit may take until its runtime reports that."""
@@ -137,12 +139,8 @@ class Command:
         if before.container is None or not before.is_running:
             return exits.of_failed_start("", before)
         container_id = before.container.container_id
-        is_supervised = False
-        if isinstance(runtime, Supervising):
-            running = await runtime.supervise(container_id, spec, self._marker, self._size)
-            is_supervised = True
-        else:
-            running = await plain_exec.start(runtime, container_id, spec, self._marker)
+        is_supervised = isinstance(runtime, Supervising)
+        running = await self._start(runtime, container_id, spec)
         self._on_start(running, spec)
         deadline = self._clock.call_later(min(max(0, spec.timeout_s), _TIMEOUT_MAX_S), self._expire)
         copies = [self._copy_output("stdout", running.stdout)]
@@ -168,6 +166,18 @@ class Command:
         if self._is_cancelled:  # Even if the command has exited by itself, output is missing.
             result = Exit(Reason.LOST, message="the command was cancelled")
         return replace(result, may_have_survivors=not is_clean)
+
+    async def _start(self, runtime: Interactive, container_id: str, spec: Spec) -> Supervised:
+        # A slow start is not the command's fault, so it is neither part of its time nor a result.
+        limit_s = min(max(spec.timeout_s, _START_MIN_S), _START_MAX_S)
+        try:
+            async with timeout(self._clock, limit_s):
+                if isinstance(runtime, Supervising):
+                    return await runtime.supervise(container_id, spec, self._marker, self._size)
+                return await plain_exec.start(runtime, container_id, spec, self._marker)
+        except TimeoutError:
+            text = f"the command did not start within {limit_s:.0f} s: the container may be frozen"
+            raise RuntimeFailure("SessionFailed", text) from None
 
     def _on_start(self, running: Supervised, spec: Spec) -> None:
         self._running = running

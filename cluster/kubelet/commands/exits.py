@@ -53,6 +53,9 @@ def of_outcome(
     # command that was knowingly run during the grace period, and has succeeded, is trusted.
     if after.termination and not (before.termination and code == 0):
         return Exit(Reason.POD_TERMINATED, code, after.termination)
+    if outcome.was_host_out_of_memory and not is_past_deadline:
+        text = "the kernel has killed a process because the host, not the pod, was out of memory"
+        return Exit(Reason.HOST_OUT_OF_MEMORY, code, text)
     container_reason = after.container.reason if after.container is not None else ""
     if died_with_container:
         is_memory = container_reason == Reason.OUT_OF_MEMORY

@@ -55,6 +55,10 @@ Key = tuple[Target, str]
 """The target without its container, which admission may have changed, and the command's ID."""
 
 
+class PodNotAdopted(Exception):
+    """The kubelet has restarted, and does not track the pod's running containers yet."""
+
+
 class TooManyCommands(Exception):
     pass
 
@@ -92,12 +96,17 @@ class CommandTable:
             return Response(400, str(error).encode(), "text/plain")
         try:
             reply = await self.serve(target, message)
+        except PodNotAdopted:
+            return Response(503, b"the kubelet is starting", "text/plain")
         except TooManyCommands as error:
             return Response(429, str(error).encode(), "text/plain")
         return Response(200, node_commands.encode(reply), node_commands.MEDIA_TYPE)
 
     async def serve(self, target: Target, request: Request) -> Reply:
-        """Apply a request, and wait for the event that it names. Raises TooManyCommands."""
+        """Apply a request, and wait for the event that it names.
+
+        Raises PodNotAdopted or TooManyCommands.
+        """
         key = target._replace(container=""), request.command_id
         if key in self._finished:
             return self._finished[key].reply
@@ -154,13 +163,19 @@ class CommandTable:
             self._finished_bytes -= oldest.size_bytes
             self._complete_since_s = oldest.at_s
 
+    def _has_pod(self, target: Target) -> bool:
+        try:
+            return self._find_pod(target) is not None
+        except PodNotAdopted:
+            return True
+
     async def _sweep(self) -> None:
         while True:
             await self._clock.sleep(_SWEEP_S)
             self._forget_old_replies()
             for key, command in list(self._active.items()):
                 target, command_id = key
-                if self._find_pod(target) is None:
+                if not self._has_pod(target):
                     cause = "the pod is gone"
                 elif self._clock.now() - command.last_request_s > LEASE_S:
                     cause = f"the command's client was silent for {LEASE_S:.0f} s"

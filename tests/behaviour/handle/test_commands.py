@@ -148,6 +148,26 @@ def test_links_out_of_a_directory_are_followed_on_request(pod: raykube.Pod, tmp_
     assert "media" in (tmp_path / "copy/group").read_text()
 
 
+def test_a_download_is_bounded(pod: raykube.Pod, tmp_path: Path) -> None:
+    pod.exec("ln -s /dev/zero /tmp/endless; truncate -s 100G /tmp/sparse", check=True)
+    with pytest.raises(OSError, match="neither a regular file"):
+        pod.download("/tmp/endless", tmp_path)
+    with pytest.raises(raykube.OutputLimitExceeded):
+        pod.download("/tmp/sparse", tmp_path, output_limit=1 << 20)
+    pod.exec("rm /tmp/sparse")
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_failure_of_the_node_is_not_a_missing_program(pod: raykube.Pod, parts) -> None:
+    bundle = Path(parts.data_dir, "pods", pod.get()["metadata"]["uid"], "containers/main/0")
+    moved = (bundle / "config.json").rename(bundle / "moved")
+    try:
+        with pytest.raises(raykube.InfrastructureError, match=r"CommandLost.*config\.json"):
+            pod.exec("true")
+    finally:
+        moved.rename(bundle / "config.json")
+
+
 def test_output_beyond_the_limit_keeps_its_beginning(pod: raykube.Pod) -> None:
     with pytest.raises(raykube.OutputLimitExceeded) as caught:
         pod.exec("echo $$; exec yes", output_limit=1000)
