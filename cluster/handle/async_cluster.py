@@ -10,9 +10,9 @@ import warnings
 from collections.abc import Callable, Container, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal, cast, get_args
+from typing import Any, Literal, TypeVar, cast, get_args
 
-from actors.tasks import wait_for
+from actors.tasks import in_new_thread, wait_for
 from cluster.client import Client, ClientError
 from cluster.controllers import discovery
 from cluster.handle import (
@@ -39,6 +39,7 @@ from cluster.machinery.patch import merge_patch
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
 
+T = TypeVar("T")
 Cascade = Literal["background", "foreground", "orphan"]
 DESCRIBE_S, START_S = 30.0, 300.0
 
@@ -89,9 +90,16 @@ class AsyncCluster:
         return applied
 
     async def _annotations(self, owner: owners.Owner | None, lifetime_s: float | None) -> Object:
-        return await self._session.offload(
-            lambda: owners.annotate(self._commands, owner, lifetime_s)
-        )
+        return await self._ask_ray(partial(owners.annotate, self._commands, owner, lifetime_s))
+
+    async def _ask_ray(self, function: Callable[[], T]) -> T:
+        """Keep a function off a task's main thread, where `ray.cancel` raises KeyboardInterrupt.
+
+        An interrupted import or gRPC call could break the worker for its later tasks.
+        """
+        if not owners.is_in_ray():
+            return function()
+        return await self._call(lambda _: in_new_thread(function))
 
     async def _apply(self, obj: Object, namespace: str, annotations: Object) -> Object:
         resource, place = await self._locate(obj, namespace)
@@ -324,8 +332,8 @@ class AsyncCluster:
         With `borrow`, the pod uses the resources of the calling Ray task or actor.
         """
         pod = self.pod(f"run-{secrets.token_hex(6)}", namespace, container=pod_specs.CONTAINER)
-        annotations, caller = await self._session.offload(
-            lambda: owners.annotate_pod(self._commands, owner, lifetime_s)
+        annotations, caller = await self._ask_ray(
+            partial(owners.annotate_pod, self._commands, owner, lifetime_s)
         )
         labels = {**(labels or {}), **self._tracker.labels}
         metadata = {"name": pod.name, "labels": labels, "annotations": annotations}

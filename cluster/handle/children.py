@@ -91,7 +91,9 @@ class Child:
             await self._arrange_loan(timeout_s)
         except HostUnavailable as error:
             raise InfrastructureError("RayUnavailable", str(error)) from error
-        except ClientError as error:
+        except (ClientError, ApiError) as error:
+            if isinstance(error, ApiError) and error.code < 500 and error.code != 429:
+                raise
             raise InfrastructureError("APIUnreachable", str(error)) from error
         self._last_progress_s = time.monotonic()
 

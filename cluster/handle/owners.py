@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import math
 import sys
 import time
@@ -53,7 +54,10 @@ def annotate_pod(
     task = _current_task()
     if task and owner == "auto":
         annotations[lifetimes.RAY_TASK] = task
-    return annotations, task or ray_owners.current_actor()
+    caller = task or ray_owners.current_actor()
+    if caller:
+        importlib.import_module("cluster.handle.children")  # `run` must not block an event loop.
+    return annotations, caller
 
 
 def _is_on_callers_ray(commands: Commands | None) -> bool:

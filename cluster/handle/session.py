@@ -30,6 +30,7 @@ MANAGER = "raykube-testing"
 REACH_S, RETRY_S = 120.0, 0.1
 REQUEST_S = 65.0
 """A busy API server reports its own timeout after 60 s."""
+_INTERRUPT_S = 0.25
 _CLOSED = "this handle is closed: get another from raykube.connect()"
 
 
@@ -150,6 +151,10 @@ class BlockingSession(Session):
     async def call(self, call: Call[T]) -> T:
         future = self.connection.submit(call)
         try:
+            # `ray.cancel` sends no signal, so its KeyboardInterrupt is raised only between waits.
+            while not future.done():
+                with contextlib.suppress(TimeoutError):
+                    future.exception(_INTERRUPT_S)
             return future.result()
         finally:
             future.cancel()  # KeyboardInterrupt also stops the call.

@@ -237,19 +237,22 @@ class Job:
             (SHARED / "loss").touch()
 
     def run(self, count: int) -> None:
-        faults = {
-            0.1: self.kill_a_worker,
-            0.2: self.cancel_tasks,
-            0.4: self.kill_the_api_server,
-            0.6: self.drain_a_host,
-            0.75: self.lose_a_host,
-        }
+        faults = [
+            self.kill_a_worker,
+            self.cancel_tasks,
+            self.kill_the_api_server,
+            self.drain_a_host,
+            self.lose_a_host,
+        ]
         pool = ThreadPoolExecutor(SUBMITTED)
+        episodes = []
         try:
-            episodes = [pool.submit(self.run_episode, number) for number in range(count)]
-            for fraction, inject in faults.items():
-                episodes[int(fraction * count)].result()
+            # Each fault has its own batch, so that even a small run has episodes left for it.
+            for index, inject in enumerate(faults):
+                batch = range(index, count, len(faults))
+                episodes += [pool.submit(self.run_episode, number) for number in batch]
                 inject()
+                episodes[-SUBMITTED:][0].result()
             for each in episodes:
                 each.result()
         finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import multiprocessing
 import subprocess
 import sys
 import time
@@ -51,8 +52,8 @@ def nest(kube: raykube.Cluster, count: int = 1, **options: Any) -> tuple[list[st
 @ray.remote
 def start(kube: raykube.Cluster, is_endless: bool = False, **options: Any) -> str:
     pod = kube.run("any", IDLE, **options)
-    while is_endless:
-        time.sleep(0.1)
+    if is_endless:
+        pod.exec("sleep 3000")
     return pod.name
 
 
@@ -96,7 +97,7 @@ def default_requests_do_not_deadlock(kube: raykube.Cluster) -> None:
     kube.delete("limitrange", "a")
 
 
-def threads_and_event_loops_use_their_tasks_share(kube: raykube.Cluster) -> None:
+def threads_event_loops_and_forks_use_their_tasks_share(kube: raykube.Cluster) -> None:
     async def run() -> None:
         async with kube.aio.run("any", IDLE, cpu=1) as pod:
             await pod.exec(
@@ -107,6 +108,10 @@ def threads_and_event_loops_use_their_tasks_share(kube: raykube.Cluster) -> None
     def task() -> None:
         with ThreadPoolExecutor() as pool:
             list(pool.map(asyncio.run, [run(), run()]))
+        forked = multiprocessing.get_context("fork").Process(target=lambda: asyncio.run(run()))
+        forked.start()
+        forked.join()
+        assert forked.exitcode == 0
 
     get(task.remote())
 
@@ -198,7 +203,7 @@ CASES = [
     pods_within_the_share_need_no_placement_groups,
     pods_beyond_the_share_start,
     default_requests_do_not_deadlock,
-    threads_and_event_loops_use_their_tasks_share,
+    threads_event_loops_and_forks_use_their_tasks_share,
     concurrent_pods_queue_for_their_actors_resources,
     a_task_deletes_its_pods_however_it_ends,
     a_pod_that_outlives_its_task_gets_a_reservation,
