@@ -7,6 +7,7 @@ Ray cluster reuses job IDs, and a restarted actor keeps its ID although it has l
 from __future__ import annotations
 
 import functools
+import warnings
 from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,6 +22,8 @@ from actors.hosts.ray_reservations import RayCalls
 if TYPE_CHECKING:
     from actors.hosts.ray_task_states import TaskMonitor
 
+_UNSUPPORTED = (AttributeError, ImportError, KeyError, NotImplementedError, TypeError, ValueError)
+"""The errors of `ray_task_states` on a release of Ray with other internals."""
 _hosted: set[tuple[str, Path]] = set()
 
 
@@ -66,10 +69,19 @@ def current_task() -> str:
     worker = ray._private.worker.global_worker
     if worker.mode != ray.WORKER_MODE or not worker.actor_id.is_nil():
         return ""
-    from actors.hosts import ray_task_states  # It imports gRPC.
+    try:
+        from actors.hosts import ray_task_states  # It imports gRPC.
 
-    task = ray_task_states.current()
-    return f"{_session()}/task/{task.worker_id}/{task.number}" if task else ""
+        task = ray_task_states.current()
+    except _UNSUPPORTED as error:
+        warnings.warn(
+            f"failed to identify the calling task on Ray {ray.__version__} ({error}), so its pods "
+            "belong to the job and borrow nothing: use num_cpus=0 and lifetime_s, or an actor",
+            RuntimeWarning,
+            stacklevel=1,
+        )
+        return ""
+    return f"{_session()}/task/{task.worker_id}/{task.number}"
 
 
 def _session() -> str:
@@ -90,8 +102,12 @@ class Owners:
         return await self._calls.run(lambda: _find_exited(others) | self._find_finished(tasks))
 
     def _find_finished(self, identities: set[str]) -> set[str]:
-        if not identities:
-            return set()
+        try:
+            return self._ask_workers(identities) if identities else set()
+        except _UNSUPPORTED:
+            return set()  # A handwritten annotation must not stop the checks of other owners.
+
+    def _ask_workers(self, identities: set[str]) -> set[str]:
         from actors.hosts.ray_task_states import Task, TaskMonitor  # It imports gRPC.
 
         tasks = {}

@@ -37,24 +37,30 @@ class Task:
     number: int
 
 
-def current() -> Task | None:
-    """Return the task that this process runs, from any thread. Raises HostUnavailable."""
+def current() -> Task:
+    """Return the task that this process runs, from any thread.
+
+    Raises HostUnavailable, and NotImplementedError if Ray does not report the task.
+    """
     worker_id = ray.get_runtime_context().get_worker_id()
     # The channel is closed again, because the user's program may fork.
     with create_gcs_channel(_own_address(worker_id)) as channel:
         try:
             stats = _request_stats(channel, worker_id, _OWN_WORKER_S).result().core_worker_stats
         except grpc.RpcError as error:
-            raise HostUnavailable(f"failed to identify the Ray task: {error.details()}") from error
-    return Task(worker_id, stats.num_executed_tasks) if stats.num_running_tasks else None
+            raise _convert(error, "failed to identify the Ray task") from error
+    # `TaskMonitor` relies on these fields. No task gets an identity on a Ray that omits one.
+    if stats.num_executed_tasks and stats.num_running_tasks and stats.worker_id.hex() == worker_id:
+        return Task(worker_id, stats.num_executed_tasks)
+    raise NotImplementedError("the worker reports no running task")
 
 
 @functools.cache
 def _own_address(worker_id: str) -> str:
     with _connect_to_head() as head:
         address = _find_live_worker(head, worker_id)
-    if address is None:
-        raise HostUnavailable("Ray's head does not list this worker as alive")
+    if address is None or address.node_id.hex() != ray.get_runtime_context().get_node_id():
+        raise NotImplementedError("Ray's head does not list this worker")
     return str(build_address(address.ip_address, address.port))
 
 
@@ -130,7 +136,7 @@ def _find_live_worker(head: Any, worker_id: str) -> Any:
     try:
         response = service.GetWorkerInfo(request, timeout=_HEAD_S)
     except grpc.RpcError as error:
-        raise HostUnavailable(f"Ray's head does not respond: {error.details()}") from error
+        raise _convert(error, "Ray's head does not respond") from error
     if response.status.code:
         raise HostUnavailable(f"failed to look up a Ray worker: {response.status.message}")
     worker = response.worker_table_data
@@ -142,3 +148,9 @@ def _request_stats(channel: Any, worker_id: str, timeout_s: float) -> Any:
     request = request_type(intended_worker_id=bytes.fromhex(worker_id))
     service = core_worker_pb2_grpc.CoreWorkerServiceStub(channel)
     return service.GetCoreWorkerStats.future(request, timeout=timeout_s)
+
+
+def _convert(error: grpc.RpcError, summary: str) -> Exception:
+    if error.code() == grpc.StatusCode.UNIMPLEMENTED:
+        return NotImplementedError(error.details())
+    return HostUnavailable(f"{summary}: {error.details()}")

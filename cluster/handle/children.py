@@ -21,7 +21,7 @@ from actors.hosts import ray_shares
 from actors.hosts.ray_shares import GroupLease, Share
 from actors.tasks import alongside, wait_for
 from cluster.client import Client, ClientError
-from cluster.handle import lending, notices
+from cluster.handle import isolation, lending, notices
 from cluster.handle.errors import InfrastructureError
 from cluster.handle.pod_tracking import TrackedPod
 from cluster.handle.session import Session
@@ -112,7 +112,13 @@ class Child:
         self._edit_manifest(node)
 
     async def _list_nodes(self, host_id: str = "") -> list[Object]:
-        selector = f"{loans.HOST_LABEL}={host_id}" if host_id else loans.HOST_LABEL
+        if not host_id:
+            nodes = await self._session.call(isolation.cached_nodes)
+            return [
+                node for node in nodes if loans.HOST_LABEL in node["metadata"].get("labels", ())
+            ]
+        # A pod may be pinned to this host, so a cached node could hide a recent cordon.
+        selector = f"{loans.HOST_LABEL}={host_id}"
         page = await self._session.call(
             lambda client: client.list("nodes", label_selector=selector)
         )

@@ -40,6 +40,10 @@ class _NodeCache:
 _caches = weakref.WeakKeyDictionary[Client, _NodeCache]()
 
 
+async def cached_nodes(client: Client) -> Sequence[Object]:
+    return await _caches.setdefault(client, _NodeCache()).get(client)
+
+
 async def restrict(client: Client, pod: Object) -> Object:
     """Return the pod with the node affinity that its isolation needs. Raises RuntimeError."""
     runtime_class: Object = {}
@@ -48,8 +52,7 @@ async def restrict(client: Client, pod: Object) -> Object:
         runtime_class = await client.find("runtimeclasses", name) or {}
     if not any(_missing_features(pod, runtime_class, node={})):
         return pod
-    nodes = await _caches.setdefault(client, _NodeCache()).get(client)
-    return exclude_nodes(pod, runtime_class, nodes)
+    return exclude_nodes(pod, runtime_class, await cached_nodes(client))
 
 
 def exclude_nodes(pod: Object, runtime_class: Object, nodes: Sequence[Object]) -> Object:

@@ -45,7 +45,10 @@ class Expiry:
         if lifetime.delete_at_s is not None and lifetime.delete_at_s <= self._clock.wall():
             return EXPIRED, f"its lifetime expired at {meta.format_time(lifetime.delete_at_s)}"
         if lifetime.ray_owner in self._exited:
-            return OWNER_EXITED, f"its owner in Ray, {lifetime.ray_owner}, has exited"
+            message = f"its owner in Ray, {lifetime.ray_owner}, has exited"
+            if "/task/" in lifetime.ray_owner:
+                message += '; to keep a pod after its task returns, pass owner="job"'
+            return OWNER_EXITED, message
         return None
 
     async def run(self, on_expired: Callable[[set[str]], None]) -> None:

@@ -199,7 +199,22 @@ def impossible_pods_are_refused(kube: raykube.Cluster) -> None:
         get(nest.options(num_gpus=0.5).remote(kube, gpus=2))
 
 
+def the_job_owns_pods_on_a_ray_with_other_internals(kube: raykube.Cluster) -> None:
+    @ray.remote(max_calls=1)
+    def task() -> str:
+        from ray.core.generated import core_worker_pb2
+
+        del core_worker_pb2.GetCoreWorkerStatsRequest
+        with pytest.warns(RuntimeWarning, match="belong to the job"):
+            return kube.run("any", IDLE).name
+
+    pod = kube.pod(get(task.remote()))
+    pod.exec("sleep 2", check=True)
+    pod.terminate()
+
+
 CASES = [
+    the_job_owns_pods_on_a_ray_with_other_internals,
     pods_within_the_share_need_no_placement_groups,
     pods_beyond_the_share_start,
     default_requests_do_not_deadlock,
