@@ -19,6 +19,12 @@ from random_cases import first_seed
 from ray_machines import NOTICED_SOON
 
 COUNT = int(os.environ.get("RAYKUBE_EPISODES", "32"))
+SETTINGS = NOTICED_SOON | {
+    "RAY_health_check_failure_threshold": "5",
+    # Ray retries the tasks of a silent host only when their connections time out, after 7 minutes.
+    "RAY_grpc_client_keepalive_time_ms": "20000",
+    "RAY_grpc_client_keepalive_timeout_ms": "30000",
+}
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timeout(1200 + 3 * COUNT),
@@ -30,8 +36,7 @@ pytestmark = [
 def test_episodes_are_right_or_fail_visibly_and_leave_nothing(profile: str) -> None:
     seed = first_seed()
     print(f"RAYKUBE_SEED={seed}", flush=True)
-    settings = NOTICED_SOON | {"RAY_health_check_failure_threshold": "5"}
-    with profile_hosts(profile, 3, settings=settings) as hosts:
+    with profile_hosts(profile, 3, settings=SETTINGS) as hosts:
         script = shutil.copy(Path(__file__).with_name("episodes.py"), hosts.shared)
         # The job requests the faults that it cannot inject, with files of these names.
         faults = {
