@@ -32,7 +32,15 @@ def _has_host_ipc(case: Case) -> object:
     return case.pod["spec"].get("hostIPC")
 
 
+def _has_host_path(case: Case) -> object:
+    return any("hostPath" in volume for volume in case.pod["spec"].get("volumes") or ())
+
+
+_SUBSTITUTED = r"events: (.*)(.*Pulled.*) -> \1HostPathSubstituted \2"
+_SUBSTITUTED_AND_TRACED = r"events: (.*)(.*)(Pulled.*) -> \1HostPathSubstituted \2NoIsolation \3"
 CONSEQUENCES = (
+    Consequence("the host's root", _ROOTLESS, _SUBSTITUTED, _has_host_path),
+    Consequence("namespaces", _TRACED, _SUBSTITUTED_AND_TRACED, _has_host_path),
     Consequence("a delegated cgroup", _ROOTLESS, r"limit\.cpu: \d+ -> none"),
     Consequence("the host's root", _ROOTLESS, r"may\.mknod: yes -> no"),
     Consequence("the host's root", _ROOTLESS, r"mounts\./dev/mqueue: rw -> None", _has_host_ipc),
