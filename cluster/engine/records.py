@@ -25,6 +25,8 @@ MEMORY = "memory.json"
 COPIED = "copied"
 """An empty file, which is created after an image has been copied to the bundle's root."""
 UNKNOWN_EXIT_CODE = 137
+SHUTDOWN = "shutdown"
+"""This file marks a container that its node's shutdown has killed without a grace period."""
 UNKNOWN = "ContainerStatusUnknown"
 
 
@@ -131,6 +133,8 @@ def load(folder: str) -> Container | None:
     container = _ended(common, ended or read_json(folder, "exit.json"))
     if container.exit_code and (read_json(folder, MEMORY) or {}).get("is_exceeded"):
         return replace(container, reason="OOMKilled")
+    if container.reason != UNKNOWN and os.path.exists(os.path.join(folder, SHUTDOWN)):
+        return replace(container, reason="NodeShutdown")
     return container
 
 

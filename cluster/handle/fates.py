@@ -55,6 +55,8 @@ def of_pod(pod: Object, is_gone: bool = False) -> Fate | None:
         return Fate(DELETED, "the pod was deleted")
     for container in diagnostics.container_statuses(pod):
         stopped = (container.get("state") or {}).get("terminated") or {}
+        if stopped.get("reason") == "NodeShutdown":
+            return Fate(_EVICTED, "its node was stopped")
         # A container that never started has the same reason, but no ID.
         if stopped.get("reason") == "ContainerStatusUnknown" and stopped.get("containerID"):
             detail = f"container {container['name']} vanished, as when its host restarts"

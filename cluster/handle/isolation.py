@@ -15,8 +15,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.client import Client
+from cluster.handle import notices
 from cluster.machinery import declared_features, meta, node_matching
 from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
 
 _CACHE_S = 5.0
 
@@ -46,6 +48,17 @@ async def cached_nodes(client: Client) -> Sequence[Object]:
 
 async def restrict(client: Client, pod: Object) -> Object:
     """Return the pod with the node affinity that its isolation needs. Raises RuntimeError."""
+    try:
+        return await _restrict(client, pod)
+    except ApiError as error:
+        # A user who cannot read nodes relies on the kubelet, which may not know offline pods.
+        if error.code != 403 or declared_features.is_offline(pod):
+            raise
+        notices.log_api_warning(f"failed to check which nodes can isolate the pod: {error}")
+        return pod
+
+
+async def _restrict(client: Client, pod: Object) -> Object:
     runtime_class: Object = {}
     if name := pod["spec"].get("runtimeClassName"):
         # The API server refuses a pod whose class is missing.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import weakref
 from dataclasses import asdict
+from pathlib import Path
 from typing import Any, TypedDict
 
 from cluster.client import ClientConfig
@@ -26,13 +27,22 @@ class PodState(TypedDict):
 
 def save(session: Session, pod: TrackedPod, container: str) -> PodState:
     return PodState(
-        config=asdict(session.connection._config),
+        config=_embed_files(session.connection._config),
         is_blocking=isinstance(session, BlockingSession),
         name=pod.name,
         namespace=pod.namespace,
         container=container,
         pinned=pod.latest if pod.uid else None,
     )
+
+
+def _embed_files(config: ClientConfig) -> dict[str, Any]:
+    """Return the config's fields without paths, which another host cannot read."""
+    fields = asdict(config)
+    for name in ("ca", "cert", "key"):
+        if fields[name] and "-----BEGIN" not in fields[name]:
+            fields[name] = Path(fields[name]).read_text(encoding="utf-8")
+    return fields
 
 
 def open_session(state: PodState) -> Session:

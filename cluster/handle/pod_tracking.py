@@ -1,7 +1,7 @@
 """Follows the state of a handle's pods. All coroutines run on the connection's thread.
 
 Only a pod's final state names the cause of its deletion, and the API shows that state only to
-watches. One watch therefore follows all pods that a handle has created. For any other pod, the
+watches. Shared watches therefore follow all pods that a handle has created. For any other pod, the
 final state is read from the API server's watch history.
 """
 
@@ -33,6 +33,7 @@ RECHECK_S = 2.0, 15.0
 """A wait reads its pod after this long without a change, because a watch can die silently."""
 _LOOKUP_S = 10.0
 _REPLAY_S = 3.0
+_NAMESPACE_WATCHES_MAX = 16
 _LOOKUP_ERRORS = (ApiError, ClientError, TimeoutError)
 
 
@@ -209,21 +210,24 @@ class TrackedPod:
 
 
 class PodTracker:
-    """One watch for all pods that have the `labels`. Their names must be unique."""
+    """Shares watches among the pods that have the `labels`. Their names must be unique."""
 
     def __init__(self) -> None:
         self.labels = {HANDLE_LABEL: secrets.token_hex(8)}
         self._pods = weakref.WeakValueDictionary[str, TrackedPod]()
-        self._watches: dict[Client, asyncio.Task[None]] = {}
-        """A forked child has its own client. Closing a connection cancels its watch."""
+        self._watches: dict[Client, dict[str, asyncio.Task[None]]] = {}
+        """The watches by client and namespace. Closing a connection cancels its watches."""
 
     def add(self, client: Client, pod: TrackedPod) -> None:
         self._pods[pod.name] = pod
         pod.watched_by = client
-        if client not in self._watches:
+        watches = self._watches.setdefault(client, {})  # A forked child has its own client.
+        # A user may have access to only some namespaces, but a client has a limit on streams.
+        namespace = pod.namespace if len(watches) < _NAMESPACE_WATCHES_MAX else ""
+        if pod.namespace not in watches and namespace not in watches:
             selectors = {"label_selector": f"{HANDLE_LABEL}={self.labels[HANDLE_LABEL]}"}
-            self._watches[client] = Tasks().keep(
-                "pod watch", lambda: _watch(client, "", selectors, self._pods)
+            watches[namespace] = Tasks().keep(
+                "pod watch", lambda: _watch(client, namespace, selectors, self._pods)
             )
 
 

@@ -9,7 +9,9 @@ from cluster.handle import diagnostics, pod_specs
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
-_MOUNT_ATTEMPTS = 3
+_MOUNT_ATTEMPTS = _PULL_ATTEMPTS = 3
+PULL_SILENCE_S = 3600.0
+"""A pull without an event for this long is over, because its last event can be lost."""
 _LOCAL_SOURCES = ("configMap", "hostPath", "image", "secret")
 
 
@@ -26,13 +28,18 @@ def since_pull_s(pod: Object, events: Sequence[Object], now_s: float) -> float:
     for event in sorted(events, key=lambda each: int(each["metadata"]["resourceVersion"])):
         subject = event["involvedObject"].get("fieldPath", "")
         reason = event.get("reason")
-        if reason in ("Pulling", "PullProgress") and event.get("count", 1) == 1:
+        if reason in ("Pulling", "PullProgress") and _is_current(event, now_s):
             pulling.add(subject)
         elif subject in pulling:
             pulling.remove(subject)
             if reason == "Pulled":
                 elapsed_s = max(0.0, now_s - meta.parse_time(event["lastTimestamp"]))
     return 0.0 if pulling and pod["status"].get("phase") == "Pending" else elapsed_s
+
+
+def _is_current(event: Object, now_s: float) -> bool:
+    age_s = now_s - meta.parse_time(event["lastTimestamp"])
+    return age_s < PULL_SILENCE_S and int(event.get("count", 1)) <= _PULL_ATTEMPTS
 
 
 def checked_volumes(pod: Object) -> list[str]:

@@ -8,6 +8,7 @@ import signal
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from cluster.engine import records
 from cluster.engine.bundles import root_copies
@@ -33,6 +34,9 @@ def terminate(data_dirs: Iterable[str], grace_s: float) -> None:
         if shim := _alive(folder):
             own_s = (records.read_json(folder, "spec.json") or {}).get("grace_s", grace_s)
             deadlines[shim] = time.monotonic() + min(grace_s, own_s)
+            if not own_s:  # A sandbox's exit code would otherwise look like its own result.
+                with contextlib.suppress(OSError):
+                    Path(folder, records.SHUTDOWN).touch()
             with contextlib.suppress(ProcessLookupError):
                 os.kill(shim.pid, signal.SIGTERM)
     for shim in sorted(deadlines, key=deadlines.__getitem__):

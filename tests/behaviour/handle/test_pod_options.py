@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import pickle
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +16,7 @@ from patience import eventually, seconds
 from registries import own_registry
 
 import raykube
+from cluster.engine.containers import killing
 from cluster.engine.images import packing
 from cluster.engine.images.store import ImageStore
 from cluster.engine.system.host import architecture
@@ -139,3 +141,11 @@ def test_a_kill_for_disk_usage_is_not_a_result(kube: raykube.Cluster) -> None:
             list(pod.follow_logs())
         with pytest.raises(raykube.InfrastructureError, match=r"Evicted: .*1Mi"):
             pod.wait()
+
+
+def test_a_kill_by_a_stopping_node_is_not_a_result(kube: raykube.Cluster, node) -> None:
+    with kube.run(IMAGE, "sleep 1000", spec=BOUND) as pod:
+        killing.terminate([node.data_dir], 5)
+        for handle in (pod, pickle.loads(pickle.dumps(pod))):
+            with pytest.raises(raykube.InfrastructureError, match="node was stopped"):
+                handle.wait(seconds())
