@@ -48,10 +48,27 @@ def archive() -> Path:
     with files.locked(path.parent), tempfile.TemporaryDirectory(dir=path.parent) as work:
         if not path.exists():
             options = ["--variant=apt", f"--include={_PACKAGES}", f"--customize-hook={_CUSTOMIZE}"]
-            command = ["unshare", "--mount", "mmdebstrap", "--quiet", *options, "bookworm", "-"]
-            if network := os.environ.get("OUTER_NETWORK"):  # A worker cannot reach the mirror.
-                command = ["nsenter", f"--net={network}", *command]
-            env = os.environ | {"PROBES": str(PROBES), "UV": f"{sys.prefix}/bin/uv"}
-            layer = subprocess.check_output(command, env=env)
+            layer = _bootstrap(*options)
             image_archives.archive(Path(work, "image"), [NAME], [layer], Env=[]).rename(path)
     return path
+
+
+def base_layer() -> bytes:
+    """Return a minimal Debian with `adduser` and `ps`, as a tar archive."""
+    path = user_directories.cache() / "probe-images" / "base.tar"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with files.locked(path.parent):
+        if not path.exists():
+            shrink = '--customize-hook=rm -r "$1/usr/share/doc" "$1/usr/share/locale"'
+            unfinished = path.with_suffix(".new")
+            unfinished.write_bytes(_bootstrap("--variant=apt", "--include=adduser,procps", shrink))
+            unfinished.rename(path)
+    return path.read_bytes()
+
+
+def _bootstrap(*options: str) -> bytes:
+    command = ["unshare", "--mount", "mmdebstrap", "--quiet", *options, "bookworm", "-"]
+    if network := os.environ.get("OUTER_NETWORK"):  # A worker cannot reach the mirror.
+        command = ["nsenter", f"--net={network}", *command]
+    env = os.environ | {"PROBES": str(PROBES), "UV": f"{sys.prefix}/bin/uv"}
+    return subprocess.check_output(command, env=env)
