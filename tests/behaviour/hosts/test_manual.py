@@ -66,8 +66,8 @@ def test_the_readme_works_from_top_to_bottom() -> None:
                 output += shell(running, f"python - <<'END'\n{text}{ON_ANOTHER_RAY}END")
             elif not language:
                 output += shell(running, text)
-    for expected in ("[0, 1, 4, 9]", "default runs on its own private Ray head", "verdict: Failed"):
-        assert expected in output
+    expected = "[0, 1, 4, 9]\ndefault runs on its own private Ray head\nverdict Failed"
+    assert manual_pages.missing_lines(expected, output) == [], output
 
 
 @pytest.fixture(scope="module")
