@@ -7,13 +7,16 @@ import sys
 from typing import Any, Literal
 
 from actors.version import VERSION
+from cluster.handle import ray_match
 from cluster.handle.async_cluster import AsyncCluster
 from cluster.handle.cluster import Cluster
 from cluster.handle.commands import CommandFailed, Commands
 from cluster.handle.errors import InfrastructureError
 from cluster.handle.experiments import ExperimentFailed, ExperimentUndecided
+from cluster.handle.mounts import Mount
 from cluster.handle.owners import is_in_ray
 from cluster.handle.pod import AsyncPod, Pod
+from cluster.handle.pod_specs import ExitCode
 from cluster.handle.process import AsyncProcess, CompletedCommand, OutputLimitExceeded, Process
 from cluster.handle.user_functions import Step
 from cluster.lifecycle import requests
@@ -29,9 +32,11 @@ __all__ = [
     "Cluster",
     "CommandFailed",
     "CompletedCommand",
+    "ExitCode",
     "ExperimentFailed",
     "ExperimentUndecided",
     "InfrastructureError",
+    "Mount",
     "OutputLimitExceeded",
     "Pod",
     "Process",
@@ -45,6 +50,10 @@ __version__ = VERSION
 
 # Pickles then load these classes through `raykube`, which works next to a user's cluster.py.
 for _pickled in (
+    AsyncPod,
+    Pod,
+    Mount,
+    ExitCode,
     Cluster,
     ApiError,
     CommandFailed,
@@ -71,7 +80,8 @@ def up(
     cluster of the calling driver, task or job. Outside of Ray, or with `ray_address=""`, it runs on
     a private Ray head.
 
-    With `exist_ok`, a running cluster of this name is returned as it is, whatever its options.
+    With `exist_ok`, a running cluster of this name is returned as it is, whatever its options,
+    unless it runs on another Ray cluster.
     """
     commands = _commands(name, ray_address)
     counts = {"nodes": nodes, "members": members}
@@ -85,6 +95,9 @@ def up(
             error.add_note("raykube.up(exist_ok=True) and raykube.connect() use a running cluster")
             raise
         commands.perform(requests.Start())
+        # Outside of Ray, a caller without `ray_address` accepts any Ray cluster.
+        if commands.ray_address or ray_address is not None:
+            ray_match.check(commands)
     return _handle(commands)
 
 

@@ -17,7 +17,6 @@ import sys
 
 from cluster.engine.system import linux
 
-FORK_FAILED = "failed to fork a helper process"
 _CONTROL = 0
 _PATH_SIZE_BYTES = 8192
 _PROTECTED = "RAYKUBE_READ_ONLY_EXECUTABLE"
@@ -28,6 +27,8 @@ def main() -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     if _PROTECTED not in os.environ:
         _restart_from_read_only_mount()
+    # `shutil` would load these libraries, and each mapping makes every fork and exit slower.
+    sys.modules.update(dict.fromkeys(("bz2", "lzma")))  # type: ignore[arg-type]
     # These imports take most of the startup time, so they come after the restart.
     for name in ("session", "shim"):
         importlib.import_module(f"{__package__}.{name}")
@@ -41,10 +42,10 @@ def main() -> None:
         if not folder:
             os._exit(0)
         try:
-            if os.fork() == 0:
+            if linux.fork() == 0:
                 _serve(os.fsdecode(folder), descriptors)
         except OSError as error:
-            os.write(descriptors[0], f"{FORK_FAILED}: {error}".encode())
+            os.write(descriptors[0], f"failed to fork a helper process: {error}".encode())
         for descriptor in descriptors:
             os.close(descriptor)
 
