@@ -7,9 +7,10 @@ import logging
 from functools import lru_cache
 
 from cluster.client import Client, ClientError
-from cluster.engine.interface.images import HOST_IMAGE, HOST_NAME
+from cluster.engine.interface.images import HOST_IMAGE
 from cluster.handle import diagnostics
 from cluster.machinery import host_features
+from cluster.machinery.image_names import HOST_NAME
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 
+HOST_NAME = "raykube.dev/host-files"
+"""The image name with which a pod requests the host's files. No registry has it."""
 DEFAULT_REGISTRY = "docker.io"
 _OFFICIAL = "library/"
 _NAME_SIZE_MAX = 255

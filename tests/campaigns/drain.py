@@ -12,8 +12,8 @@ import sys
 from typing import Any
 
 from campaigns.experiments import kubectl, perform, print_line
-from cluster.engine.interface.images import HOST_NAME
 from cluster.lab.results.claims import PASSED
+from cluster.machinery.image_names import HOST_NAME
 
 NAMESPACE = "drain"
 CLIENTS = 4

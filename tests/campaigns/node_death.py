@@ -22,12 +22,12 @@ from campaigns.experiments import perform, print_line
 from cluster.client.config import ClientConfig
 from cluster.client.informer import Informer
 from cluster.client.rest import Client
-from cluster.engine.interface.images import HOST_NAME
 from cluster.lab.chaos.faults import targets
 from cluster.lab.chaos.runner import Runner
 from cluster.lab.results.claims import PASSED
 from cluster.lab.results.records import Result
 from cluster.machinery import meta
+from cluster.machinery.image_names import HOST_NAME
 from cluster.machinery.meta import Object
 
 NAME = "node-death"

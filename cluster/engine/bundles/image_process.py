@@ -9,8 +9,8 @@ from typing import Any
 
 from cluster.engine.images.local import UnpackedImage
 from cluster.engine.interface.containers import ContainerSpec, RuntimeFailure
-from cluster.engine.interface.images import HOST_NAME
 from cluster.engine.interface.users import refuse_root
+from cluster.machinery.image_names import HOST_NAME
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

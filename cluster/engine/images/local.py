@@ -27,13 +27,12 @@ from cluster.engine.images.store import ImageStore, StoredImage
 from cluster.engine.images.transfers import Phase, Transfer, Transfers
 from cluster.engine.interface.images import (
     HOST_IMAGE,
-    HOST_NAME,
     Credentials,
     Image,
     PullFailed,
     Unreachable,
 )
-from cluster.machinery.image_names import InvalidName, Reference, parse
+from cluster.machinery.image_names import HOST_NAME, InvalidName, Reference, parse
 
 log = logging.getLogger(__name__)
 

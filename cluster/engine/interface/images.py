@@ -44,8 +44,6 @@ class Image:
 
 HOST_IMAGE = Image("host://rootfs")
 """The host's own files, used in place of an image."""
-HOST_NAME = "raykube.dev/host-files"
-"""The image name with which a pod requests the host's files. No registry has it."""
 
 
 class Unreachable(PullFailed):

@@ -18,7 +18,6 @@ from actors.seams import Clock, Seams
 from actors.seams.network import SystemNetwork
 from cluster.engine.images.local import LocalImages
 from cluster.engine.interface.containers import Runtime
-from cluster.engine.interface.images import HOST_NAME
 from cluster.engine.system import id_maps
 from cluster.engine.system.host import find_program
 from cluster.kubelet.host import host_info
@@ -26,6 +25,7 @@ from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.volumes import mounting
 from cluster.machinery import host_features
 from cluster.machinery.host_features import HostFeatures
+from cluster.machinery.image_names import HOST_NAME
 
 _LOCALHOST = "127.0.0.1"
 _UPLINK_TIMEOUT_S = 10.0

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cluster.apiserver.admission.host_warnings.gaps import Gap, containers
-from cluster.engine.interface.images import HOST_NAME
 from cluster.machinery import image_names
 from cluster.machinery.host_features import HostFeatures
+from cluster.machinery.image_names import HOST_NAME
 from cluster.machinery.meta import Object
 
 

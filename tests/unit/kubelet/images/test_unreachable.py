@@ -22,7 +22,6 @@ from cluster.engine.images.local import LocalImages
 from cluster.engine.images.store import ImageStore
 from cluster.engine.interface.images import (
     HOST_IMAGE,
-    HOST_NAME,
     Credentials,
     Image,
     PullFailed,
@@ -33,6 +32,7 @@ from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.manager import ImageManager, ImageNotReady, Request
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import Verification
+from cluster.machinery.image_names import HOST_NAME
 from cluster.pki import Authority
 
 NOBODY = "http://127.0.0.1:9"
