@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import tempfile
@@ -69,6 +70,10 @@ async def run(
         cause = notes.rpartition("\n")[2].removeprefix(f"[Errno {number}] ")
         raise OSError(number, f"{failure}: {cause or os.strerror(number)}")
     if result.code:
+        # A transfer through the image's shell reports its errno only as text.
+        for number in (errno.EACCES, errno.EISDIR, errno.ENOENT, errno.ENOTDIR):
+            if notes.endswith(os.strerror(number)):
+                raise OSError(number, f"{failure}: {notes}")
         raise OSError(f"{failure}: {notes or f'exit code {result.code}'}")
     if notes:
         warnings.warn(f"while copying {transfer.path}: {notes}", stacklevel=1)

@@ -92,5 +92,7 @@ def test_only_the_documented_checks_of_inspect_fail(mode: str, hosts: Hosts) -> 
     as_root, as_user = ({name: e for name, e in each.items() if e} for each in results)
     print(mode, json.dumps({"as root": as_root, "as a user": as_user}, indent=1))
     assert [*map(len, results)] == [CHECK_COUNT, CHECK_COUNT]
-    assert (set(as_root), set(as_user)) == (NEED_A_USER, NEED_ROOT)
+    emulates_users = mode in ("single-id", "no-namespaces")
+    unchecked = {"test_read_file_as_user"} if emulates_users else set()
+    assert (set(as_root), set(as_user)) == (NEED_A_USER | unchecked, NEED_ROOT)
     assert login(hosts).kubectl("get", "pods", "--output=name") == ""
