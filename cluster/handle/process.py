@@ -137,7 +137,9 @@ class Runner:
                     await _while_sending(receiving, _send(command, head, stdin))
             return command
 
-        return await self.session.call(communicate)
+        finished = await self.session.call(communicate)
+        _warn_about_limits(finished.result())
+        return finished
 
     @contextlib.asynccontextmanager
     async def start(
@@ -196,12 +198,21 @@ async def _while_sending(receiving: Awaitable[None], sending: Awaitable[None]) -
 def _raise_if_timed_out(
     result: Exit, command: pod_specs.Command, spec: Spec, *output: bytes
 ) -> None:
-    if result.reason != Reason.TIMED_OUT:
-        return
-    if result.may_have_survivors:
+    if result.reason == Reason.TIMED_OUT:
+        raise subprocess.TimeoutExpired(command, spec.timeout_s, *output)
+
+
+def _warn_about_limits(result: Exit) -> None:
+    if result.reason == Reason.TIMED_OUT and result.may_have_survivors:
         text = "the runtime could not kill a command that timed out: terminate the pod to stop it"
         warnings.warn(text, RuntimeWarning, stacklevel=1)
-    raise subprocess.TimeoutExpired(command, spec.timeout_s, *output)
+    if result.is_user_emulated:
+        warnings.warn(
+            "this node only emulates users, so `user=` hides no files from the command: keep "
+            "secrets in another pod, or give the node's user subordinate IDs",
+            RuntimeWarning,
+            stacklevel=1,
+        )
 
 
 class AsyncProcess:
@@ -238,6 +249,7 @@ class AsyncProcess:
             yield output
         result = self._command.result()
         self.reason = str(result.reason)
+        _warn_about_limits(result)
         _raise_if_timed_out(result, list(self._spec.arguments), self._spec)
 
     async def wait(self) -> int:

@@ -159,6 +159,8 @@ class Exit:
     message: str = ""
     may_have_survivors: bool = False
     """Whether the node failed to confirm that it killed all of the command's processes."""
+    is_user_emulated: bool = False
+    """Whether the requested user was only emulated, and could read the files of all others."""
 
 
 @dataclass(frozen=True)

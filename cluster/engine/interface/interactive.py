@@ -118,6 +118,7 @@ class Outcome:
     has_killed_all: bool = False
     ran_out_of_memory: bool = False
     was_host_out_of_memory: bool = False
+    is_user_emulated: bool = False
     is_container_exiting: bool = False
 
 

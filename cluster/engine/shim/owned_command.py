@@ -48,6 +48,9 @@ class OwnedCommand:
                 process["user"] = _resolve_user(container, options["user"])
             except OSError as error:
                 raise ProgramError(str(error)) from None
+        has_switched = process["user"] != container.config["process"]["user"]
+        is_traced = any(map(container.record.get, ("emulates_ids", "traced", "proot")))
+        self._is_user_emulated = has_switched and is_traced
         if process["terminal"]:
             process["consoleSize"] = {"width": options["columns"], "height": options["rows"]}
         if _supports_extensions(container, process, options):
@@ -89,6 +92,7 @@ class OwnedCommand:
         ran_out_of_memory = self._ran_out_of_memory(code)
         outcome = {
             "code": code,
+            "is_user_emulated": self._is_user_emulated,
             "has_exited": status is not None,
             "has_killed_all": is_clean and not has_exited,
             "ran_out_of_memory": ran_out_of_memory,

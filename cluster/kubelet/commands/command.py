@@ -165,7 +165,9 @@ class Command:
         result = exits.of_outcome(outcome, before, after, is_past_deadline=self._is_past_deadline)
         if self._is_cancelled:  # Even if the command has exited by itself, output is missing.
             result = Exit(Reason.LOST, message="the command was cancelled")
-        return replace(result, may_have_survivors=not is_clean)
+        return replace(
+            result, may_have_survivors=not is_clean, is_user_emulated=outcome.is_user_emulated
+        )
 
     async def _start(self, runtime: Interactive, container_id: str, spec: Spec) -> Supervised:
         # A slow start is not the command's fault, so it is neither part of its time nor a result.

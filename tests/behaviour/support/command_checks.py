@@ -132,6 +132,13 @@ def root_can_run_commands_as_other_users(pod: raykube.Pod) -> None:
     assert pod.exec("stat -c %u /tmp/guest").stdout == b"1000\n"
 
 
+def another_user_is_kept_out_or_the_caller_is_warned(pod: raykube.Pod) -> None:
+    pod.exec("echo 42 > /tmp/solution; chmod 600 /tmp/solution", check=True)
+    with warnings.catch_warnings(record=True, action="always", category=RuntimeWarning) as caught:
+        has_read = pod.exec("cat /tmp/solution", user="guest").returncode == 0
+    assert has_read == any("only emulates users" in str(each.message) for each in caught)
+
+
 def files_make_a_round_trip(pod: raykube.Pod) -> None:
     with tempfile.TemporaryDirectory() as top, warnings.catch_warnings():
         warnings.simplefilter("error", UserWarning)
@@ -189,6 +196,7 @@ OF_PODS = (
     background_output_is_logged_and_orphans_are_reaped,
     a_terminal_has_a_size_and_signals,
     root_can_run_commands_as_other_users,
+    another_user_is_kept_out_or_the_caller_is_warned,
 )
 OF_CLUSTERS = (
     a_user_needs_no_programs_and_gains_no_rights,
