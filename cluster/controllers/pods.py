@@ -109,7 +109,8 @@ def to_delete(
 
     `related` holds the active pods of all ReplicaSets with the same owner. Pods on nodes with many
     related pods are deleted first. Unlike in upstream, unavailable pods are deleted before
-    available ones, and Deployments rely on this when they scale down old ReplicaSets.
+    available ones of the same deletion cost. Deployments rely on this when they scale down old
+    ReplicaSets.
     """
     crowd: dict[str, int] = {}
     for pod in related:
@@ -122,16 +123,16 @@ def _cost(
 ) -> tuple[Any, ...]:
     """Return the sort key that orders pods for deletion.
 
-    In order of precedence, pods sort first if they are unscheduled, pending, unready or
-    unavailable, have a lower deletion cost, run on a more crowded node, are younger, or have
-    restarted more often.
+    In order of precedence, pods sort first if they are unscheduled, pending or unready, have a
+    lower deletion cost, are unavailable, run on a more crowded node, are younger, or have restarted
+    more often.
     """
     ready_s = ready_since_s(pod)
     created_s = meta.parse_time(pod["metadata"]["creationTimestamp"])
     return (
         _stage(pod),
+        deletion_cost(pod),  # EMQX's operator uses the cost to name the pod that it has drained.
         is_available(pod, min_ready_s, now_s),
-        deletion_cost(pod),
         -crowd.get(node_name(pod), 0),
         _age_rank(ready_s, now_s) if is_ready(pod) else 0,
         _stability(pod),

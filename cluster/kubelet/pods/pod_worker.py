@@ -21,6 +21,8 @@ from cluster.machinery import lifetimes, meta
 Object = dict[str, Any]
 
 RESTART_ALL = "RestartAllContainers"
+_RESTART_ALL_PERIOD_S = 1.0
+"""The shortest time between two starts of a container that restarts its whole pod."""
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
 MIN_GRACE_S = 2.0
 """The time between SIGTERM and SIGKILL if a hook or other containers used up the grace period."""
@@ -257,7 +259,7 @@ def restart_all_trigger(pod: Object, observed: ObservedPod) -> Container | None:
 
 
 def restart_all(pod: Object, observed: ObservedPod, trigger: Container, now_s: float) -> PodIntent:
-    """Record a restart of all containers. The trigger restarts by its rule, with a back-off."""
+    """Record a restart of all containers. The trigger restarts by its own rule."""
     intent = observed.intent.with_next_generation()
     for container in [*init_containers(pod), *app_containers(pod)]:
         last = observed.latest(container["name"])
@@ -534,6 +536,10 @@ class _Sync:
         if attempt.image != container.get("image", "") or attempt.kill_reason == KillReason.RESIZE:
             entry = None  # The change may have fixed the cause of the crashes.
         at_s = backoff.restart_at_s(entry, last.finished_at_s, self._limits)
+        if attempt.generation != self._intent.generation and _restarts_all(container, last):
+            # Upstream has no back-off here, and JobSet's in-place restarts rely on that.
+            last_start_s = entry.restarted_at_s if entry else at_s
+            at_s = min(at_s, last_start_s + _RESTART_ALL_PERIOD_S)
         if at_s > self._now_s:
             self._waiting[last.name] = at_s
             return

@@ -128,7 +128,8 @@ def _node_ports(spec: Object, errors: ErrorList) -> None:
             errors.forbidden(path, "may not be used when `type` is 'ClusterIP'")
         key = (port.get("protocol"), number)
         if key in taken:
-            errors.duplicate(path, number)
+            # Gardener recognizes this error by upstream's words for an update.
+            errors.duplicate(path, number, "duplicate nodePort")
         taken.add(key)
 
 

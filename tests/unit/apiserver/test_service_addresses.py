@@ -138,6 +138,17 @@ def test_missing_and_stray_address_claims_are_repaired(api: Any) -> None:
     assert again == Plan()
 
 
+def test_a_patch_that_repeats_a_node_port_fails_with_upstreams_words(api: Any) -> None:
+    ports = [{"name": "a", "port": 1, "nodePort": 30001}, {"name": "b", "port": 2}]
+    must(api, SERVICES, service("web", type="NodePort", ports=ports[:1]))
+    ports[1]["nodePort"] = 30001
+    # A Go client that has lost an object's type sends these nulls, which are no error.
+    patch = {"apiVersion": None, "kind": None, "spec": {"ports": ports}}
+    code, response = api.json("PATCH", f"{SERVICES}/web", patch, **STATUS)
+    assert code == 422
+    assert "duplicate nodePort" in response["message"]
+
+
 def test_the_name_server_has_a_service_unless_its_address_is_taken(tmp_path: Path) -> None:
     path = "/api/v1/namespaces/kube-system/services/kube-dns"
     api = RunningApi(tmp_path, service_cidr="127.98.0.0/24", name_servers=["127.98.0.10"])

@@ -45,9 +45,15 @@ def cheapest(*candidates, related=()):
 
 
 def test_unavailable_pods_are_deleted_before_available_ones():
-    new, old = pod("new", ready_for_s=10), pod("old", metadata=COST)
-    [chosen] = pods.to_delete([new, old], [new, old], 1, NOW_S, min_ready_s=30.0)
-    assert chosen == new
+    new = pod("new", node="n2", ready_for_s=10)
+    candidates = [pod("crowded-1"), pod("crowded-2"), new]
+    assert pods.to_delete(candidates, candidates, 1, NOW_S, min_ready_s=30.0) == [new]
+
+
+def test_the_deletion_cost_outranks_availability():
+    drained = pod("drained", metadata=COST)
+    candidates = [pod("new", ready_for_s=10), drained]
+    assert pods.to_delete(candidates, candidates, 1, NOW_S, min_ready_s=30.0) == [drained]
 
 
 COST = {"annotations": {pods.DELETION_COST: "-5"}}

@@ -330,6 +330,22 @@ def test_a_rule_can_restart_all_containers_the_init_containers_too() -> None:
     assert condition(status(obj, observed), "AllContainersRestarting")[0] == "False"
 
 
+@pytest.mark.parametrize(
+    ("code", "ran_s", "started"), [(42, 5.0, ["main"]), (42, 0.1, []), (1, 5.0, [])]
+)
+def test_a_restart_of_all_containers_is_paced_but_has_no_back_off(
+    code: int, ran_s: float, started: list[str]
+) -> None:
+    obj = pod("main")
+    obj["spec"]["containers"][0] |= {
+        "restartPolicy": "Always",
+        "restartPolicyRules": [all_again(42)],
+    }
+    observed = healthy(ended("main", code, at_s=NOW_S))
+    observed = replace(observed, backoffs={"main": Backoff(300.0, NOW_S - ran_s)})
+    assert started_names(decide(obj, observed, NOW_S)) == started
+
+
 def test_conditions_have_the_observed_generation() -> None:
     obj = pod()
     obj["metadata"]["generation"] = 3
